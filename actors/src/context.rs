@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// Events that a slow subscriber may lag behind.
-const EVENTS: usize = 1024;
+const EVENT_BACKLOG: usize = 1024;
 
 /// Storage backend of the registry.
 #[derive(Clone, Debug)]
@@ -189,7 +189,7 @@ impl Context {
                 .then_some(options.incarnation),
             incarnation: watch::Sender::new(Incarnation(0)),
             view: watch::Sender::default(),
-            events: broadcast::Sender::new(EVENTS),
+            events: broadcast::Sender::new(EVENT_BACKLOG),
             alerts: watch::Sender::default(),
             sync_moved: AtomicU64::new(0),
             healthy: AtomicBool::new(true),

@@ -33,17 +33,17 @@ use tokio::{
 use crate::task;
 
 /// Minimum number of records retained, space permitting.
-const KEEP: usize = 2000;
+const MIN_RECORDS_KEPT: usize = 2000;
 /// Size limit of each of the two files.
-const BYTES: u64 = 32 << 20;
+const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Maximum number of inputs queued for writing.
-const WAITING: usize = 16;
-/// After a write that takes longer than this, inputs are dropped for `REST` times the excess, so that
+const MAX_QUEUED: usize = 16;
+/// After a write that takes longer than this, inputs are dropped for `BACKOFF_FACTOR` times the excess, so that
 /// journalling does not slow down placement.
-const CHEAP: Duration = Duration::from_millis(20);
-const REST: u32 = 20;
+const WRITE_BUDGET: Duration = Duration::from_millis(20);
+const BACKOFF_FACTOR: u32 = 20;
 /// The record kind of placement decisions.
-const PLACEMENT: &str = "placement";
+const PLACEMENT_KIND: &str = "placement";
 
 /// A placement round queued for writing.
 struct Round {
@@ -76,13 +76,13 @@ impl Journal {
                 let written = tokio::task::spawn_blocking(move || {
                     let mut journal = match open {
                         Some(journal) => journal,
-                        None => Decisions::open(&dir, KEEP)?.at_most(BYTES),
+                        None => Decisions::open(&dir, MIN_RECORDS_KEPT)?.at_most(MAX_FILE_BYTES),
                     };
                     journal.append(record(round)?)?;
                     Ok::<_, StoreError>(journal)
                 });
                 let written = written.await;
-                rest = Instant::now() + began.elapsed().saturating_sub(CHEAP) * REST;
+                rest = Instant::now() + began.elapsed().saturating_sub(WRITE_BUDGET) * BACKOFF_FACTOR;
                 open = match written {
                     Ok(Ok(journal)) => Some(journal),
                     Ok(Err(error)) => {
@@ -96,7 +96,7 @@ impl Journal {
                 };
             }
         });
-        Self { rounds, inputs: Arc::new(Semaphore::new(WAITING)) }
+        Self { rounds, inputs: Arc::new(Semaphore::new(MAX_QUEUED)) }
     }
 
     /// Records a round without blocking.
@@ -144,7 +144,7 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
     Ok(journal::Decision {
         id: 0,
         at,
-        kind: PLACEMENT.to_owned(),
+        kind: PLACEMENT_KIND.to_owned(),
         about: subject(&decisions),
         input: input.map_or(Ok(serde_json::Value::Null), json)?,
         outcome: json(serde_json::to_value(&decisions))?,
@@ -190,7 +190,7 @@ pub struct Entry {
 /// When the journal cannot be read.
 pub fn list(dir: &Path, limit: usize) -> Result<Vec<Entry>, StoreError> {
     let kept = journal::summaries(dir, limit)?;
-    let rounds = kept.into_iter().filter(|one| one.kind == PLACEMENT);
+    let rounds = kept.into_iter().filter(|one| one.kind == PLACEMENT_KIND);
     Ok(rounds
         .map(|one| Entry {
             id: one.id,
@@ -208,7 +208,7 @@ pub fn list(dir: &Path, limit: usize) -> Result<Vec<Entry>, StoreError> {
 /// # Errors
 /// When the journal cannot be read, or another version wrote the record.
 pub fn find(dir: &Path, id: u64) -> Result<Option<(Entry, Option<RecordedInput>)>, StoreError> {
-    let Some(one) = journal::find(dir, id)?.filter(|one| one.kind == PLACEMENT) else { return Ok(None) };
+    let Some(one) = journal::find(dir, id)?.filter(|one| one.kind == PLACEMENT_KIND) else { return Ok(None) };
     let unreadable = |error: serde_json::Error| StoreError::Io {
         what: "parse a record of",
         path: dir.to_owned(),
@@ -285,16 +285,16 @@ mod tests {
         state.mode = Some(Item { value: mode, created, modified, at });
         let state = Arc::new(state);
         // The task has not run yet, so all of these queue.
-        for _ in 0..WAITING + 5 {
+        for _ in 0..MAX_QUEUED + 5 {
             journal.keep(WallTime(7), &state, &BTreeSet::new(), Duration::ZERO, vec![assign("web")]);
         }
         let kept = loop {
             match list(dir.path(), 100).unwrap() {
-                kept if kept.len() == WAITING + 5 => break kept,
+                kept if kept.len() == MAX_QUEUED + 5 => break kept,
                 _ => tokio::task::yield_now().await,
             }
         };
-        assert_eq!(kept.iter().filter(|one| one.has_input).count(), WAITING);
+        assert_eq!(kept.iter().filter(|one| one.has_input).count(), MAX_QUEUED);
         assert!(kept.iter().all(|one| one.decisions.len() == 1));
     }
 }

@@ -5,9 +5,9 @@ use tasuki_core::registry::Command;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Group proposals in flight: enough to batch several per disk sync, and too few to delay a lease.
-const AT_A_TIME: usize = 8;
+const MAX_GROUP_PROPOSALS: usize = 8;
 /// Lock and crew proposals have their own limit, so that groups do not wait for them.
-const OF_PROGRAMS: usize = 4;
+const MAX_CLAIM_PROPOSALS: usize = 4;
 
 pub struct ProposalLimiter {
     groups: Semaphore,
@@ -16,7 +16,7 @@ pub struct ProposalLimiter {
 
 impl Default for ProposalLimiter {
     fn default() -> Self {
-        Self { groups: Semaphore::new(AT_A_TIME), programs: Semaphore::new(OF_PROGRAMS) }
+        Self { groups: Semaphore::new(MAX_GROUP_PROPOSALS), programs: Semaphore::new(MAX_CLAIM_PROPOSALS) }
     }
 }
 

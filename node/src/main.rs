@@ -24,7 +24,7 @@ use tasuki_system::{
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
 /// Capacity of the log queue, in lines, allocated at start. Further lines are dropped.
-const LINES_WAITING: usize = 8192;
+const LOG_QUEUE_LINES: usize = 8192;
 
 fn main() -> ExitCode {
     // Checked first: these run between fork and exec of every program that a resource starts, and in probe
@@ -81,7 +81,7 @@ fn cli_args() -> Vec<OsString> {
 /// Logs one line per event to stderr, filtered by `TASUKI_LOG`. A separate thread writes, so logging never
 /// blocks; it runs until the returned guard is dropped.
 fn log_to_stderr() -> WorkerGuard {
-    let lines = NonBlockingBuilder::default().buffered_lines_limit(LINES_WAITING);
+    let lines = NonBlockingBuilder::default().buffered_lines_limit(LOG_QUEUE_LINES);
     let (writer, writing) = lines.finish(std::io::stderr());
     tracing_subscriber::fmt()
         .with_env_filter(log::filter())

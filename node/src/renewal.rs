@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the certificate's expiry is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// By this time, connections with the previous key have ended, and the other members can forget it.
-const SETTLES: Duration = Duration::from_secs(10);
+const KEY_SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Key rotation and certificate renewal for one member.
 pub struct Renewal {
@@ -74,7 +74,8 @@ impl Renewal {
                             // The two servers' clocks disagree about whether renewal is due. One of them may
                             // be set soon.
                             let in_vain = due != CertificateStep::Say && matches!(certified, Ok(false));
-                            next_check = Instant::now() + if in_vain { CHECK_INTERVAL } else { SETTLES };
+                            next_check =
+                                Instant::now() + if in_vain { CHECK_INTERVAL } else { KEY_SETTLE_TIME };
                             match certified {
                                 // Registering the current certificate is not urgent.
                                 Err(error) if due == CertificateStep::Say => {

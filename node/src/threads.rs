@@ -24,11 +24,11 @@ use tokio::{
 };
 
 /// Raft, its log and the calls between servers.
-const REGISTRY: usize = 4;
+const REGISTRY_THREADS: usize = 4;
 /// Kept small, so that operators' requests queue instead of delaying services.
 const API_THREADS: usize = 2;
 /// Spawning a program blocks a thread until it has started.
-const WORK_AT_LEAST: usize = 4;
+const MIN_WORK_THREADS: usize = 4;
 
 /// The node's runtimes.
 #[derive(Debug)]
@@ -78,8 +78,8 @@ impl Runtimes {
         let (sync, until) = single_threaded("sync")?;
         let (sync_monitor, watches_until) = single_threaded("sync-monitor")?;
         Ok(Self {
-            registry: pool("registry", REGISTRY, set_high_priority)?,
-            work: pool("work", WORK_AT_LEAST.max(cores * 2), set_raised_priority)?,
+            registry: pool("registry", REGISTRY_THREADS, set_high_priority)?,
+            work: pool("work", MIN_WORK_THREADS.max(cores * 2), set_raised_priority)?,
             faces: pool("faces", API_THREADS, || {})?,
             sync,
             sync_monitor,

@@ -62,9 +62,9 @@ use crate::{
 };
 
 /// The retry interval for binding a new address.
-const BIND_AGAIN: Duration = Duration::from_secs(5);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a stopping node waits for replies in flight.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
+const REPLY_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a node failed.
 #[derive(Debug, thiserror::Error)]
@@ -179,8 +179,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let cleaned = agent.clean_up_leftovers(guard.lease_end().is_some()).await;
     cleaned.map_err(|e| NodeError::System("the records of leftover resources", std::io::Error::other(e)))?;
     let own = own_addresses(&config, &identity);
-    let doors = sockets(&config, &own);
-    let listeners = bind_tcp(&doors)?;
+    let listen_addresses = sockets(&config, &own);
+    let listeners = bind_tcp(&listen_addresses)?;
     let links =
         in_runtime(&handles.sync, || HeartbeatPaths::new(&identity, incarnation, &config, cuts.clone()));
     let links = Arc::new(links);
@@ -269,11 +269,11 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         shutdown: shutdown.clone(),
     };
     let mut tcp = tokio::spawn(port.clone().serve(listeners));
-    let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), doors, port));
+    let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), listen_addresses, port));
     let mut uds = handles.faces.spawn(serve_uds(local, api_routes, shutdown.clone()));
-    let defence = handles.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
-    let teller = node.clone();
-    let emit_event = move |kind: &str, text: &str| teller.tell(kind, "registry", text);
+    let clone_defence = handles.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
+    let event_node = node.clone();
+    let emit_event = move |kind: &str, text: &str| event_node.tell(kind, "registry", text);
     let backups =
         backups::run_backup_schedule(data.to_owned(), identity.server().clone(), node.watch(), emit_event);
     let backups = handles.faces.spawn(backups);
@@ -304,12 +304,12 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     }
     shutdown.cancel();
     follow.abort();
-    defence.abort();
+    clone_defence.abort();
     backups.abort();
     keys.abort();
     moved.abort();
     // Let the reply to a stop request go out, but do not wait for streams.
-    let _who_is_not_told_by_then_sees_it = timeout(ANSWERED_WITHIN, join(tcp, uds)).await;
+    let _who_is_not_told_by_then_sees_it = timeout(REPLY_DRAIN_TIMEOUT, join(tcp, uds)).await;
     Ok(())
 }
 
@@ -492,7 +492,7 @@ async fn follow_config(
 /// until the node stops, for peers that have not seen the change yet.
 async fn follow_addresses(node: NodeHandle, identity: Identity, mut open: Vec<SocketAddr>, port: Port) {
     let mut registry = node.watch();
-    let mut retry = tokio::time::interval(BIND_AGAIN);
+    let mut retry = tokio::time::interval(BIND_RETRY_INTERVAL);
     loop {
         tokio::select! {
             changed = registry.changed() => if changed.is_err() { return },

@@ -9,11 +9,11 @@ use std::{
 };
 
 /// The sources of the guard.
-const SOURCES: [&str; 2] = ["src", "../../actors/core/src"];
+const GUARD_SOURCE_DIRS: [&str; 2] = ["src", "../../actors/core/src"];
 
 fn main() -> io::Result<()> {
     let mut files = Vec::new();
-    for dir in SOURCES {
+    for dir in GUARD_SOURCE_DIRS {
         println!("cargo::rerun-if-changed={dir}");
         find(Path::new(dir), &mut files)?;
     }

@@ -14,7 +14,7 @@ use tonic_prost::{ProstCodec, ProstDecoder};
 
 /// The buffer's growth step and flush threshold, in bytes, so that several small mirror frames are sent
 /// together.
-const ROOM: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Like the codec of `tonic_prost`, but reserves space for the whole message first. Otherwise a frame of 1
 /// MiB would grow and copy the buffer seven times.
@@ -60,7 +60,7 @@ impl<T: Message> Encoder for RoomyEncoder<T> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(ROOM, ROOM)
+        BufferSettings::new(BUFFER_BYTES, BUFFER_BYTES)
     }
 }
 

@@ -128,7 +128,7 @@ fn file_system(stage: &MirroredCluster, server: usize, before: usize) -> String 
     let log = String::from_utf8_lossy(&log[before.min(log.len())..]).into_owned();
     let line = log.lines().rev().find(|line| line.contains("fsck.ext4")).map(str::to_owned);
     let line = line.unwrap_or_else(|| panic!("no check of the file system:\n{log}"));
-    let (_, report) = line.split_once("said=").unwrap_or_else(|| panic!("{line}"));
+    let (_, report) = line.split_once("output=").unwrap_or_else(|| panic!("{line}"));
     let usual = ["recovering journal", "clean", "orphaned inode", "Setting free"];
     for part in report.trim_matches('"').split("; ") {
         assert!(usual.iter().any(|words| part.contains(words)), "{part:?} of {line}");

@@ -47,8 +47,8 @@ pub enum ExitAction {
 
 #[must_use]
 pub fn decide(state: &State, server: &ServerName) -> Leave {
-    let Some(farewell) = exit_action(state, server) else { return Leave::Stays };
-    let may_exit = match farewell {
+    let Some(action) = exit_action(state, server) else { return Leave::Stays };
+    let may_exit = match action {
         ExitAction::Reset => true,
         ExitAction::Back => has_stopped(state, server),
         ExitAction::Away(_) => {
@@ -56,7 +56,7 @@ pub fn decide(state: &State, server: &ServerName) -> Leave {
             has_stopped(state, server) && together.all(|other| has_stopped(state, other))
         }
     };
-    if may_exit { Leave::Goes(farewell) } else { Leave::Waits(farewell) }
+    if may_exit { Leave::Goes(action) } else { Leave::Waits(action) }
 }
 
 /// Whether a server that leaves has nothing more to stop.

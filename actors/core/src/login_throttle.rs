@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::time::Timestamp;
 
 /// Failed attempts that cause no delay.
-const FREE: u32 = 3;
-const LONGEST: Duration = Duration::from_secs(60);
+const FREE_ATTEMPTS: u32 = 3;
+const MAX_DELAY: Duration = Duration::from_secs(60);
 /// Failures are forgotten after this long without another.
-const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
+const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// The failed attempts from one source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,10 +22,11 @@ impl LoginThrottle {
     /// The time until the next attempt is accepted.
     #[must_use]
     pub fn wait(&self, now: Timestamp) -> Duration {
-        let Some(beyond) = self.failures.checked_sub(FREE).filter(|_| !self.are_forgotten(now)) else {
+        let Some(beyond) = self.failures.checked_sub(FREE_ATTEMPTS).filter(|_| !self.are_forgotten(now))
+        else {
             return Duration::ZERO;
         };
-        let pause = Duration::from_secs(1 << beyond.min(6)).min(LONGEST);
+        let pause = Duration::from_secs(1 << beyond.min(6)).min(MAX_DELAY);
         pause.saturating_sub(now.since(self.last_failure))
     }
 
@@ -44,7 +45,7 @@ impl LoginThrottle {
 
     #[must_use]
     pub fn are_forgotten(&self, now: Timestamp) -> bool {
-        now.since(self.last_failure) >= FORGOTTEN
+        now.since(self.last_failure) >= FORGET_AFTER
     }
 }
 
@@ -83,6 +84,6 @@ mod tests {
     #[test]
     fn a_million_of_them_cost_as_much_as_some() {
         let throttle = LoginThrottle { failures: u32::MAX, last_failure: at(0) };
-        assert_eq!(throttle.and_one(at(0)).wait(at(0)), LONGEST);
+        assert_eq!(throttle.and_one(at(0)).wait(at(0)), MAX_DELAY);
     }
 }

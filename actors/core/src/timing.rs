@@ -67,7 +67,7 @@ pub(crate) fn min_margin(held: Duration) -> Duration {
 }
 
 /// The time that a voter needs if it syncs to a slow disk or is at a nearby site.
-const VOTE: Duration = Duration::from_millis(120);
+const SLOW_VOTE_TIME: Duration = Duration::from_millis(120);
 
 impl Timing {
     /// Derives all timeouts from `detect`.
@@ -128,7 +128,7 @@ impl Timing {
     /// same for themselves.
     #[must_use]
     pub fn vote_patience(&self) -> Duration {
-        self.election_min.max(VOTE.min(self.silence() * 4 / 5))
+        self.election_min.max(SLOW_VOTE_TIME.min(self.silence() * 4 / 5))
     }
 
     /// Raft's leader lease: for this long after a round, it accepts entries and grants no vote to another

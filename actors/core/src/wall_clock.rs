@@ -13,13 +13,13 @@ pub const RATE: u64 = 500;
 /// A larger offset would take more than a day to slew away, so an operator must set the clock.
 pub const FAR_US: u64 = 60_000_000;
 /// A smaller offset is not noticeable in logs.
-const NEAR_US: u64 = 2_000;
+const NEGLIGIBLE_OFFSET_US: u64 = 2_000;
 /// The number of consecutive samples of one reference that must agree.
 const AGREEING_SAMPLES: usize = 4;
 /// An upper bound on drift plus slewing, in microseconds per second.
-const DRIFT: u64 = 2_000;
+const MAX_DRIFT_PPM: u64 = 2_000;
 /// The wait before slewing, in case a time daemon restarts or finds its sources again.
-const UNKEPT: Duration = Duration::from_secs(300);
+const TIME_DAEMON_GRACE: Duration = Duration::from_secs(300);
 
 /// A server's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,9 +76,9 @@ impl ClockSyncState {
     /// ends soon if the node stops.
     #[must_use]
     pub fn step_us(&self) -> i64 {
-        const MOST: i64 = 600 * RATE.cast_signed();
+        const MAX_STEP_US: i64 = 600 * RATE.cast_signed();
         match self {
-            Self::Led(_, by_us) => (*by_us).clamp(-MOST, MOST),
+            Self::Led(_, by_us) => (*by_us).clamp(-MAX_STEP_US, MAX_STEP_US),
             _ => 0,
         }
     }
@@ -105,9 +105,9 @@ pub struct Follower {
 
 impl Follower {
     pub fn on_look(&mut self, survey: ClockSurvey, now: Timestamp) -> ClockSyncState {
-        if let Some(keeper) = survey.keeper {
+        if let Some(daemon) = survey.keeper {
             *self = Self::default();
-            return ClockSyncState::Kept(keeper);
+            return ClockSyncState::Kept(daemon);
         }
         let since = *self.unsynced_since.get_or_insert(now);
         let Some(clock) = reference(&survey.clocks) else {
@@ -125,13 +125,13 @@ impl Follower {
         if clock.server == survey.me {
             return ClockSyncState::Reference;
         }
-        if samples < AGREEING_SAMPLES || now.since(since) < UNKEPT {
+        if samples < AGREEING_SAMPLES || now.since(since) < TIME_DAEMON_GRACE {
             return ClockSyncState::Waits;
         }
         let (server, off) = (clock.server.clone(), clock.ahead_us.unsigned_abs());
         if off > FAR_US {
             ClockSyncState::Far(server, clock.ahead_us)
-        } else if off <= NEAR_US.saturating_add(clock.error_us) {
+        } else if off <= NEGLIGIBLE_OFFSET_US.saturating_add(clock.error_us) {
             ClockSyncState::Right(server)
         } else {
             ClockSyncState::Led(server, clock.ahead_us)
@@ -148,8 +148,8 @@ fn reference(clocks: &[Clock]) -> Option<&Clock> {
 
 /// Whether either clock was stepped between two samples.
 fn has_jumped(last: &Clock, now: &Clock, passed: Duration) -> bool {
-    let drifted = u64::try_from(passed.as_micros()).unwrap_or(u64::MAX) / 1_000_000 * DRIFT;
-    let known = last.error_us.saturating_add(now.error_us).saturating_add(NEAR_US);
+    let drifted = u64::try_from(passed.as_micros()).unwrap_or(u64::MAX) / 1_000_000 * MAX_DRIFT_PPM;
+    let known = last.error_us.saturating_add(now.error_us).saturating_add(NEGLIGIBLE_OFFSET_US);
     last.ahead_us.abs_diff(now.ahead_us) > known.saturating_add(drifted)
 }
 
@@ -176,7 +176,7 @@ mod tests {
         let (mut follower, mut now) = (Follower::default(), Timestamp(1));
         loop {
             let sync_state = follower.on_look(survey_of(clocks.to_vec()), now);
-            if now.since(Timestamp(1)) >= UNKEPT {
+            if now.since(Timestamp(1)) >= TIME_DAEMON_GRACE {
                 return (follower, now, sync_state);
             }
             assert!(

@@ -11,7 +11,7 @@ use tasuki_core::{config::profile::Profile, ids::Revision};
 use crate::{context::Context, follow::TaskGuard, task};
 
 /// Retry interval after a failed save.
-const TRY_AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub enum ProfileMsg {
@@ -42,7 +42,7 @@ impl Actor for ProfileActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || ProfileMsg::Look),
-            TaskGuard::beats(context.born, TRY_AGAIN, me, || ProfileMsg::Look),
+            TaskGuard::beats(context.born, RETRY_INTERVAL, me, || ProfileMsg::Look),
         ];
         // The profile adopted at start-up is already saved, and an older registry must not replace it.
         let kept = context.ports.profile.adopted().map_or(Revision(0), |profile| profile.sequence);
@@ -137,16 +137,16 @@ mod tests {
         let context = mock::node_with(config.clone(), &Machine::new(), |ports| ports.profile = port);
         mock::found(&context).await;
         mock::start(ProfileActor, context.clone()).await;
-        tokio::time::sleep(TRY_AGAIN * 3).await;
+        tokio::time::sleep(RETRY_INTERVAL * 3).await;
         let first = Profile::sequence_of(&context.state());
         assert_eq!(copies.tried(), [first, first]);
         mock::tell(&context, Command::SetMode { mode: ClusterMode::Suspended }).await.expect("suspended");
-        tokio::time::sleep(TRY_AGAIN * 3).await;
+        tokio::time::sleep(RETRY_INTERVAL * 3).await;
         assert_eq!(copies.tried().len(), 2, "that is not in it");
         let mut changed = config;
         changed.settings.comment = "moved".into();
         mock::tell(&context, Command::SetConfig { config: changed }).await.expect("changed");
-        tokio::time::sleep(TRY_AGAIN * 3).await;
+        tokio::time::sleep(RETRY_INTERVAL * 3).await;
         assert_eq!(copies.tried(), [first, first, Profile::sequence_of(&context.state())]);
     }
 }

@@ -99,7 +99,7 @@ impl Row {
 }
 
 /// Retry delay after a failed start.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Actor for Supervisor {
     type Msg = SupervisorMsg;
@@ -116,20 +116,20 @@ impl Actor for Supervisor {
             slot.set(me.clone());
         }
         let began = spec.clock.now();
-        let (mut children, mut life) = (Vec::new(), StartStats::default());
+        let (mut children, mut stats) = (Vec::new(), StartStats::default());
         for child in spec.children {
             let mut row = Row::new(child);
             row.start(me.get_cell(), &*spec.clock).await?;
             children.push(row);
         }
-        life.record_start(began, &*spec.clock);
+        stats.record_start(began, &*spec.clock);
         Ok(State {
             name: spec.name,
             strategy: spec.strategy,
             limit: spec.limit,
             window: Window::default(),
             clock: spec.clock,
-            stats: life,
+            stats,
             children,
         })
     }
@@ -166,8 +166,8 @@ impl Actor for Supervisor {
                 for row in &state.children {
                     nodes.push(node_of(row).await);
                 }
-                let (name, life) = (state.name.clone(), state.stats.clone());
-                let node = TreeNode { name, running: true, life, children: nodes };
+                let (name, stats) = (state.name.clone(), state.stats.clone());
+                let node = TreeNode { name, running: true, life: stats, children: nodes };
                 let _ = reply.send(node); // the caller may be gone
             }
         }
@@ -233,7 +233,7 @@ impl State {
                     return Err(error.into());
                 }
                 let name = child.name.clone();
-                drop(me.send_after(RETRY, move || SupervisorMsg::Retry(name)));
+                drop(me.send_after(RETRY_DELAY, move || SupervisorMsg::Retry(name)));
             }
         }
         Ok(())
@@ -241,9 +241,9 @@ impl State {
 }
 
 async fn node_of(row: &Row) -> TreeNode {
-    let Row { child, started, stats: life } = row;
-    let (name, life) = (child.name.clone(), life.clone());
-    let leaf = TreeNode { name, running: started.is_some(), life, children: Vec::new() };
+    let Row { child, started, stats } = row;
+    let (name, stats) = (child.name.clone(), stats.clone());
+    let leaf = TreeNode { name, running: started.is_some(), life: stats, children: Vec::new() };
     let Some(supervisor) = started.as_ref().and_then(|started| started.supervisor.as_ref()) else {
         return leaf;
     };

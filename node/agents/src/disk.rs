@@ -26,13 +26,13 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, record_error, unsupported_type};
+use super::{Agent, Name, mirror_disk::CLOSE_TIMEOUT, record_error, unsupported_type};
 use crate::mounted::{Mounts, failed, filesystem, mounts};
 
 /// Polling interval of the mount watch.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time allowed for undoing a failed start.
-const UNDO_WITHIN: Duration = Duration::from_secs(10);
+const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The record of a mount, written before mounting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +152,7 @@ impl Agent for SharedDisks {
             })
         });
         if let Err(error) = up {
-            let until = Instant::now() + UNDO_WITHIN;
+            let until = Instant::now() + UNDO_TIMEOUT;
             let undone =
                 self.unmount(&request.group, &request.resource, until, MountUsers::End, remarks).await;
             if let Err(error) = undone {
@@ -186,7 +186,7 @@ impl Agent for SharedDisks {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        let until = Instant::now() + CLOSE_WITHIN;
+        let until = Instant::now() + CLOSE_TIMEOUT;
         self.unmount(group, resource, until, MountUsers::End, &mut Vec::new()).await
     }
 }

@@ -27,9 +27,9 @@ use tokio::task::spawn_blocking;
 use super::exec::failed;
 
 /// Maximum template size in bytes.
-const LONGEST: u64 = 1 << 20;
+const MAX_TEMPLATE_BYTES: u64 = 1 << 20;
 /// Timeout of the reload command.
-const READ_WITHIN: Duration = Duration::from_secs(60);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct EndPoints {
@@ -78,7 +78,7 @@ impl EndPoints {
             user: exec.user.as_deref(),
             directory: exec.directory.as_deref(),
             nice: 0,
-            limit: READ_WITHIN,
+            limit: RELOAD_TIMEOUT,
             environment: &environment,
         };
         let seen = run_check(program, &self.base, ()).await.map_err(failed)?;
@@ -147,8 +147,8 @@ fn read(template: &str) -> io::Result<(String, Metadata)> {
     let file = File::open(template).map_err(unreadable)?;
     let like = file.metadata().map_err(unreadable)?;
     let mut text = String::new();
-    file.take(LONGEST + 1).read_to_string(&mut text).map_err(unreadable)?;
-    if text.len() as u64 > LONGEST {
+    file.take(MAX_TEMPLATE_BYTES + 1).read_to_string(&mut text).map_err(unreadable)?;
+    if text.len() as u64 > MAX_TEMPLATE_BYTES {
         return Err(file_error(template, &"is longer than 1 MiB"));
     }
     Ok((text, like))
@@ -160,18 +160,18 @@ fn write_atomically(path: &Path, text: &str, like: &Metadata) -> io::Result<()> 
     let dir = path.parent().ok_or_else(|| io::Error::other("not a file path"))?;
     // A directory under /run does not survive a reboot.
     fs::create_dir_all(dir)?;
-    let beside = dir.join(format!(".{}.tasuki", name.to_string_lossy()));
-    match fs::remove_file(&beside) {
+    let temp_path = dir.join(format!(".{}.tasuki", name.to_string_lossy()));
+    match fs::remove_file(&temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
     file.write_all(text.as_bytes())?;
     let own = file.metadata()?;
     if (own.uid(), own.gid()) != (like.uid(), like.gid()) {
-        chown(&beside, Some(like.uid()), Some(like.gid()))?;
+        chown(&temp_path, Some(like.uid()), Some(like.gid()))?;
     }
     file.set_permissions(fs::Permissions::from_mode(like.mode() & 0o777))?;
     file.sync_all()?;
-    fs::rename(&beside, path)
+    fs::rename(&temp_path, path)
 }

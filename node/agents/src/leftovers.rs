@@ -21,7 +21,7 @@ use super::{Name, SystemAgent};
 const START_DELAY: Duration = Duration::from_secs(5);
 /// How often the guard's list is read while it is not empty.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const STOPPING: &str = "its stop is still running";
+const STOPPING_DETAIL: &str = "its stop is still running";
 
 /// The groups that are blocked on this server.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl SystemAgent {
         let mut left = self.blocked.node_file.read().unwrap_or_default();
         if !has_lease {
             for (group, resource) in self.recorded().await? {
-                left.entry(group).or_default().insert(resource, STOPPING.to_owned());
+                left.entry(group).or_default().insert(resource, STOPPING_DETAIL.to_owned());
             }
         }
         left.extend(of_guard.borrow().clone());

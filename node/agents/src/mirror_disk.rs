@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::{Agent, MirrorDisks, Name, unsupported_type};
 
 /// Timeout for closing a disk that is no longer configured.
-pub(super) const CLOSE_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl Agent for MirrorDisks {
@@ -41,7 +41,7 @@ impl Agent for MirrorDisks {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        Self::clean(self, group, resource, CLOSE_WITHIN).await
+        Self::clean(self, group, resource, CLOSE_TIMEOUT).await
     }
 }
 

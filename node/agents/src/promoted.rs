@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use super::{Agent, Name, instance::Instances, record_error, unsupported_type};
 
 /// Timeout for demoting a resource that is no longer configured.
-const DEMOTE_WITHIN: Duration = Duration::from_secs(120);
+const DEMOTE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The instances that are promoted on this server.
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Agent for Promotions {
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let Some(record) = self.promoted.read(group, resource).map_err(record_error)? else { return Ok(()) };
-        self.demote(&record.content, DEMOTE_WITHIN).await?;
+        self.demote(&record.content, DEMOTE_TIMEOUT).await?;
         self.forget(group, resource)
     }
 }

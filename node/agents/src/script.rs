@@ -23,9 +23,9 @@ use super::{
 };
 
 /// Added to the launcher's timeout, so that `abort` runs before the launcher kills the script.
-const AFTER_ABORT: Duration = Duration::from_secs(5);
+const ABORT_GRACE: Duration = Duration::from_secs(5);
 /// The exit codes of `check` that mean running.
-const RUNS: [i32; 2] = [0, 4];
+const RUNNING_EXIT_CODES: [i32; 2] = [0, 4];
 
 #[derive(Debug)]
 pub(super) struct ActionScripts {
@@ -80,7 +80,9 @@ impl ActionScripts {
             Err(error) => return Err(error.to_string()),
         }
         match self.run_action(request, "check").await {
-            Ok(seen) if RUNS.contains(&seen.code) => Err(exit_message("it still runs: its check", &seen)),
+            Ok(seen) if RUNNING_EXIT_CODES.contains(&seen.code) => {
+                Err(exit_message("it still runs: its check", &seen))
+            }
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
@@ -95,7 +97,7 @@ impl Agent for ActionScripts {
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let (mut config, limit) = programs(request, Call::Start)?;
-        config.start_timeout = limit + clean_timeout(request) + AFTER_ABORT;
+        config.start_timeout = limit + clean_timeout(request) + ABORT_GRACE;
         let start = self.launcher.start(program(request, &config));
         match self.with_timeout(request, ("start", limit), start).await {
             Ok(started) => {
@@ -113,7 +115,7 @@ impl Agent for ActionScripts {
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let (mut config, limit) = programs(request, Call::Stop)?;
-        config.stop_timeout = limit + clean_timeout(request) + AFTER_ABORT;
+        config.stop_timeout = limit + clean_timeout(request) + ABORT_GRACE;
         let stop = self.launcher.stop(program(request, &config));
         let complaint = match self.with_timeout(request, ("stop", limit), stop).await {
             Ok(None) => return Ok(()),

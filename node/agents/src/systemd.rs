@@ -43,17 +43,17 @@ use super::{Agent, Name, record_error, unsupported_type};
 use crate::mounted::failed;
 
 /// systemd's runtime unit directory.
-const UNITS: &str = "/run/systemd/system";
+const RUNTIME_UNIT_DIR: &str = "/run/systemd/system";
 /// The system bus.
-const BUS: &str = "/run/dbus/system_bus_socket";
+const SYSTEM_BUS_SOCKET: &str = "/run/dbus/system_bus_socket";
 /// Timeout of a D-Bus call.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for validating a configured unit.
-const CHECK_WITHIN: Duration = Duration::from_secs(5);
+const VALIDATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for stopping a service that is no longer configured.
-const CLEAN_WITHIN: Duration = Duration::from_secs(60);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for undoing a failed start.
-const UNDO_WITHIN: Duration = Duration::from_secs(10);
+const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The wait after SIGKILL, which only processes blocked on I/O survive.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,7 +68,12 @@ pub(super) struct Services {
 
 impl Services {
     pub(super) fn new(layout: &Layout, boot: BootId) -> Self {
-        Self::with_bus(layout, boot, UNITS.into(), Bus::new(BUS.into(), ANSWERS_WITHIN))
+        Self::with_bus(
+            layout,
+            boot,
+            RUNTIME_UNIT_DIR.into(),
+            Bus::new(SYSTEM_BUS_SOCKET.into(), CALL_TIMEOUT),
+        )
     }
 
     fn with_bus(layout: &Layout, boot: BootId, units: PathBuf, bus: Bus) -> Self {
@@ -273,7 +278,7 @@ impl Agent for Services {
             Err(AgentError::Timeout { what: format!("TSK-1343: the start of {unit}"), limit })
         });
         if let Err(error) = up {
-            let until = Instant::now() + UNDO_WITHIN;
+            let until = Instant::now() + UNDO_TIMEOUT;
             if let Err(error) = self.release(&request.group, &request.resource, until, remarks).await {
                 tracing::warn!(resource = %request.resource, %error, "the service may be running after its failed start");
             }
@@ -307,14 +312,14 @@ impl Agent for Services {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        self.release(group, resource, Instant::now() + CLEAN_WITHIN, &mut Vec::new()).await
+        self.release(group, resource, Instant::now() + CLEANUP_TIMEOUT, &mut Vec::new()).await
     }
 
     async fn unfit(&self, typed: &TypedConfig) -> Vec<String> {
         if let Err(why) = self.check_usable() {
             return vec![why];
         }
-        let result = timeout(CHECK_WITHIN, self.check_unit(typed)).await;
+        let result = timeout(VALIDATE_TIMEOUT, self.check_unit(typed)).await;
         match result.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
             Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],

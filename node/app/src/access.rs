@@ -21,7 +21,7 @@ use tasuki_identity::key_sent;
 use super::{App, AppError, Caller, Role, fences::confirmation_required, wall_now};
 
 /// Bounds the unlisted certificates that are remembered, since any number of them can be issued.
-const MOST_SEEN: usize = 500;
+const MAX_UNLISTED_CERTIFICATES: usize = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -68,7 +68,7 @@ impl UnlistedClients {
 
     fn record(&self, key: Fingerprint, name: &str, role: Holds) {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if seen.len() < MOST_SEEN {
+        if seen.len() < MAX_UNLISTED_CERTIFICATES {
             seen.entry(key).or_insert_with(|| (name.to_owned(), role));
         }
     }
@@ -210,12 +210,13 @@ fn describe_revocation(which: &RevocationScope, all: &[Certificate]) -> String {
     };
     let good =
         |one: &&Certificate| matches!(one.standing, CertificateStatus::Good | CertificateStatus::Unlisted);
-    let meant = all.iter().filter(is_meant).filter(good).filter(|one| !is_member(one));
+    let affected = all.iter().filter(is_meant).filter(good).filter(|one| !is_member(one));
     let what = |one: &Certificate| if one.password { ", including the password" } else { "" };
-    let meant: Vec<String> = meant.map(|one| format!("{} ({}{})", one.name, one.role, what(one))).collect();
-    match meant.is_empty() {
+    let affected: Vec<String> =
+        affected.map(|one| format!("{} ({}{})", one.name, one.role, what(one))).collect();
+    match affected.is_empty() {
         true => format!("{which} will be revoked; this server knows of no match"),
-        false => format!("{which} will be revoked: {}", meant.join(", ")),
+        false => format!("{which} will be revoked: {}", affected.join(", ")),
     }
 }
 
@@ -240,10 +241,10 @@ fn list_certificates(
             password: false,
         })
         .collect();
-    let mut people = Vec::new();
+    let mut users = Vec::new();
     for (key, one) in &access.issued {
         let revoked = access.revoked.get(key).map(|revoked| revoked.at);
-        people.push(Certificate {
+        users.push(Certificate {
             name: one.name.clone(),
             role: one.role.to_string(),
             standing: match revoked {
@@ -259,7 +260,7 @@ fn list_certificates(
             password: false,
         });
     }
-    people.extend(access.passwords.iter().map(|(name, one)| Certificate {
+    users.extend(access.passwords.iter().map(|(name, one)| Certificate {
         name: name.clone(),
         role: one.role.to_string(),
         standing: CertificateStatus::Good,
@@ -286,15 +287,15 @@ fn list_certificates(
             Some((name, role)) => (name.clone(), role.to_string()),
             None => (revoked.whose.clone().unwrap_or_default(), String::new()),
         };
-        people.push(unlisted(name, role, CertificateStatus::Revoked, Some(revoked.at), key));
+        users.push(unlisted(name, role, CertificateStatus::Revoked, Some(revoked.at), key));
     }
     for (key, (name, role)) in seen.iter().filter(|(key, _)| !state.lists(key)) {
         let standing =
             if state.admits(name, key) { CertificateStatus::Unlisted } else { CertificateStatus::Revoked };
-        people.push(unlisted(name.clone(), role.to_string(), standing, None, key));
+        users.push(unlisted(name.clone(), role.to_string(), standing, None, key));
     }
-    people.sort_by(|a, b| (&a.name, a.since).cmp(&(&b.name, b.since)));
-    all.extend(people);
+    users.sort_by(|a, b| (&a.name, a.since).cmp(&(&b.name, b.since)));
+    all.extend(users);
     all
 }
 
@@ -323,9 +324,9 @@ mod tests {
     #[test]
     fn no_more_than_some_are_remembered() {
         let unlisted = UnlistedClients::default();
-        for number in 0..MOST_SEEN * 2 {
+        for number in 0..MAX_UNLISTED_CERTIFICATES * 2 {
             unlisted.record(Fingerprint::new(format!("{number:064}")), "x", Holds::Viewer);
         }
-        assert_eq!(unlisted.snapshot().len(), MOST_SEEN);
+        assert_eq!(unlisted.snapshot().len(), MAX_UNLISTED_CERTIFICATES);
     }
 }

@@ -122,8 +122,8 @@ impl App {
                 exit: Exit::Refused,
             });
         }
-        let tried = tried.into_iter().map(|(outlet, outcome)| NotificationTestResult {
-            outlet: outlet.to_string(),
+        let tried = tried.into_iter().map(|(channel, outcome)| NotificationTestResult {
+            outlet: channel.to_string(),
             works: outcome.is_ok(),
             said: outcome.unwrap_or_else(|why| why),
         });

@@ -14,7 +14,7 @@ use super::{
 use crate::local::backups::Backup;
 
 /// How long to wait for the members of a new cluster to report the feature level that a restore needs.
-const LEVEL_WITHIN: Duration = Duration::from_secs(5);
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl App {
     /// The registry as applied on this server, in the backup file format. Includes all secrets.
@@ -51,19 +51,19 @@ impl App {
         let mut state = self.node.read().await?;
         if state.is_soon_at(Level::ACCESS) {
             let mut states = self.node.watch();
-            let risen = states.wait_for(|state| state.level() >= Level::ACCESS);
+            let level_reached = states.wait_for(|state| state.level() >= Level::ACCESS);
             // After a timeout, the refusal names the members that have not reported.
-            let _ = tokio::time::timeout(LEVEL_WITHIN, risen).await;
+            let _ = tokio::time::timeout(LEVEL_TIMEOUT, level_reached).await;
             state = self.node.read().await?;
         }
         votes::ensure_same_files(&state, &config)?;
         let diff = diff_configs(&current_config(&state)?, &config, "now", file);
-        let supposed = PlanScenario {
+        let scenario = PlanScenario {
             config: Some(config.clone()),
             wishes: Some(desired_state.clone()),
             ..PlanScenario::default()
         };
-        let plan = self.plan_forecast(by, &supposed).await?;
+        let plan = self.plan_forecast(by, &scenario).await?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
         let wanted = ConfigSource::Again(text, &desired_state);
         let push = self.adopt_from(by, &state, config, warnings, !confirmed, read, wanted).await?;

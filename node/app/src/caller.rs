@@ -38,13 +38,13 @@ pub struct Caller {
 }
 
 /// The prefix of a server's caller name. No other name contains a space.
-const SERVER: &str = "server ";
+const SERVER_PREFIX: &str = "server ";
 
 impl Caller {
     /// A member server. Servers are viewers to each other: they make changes through the registry.
     #[must_use]
     pub fn server(name: &ServerName) -> Self {
-        Self { name: format!("{SERVER}{name}"), role: Role::Viewer }
+        Self { name: format!("{SERVER_PREFIX}{name}"), role: Role::Viewer }
     }
 
     #[must_use]
@@ -55,7 +55,7 @@ impl Caller {
     /// The server's name, if the caller is a server.
     #[must_use]
     pub fn as_server(&self) -> Option<ServerName> {
-        self.name.strip_prefix(SERVER).map(ServerName::new)
+        self.name.strip_prefix(SERVER_PREFIX).map(ServerName::new)
     }
 
     /// Requires at least this role.

@@ -64,8 +64,8 @@ pub struct ClockSample {
 impl ClockSample {
     /// Estimates the offset from a reply and the times of request and reply.
     #[must_use]
-    pub fn of(there: LocalClockReading, asked: u64, came: u64) -> Self {
-        let round_trip = came.saturating_sub(asked);
+    pub fn of(there: LocalClockReading, asked: u64, received: u64) -> Self {
+        let round_trip = received.saturating_sub(asked);
         let ahead = i128::from(there.now_us) - i128::from(asked) - i128::from(round_trip / 2);
         let ahead_us = i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX });
         let LocalClockReading { kept_by, follows, right_in_s, .. } = there;

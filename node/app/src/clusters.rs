@@ -27,7 +27,7 @@ pub const TOKEN_VALID: Duration = Duration::from_secs(3600);
 /// Limits the risk from a forgotten token.
 pub const TOKEN_VALID_AT_MOST: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How long a status request waits for quorum before it falls back to this server's copy.
-const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedToken {
@@ -47,7 +47,7 @@ impl App {
     /// Not allowed.
     pub async fn cluster_status(&self, by: &Caller) -> Result<ClusterStatus, AppError> {
         by.must_be(Role::Viewer)?;
-        let read = tokio::time::timeout(CONFIRM_WITHIN, self.node.read()).await;
+        let read = tokio::time::timeout(QUORUM_READ_TIMEOUT, self.node.read()).await;
         let (state, confirmed) = match read {
             Ok(Ok(state)) => (state, true),
             Ok(Err(_)) | Err(_) => (self.state_for_display(), false),

@@ -27,11 +27,11 @@ use super::{
 
 /// How long a server has to apply a configuration before it is shown as behind, and to report its feature
 /// level.
-const APPLY_WITHIN: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a push waits for the feature level that stores the operator's text.
-const TEXT_WITHIN: Duration = Duration::from_secs(1);
+const TEXT_LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bounds the text of remote problems, because errors are sent in gRPC headers.
-const MOST_BYTES: usize = 2000;
+const MAX_PROBLEM_BYTES: usize = 2000;
 
 /// The current configuration, redacted for the caller's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,9 +149,9 @@ impl App {
         read: Vec<(Key, Revision)>,
         wanted: text::ConfigSource<'_>,
     ) -> Result<Push, AppError> {
-        let mut wanted_levels = vec![(level::of_config(&config), APPLY_WITHIN)];
+        let mut wanted_levels = vec![(level::of_config(&config), APPLY_TIMEOUT)];
         if state.highest_spoken() >= Level::ROLES {
-            wanted_levels.push((Level::ROLES, TEXT_WITHIN));
+            wanted_levels.push((Level::ROLES, TEXT_LEVEL_TIMEOUT));
         }
         wanted_levels.retain(|(level, _)| state.is_soon_at(*level));
         let newer;
@@ -225,7 +225,7 @@ impl App {
             if text.is_empty() { Vec::new() } else { self.local_problems(&parse(text, "")?.0).await };
         let mut states = self.node.watch();
         // A timeout is not an error: the reply carries this server's revision.
-        let _ = tokio::time::timeout(APPLY_WITHIN, states.wait_for(|s| s.revision >= wait_for)).await;
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
         Ok(LocalCheck { revision, problems })
     }
@@ -285,7 +285,7 @@ impl App {
     ) -> Result<LocalCheck, String> {
         let problems = if text.is_empty() { Vec::new() } else { self.local_problems(config).await };
         let mut states = self.node.watch();
-        let _ = tokio::time::timeout(APPLY_WITHIN, states.wait_for(|s| s.revision >= wait_for)).await;
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
         Ok(LocalCheck { revision, problems })
     }
@@ -304,7 +304,8 @@ fn new_requirements(state: &State, mine: ClusterConfig, here: &ServerName) -> Ne
     }
     let known = state.servers.get(here).map(|known| &known.config.value.addresses);
     let addresses = mine.servers.get(here).into_iter().flat_map(|own| own.addresses.values().copied());
-    let addresses = addresses.filter(|own| known.is_none_or(|known| !known.values().any(|had| had == own)));
+    let addresses =
+        addresses.filter(|own| known.is_none_or(|known| !known.values().any(|existing| existing == own)));
     let known = state.settings.as_ref().map(|settings| &settings.value.heartbeats[..]).unwrap_or_default();
     let lines = mine.settings.heartbeats.iter().filter(|path| !known.contains(path));
     let lines = lines.filter_map(|path| match path {
@@ -319,7 +320,7 @@ fn summarise_problems(problems: &[String]) -> String {
     let mut length = 0;
     let fits = |problem: &&String| {
         length += problem.len();
-        length <= MOST_BYTES
+        length <= MAX_PROBLEM_BYTES
     };
     let fit = problems.iter().take(MOST_SHOWN).take_while(fits).count().max(1);
     let first = problems[..fit.min(problems.len())].join("; ");

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 /// Context lines around a change.
-const CONTEXT: usize = 3;
+const CONTEXT_LINES: usize = 3;
 /// Above this many comparisons, the differing middle is shown as one hunk.
-const MOST: usize = 16 << 20;
+const MAX_COMPARISONS: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Line<'a> {
@@ -25,16 +25,16 @@ pub fn unified(old: &str, new: &str, old_name: &str, new_name: &str) -> String {
     let mut text = format!("--- {old_name}\n+++ {new_name}\n");
     let (mut at, mut old_at, mut new_at) = (0, 1, 1);
     while let Some(first) = lines[at..].iter().position(changed).map(|n| at + n) {
-        let begin = first.saturating_sub(CONTEXT).max(at);
+        let begin = first.saturating_sub(CONTEXT_LINES).max(at);
         // A hunk continues while the next change is near.
         let mut last = first;
         while let Some(next) = lines[last + 1..].iter().position(changed) {
-            if next > 2 * CONTEXT {
+            if next > 2 * CONTEXT_LINES {
                 break;
             }
             last += 1 + next;
         }
-        let end = (last + 1 + CONTEXT).min(lines.len());
+        let end = (last + 1 + CONTEXT_LINES).min(lines.len());
         old_at += begin - at;
         new_at += begin - at;
         let piece = &lines[begin..end];
@@ -62,7 +62,7 @@ fn compare<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
     let tail = old.iter().rev().zip(new.iter().rev()).take(rest).take_while(|(a, b)| a == b).count();
     let (old_middle, new_middle) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
     let mut lines: Vec<Line<'a>> = old[..head].iter().map(|line| Line::Same(line)).collect();
-    if old_middle.len().saturating_mul(new_middle.len()) > MOST {
+    if old_middle.len().saturating_mul(new_middle.len()) > MAX_COMPARISONS {
         lines.extend(old_middle.iter().map(|line| Line::Old(line)));
         lines.extend(new_middle.iter().map(|line| Line::New(line)));
     } else {

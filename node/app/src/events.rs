@@ -31,7 +31,7 @@ impl App {
             }
         };
         Ok(events.filter(move |event| {
-            let wanted = event.kind == LOST || is_about(&event.object, &object);
+            let wanted = event.kind == EVENTS_LOST_KIND || is_about(&event.object, &object);
             async move { wanted }
         }))
     }
@@ -79,7 +79,7 @@ impl App {
             boot: status.now,
             object: format!("server/{}", status.server),
             server: status.server,
-            kind: LOST.to_owned(),
+            kind: EVENTS_LOST_KIND.to_owned(),
             text,
             revision: None,
         }
@@ -87,7 +87,7 @@ impl App {
 }
 
 /// The kind of the event that reports lost events.
-const LOST: &str = "events-lost";
+const EVENTS_LOST_KIND: &str = "events-lost";
 
 /// Whether `object` is `wanted`, or of that kind.
 pub(super) fn is_about(object: &str, wanted: &str) -> bool {

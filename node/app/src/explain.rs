@@ -28,7 +28,7 @@ use super::{
 /// The number of changes in an explanation.
 const HISTORY_SHOWN: usize = 10;
 /// The longest delay between a failure and its owner's report, in milliseconds.
-const NOTED_WITHIN: u64 = 5000;
+const MAX_REPORT_DELAY_MS: u64 = 5000;
 /// The number of failures in an explanation.
 const FAILURES_SHOWN: usize = 5;
 
@@ -83,8 +83,8 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     // Ignore the temporary wait for servers after a cold start.
     let input = Input { state, fit: &fit, since_start: Duration::MAX };
     let report = report(&input, name);
-    let standings = report.iter().flat_map(|report| &report.servers);
-    let others = standings.filter(|(_, status)| *status != CandidateStatus::Owner);
+    let candidates = report.iter().flat_map(|report| &report.servers);
+    let others = candidates.filter(|(_, status)| *status != CandidateStatus::Owner);
     let missing = state.lacking.get(name).map(|missing| &missing.value);
     let not_there = others.map(|(server, status)| {
         let mut other = explain_other_server(state, entry, server, status);
@@ -147,10 +147,10 @@ fn placement_reasons(
         Some(UnitLocation::Owned { .. } | UnitLocation::Leaves { .. }) | None => {}
     }
     let mut others = report.into_iter().flat_map(|report| &report.servers);
-    let could = |(_, status): &(ServerName, CandidateStatus)| {
+    let can_take_over = |(_, status): &(ServerName, CandidateStatus)| {
         !matches!(status, CandidateStatus::Owner | CandidateStatus::Rejected { .. })
     };
-    if ownership.owner.is_some() && !others.any(could) {
+    if ownership.owner.is_some() && !others.any(can_take_over) {
         reasons.push("no other server could take it now".to_owned());
     }
     if let (Some(owner), Some(UnitLocation::Owned { .. })) =
@@ -295,7 +295,7 @@ fn failure_message<'a>(
 ) -> Option<&'a str> {
     let by = Author::Server(failure.server.clone());
     let noted = state.history.iter().filter(|change| change.author == by && change.at >= failure.at);
-    let within = noted.take_while(|change| change.at.0 <= failure.at.0.saturating_add(NOTED_WITHIN));
+    let within = noted.take_while(|change| change.at.0 <= failure.at.0.saturating_add(MAX_REPORT_DELAY_MS));
     let mut reasons = within.filter_map(|change| change.reason.as_deref());
     reasons.find_map(|reasons| reasons.strip_prefix(resource.as_str())?.strip_prefix(": "))
 }

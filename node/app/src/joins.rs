@@ -46,7 +46,7 @@ pub struct JoinRequest {
 }
 
 /// Limits concurrent joins: the call is unauthenticated, and each costs a quorum read.
-pub(super) const AT_A_TIME: usize = 4;
+pub(super) const MAX_CONCURRENT_JOINS: usize = 4;
 
 impl App {
     /// Admits a server that presents a token. A registry command consumes the token, so it works once even if
@@ -62,8 +62,9 @@ impl App {
         let before = self.node.read().await?;
         let by = Joiner { key: key_sent(&public_key), began };
         let digest = Token::digest_of(&secret);
-        let knock = JoinCredentials { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
-        let entry = before.lets_in(&knock, wall_now()).map_err(join_refusal)?;
+        let credentials =
+            JoinCredentials { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
+        let entry = before.lets_in(&credentials, wall_now()).map_err(join_refusal)?;
         if level < before.level() {
             return Err(Refusal::TooOld { server, speaks: level, level: before.level() }.into());
         }

@@ -150,12 +150,12 @@ impl App {
     }
 
     fn offer(&self, state: &State, server: &ServerName, public_key: &[u8]) -> Result<KeyOffer, AppError> {
-        let lacking =
+        let keys_missing =
             || AppError::Unreachable("this server does not have the new keys itself yet".to_owned());
-        let keys = state.new_keys().ok_or_else(lacking)?;
+        let keys = state.new_keys().ok_or_else(keys_missing)?;
         let addresses = addresses_of(state, server);
         let offer = self.identity()?.offer_keys(&keys.authority, server, &addresses, public_key)?;
-        let offer = offer.ok_or_else(lacking)?;
+        let offer = offer.ok_or_else(keys_missing)?;
         let role = state.servers.get(server).map(|entry| entry.config.value.role).unwrap_or_default();
         Ok(offer.for_role(role)?)
     }

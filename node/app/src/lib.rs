@@ -82,7 +82,7 @@ pub use self::{
 /// The maximum length of an operator's reason, in characters.
 const MAX_REASON_CHARS: usize = 200;
 /// How long a reply waits for this server to apply an accepted change.
-const OWN_WRITE: Duration = Duration::from_secs(2);
+const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All operations that front ends can call on this node. Cheap to clone.
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl App {
     ) -> Self {
         let (votes, mirrors, files, resources) = (None, None, None, None);
         let (machine, web, clock) = (None, None, None);
-        let (joins, started) = (Arc::new(Semaphore::new(joins::AT_A_TIME)), wall_now());
+        let (joins, started) = (Arc::new(Semaphore::new(joins::MAX_CONCURRENT_JOINS)), wall_now());
         let (unlisted, stranded) = (Arc::default(), Arc::default());
         Self {
             node,
@@ -243,7 +243,7 @@ impl App {
         let mut registry = self.node.watch();
         let applied = registry.wait_for(|state| state.revision >= accepted.revision);
         // The change was accepted, even if this server lags.
-        let _behind = tokio::time::timeout(OWN_WRITE, applied).await;
+        let _behind = tokio::time::timeout(LOCAL_APPLY_TIMEOUT, applied).await;
         Ok(accepted)
     }
 }

@@ -276,13 +276,13 @@ fn has_no_better_server(
 /// The state across servers: Caution if the monitor fails on some, Error if on all where it is active.
 pub(super) fn aggregate_state(states: impl Iterator<Item = MonitorState>) -> MonitorState {
     let states: Vec<MonitorState> = states.collect();
-    let looking: Vec<MonitorState> = states
+    let active: Vec<MonitorState> = states
         .iter()
         .copied()
         .filter(|state| !matches!(state, MonitorState::Unused | MonitorState::Unknown))
         .collect();
-    let all = |wanted| looking.iter().all(|state| *state == wanted);
-    match looking.is_empty() {
+    let all = |wanted| active.iter().all(|state| *state == wanted);
+    match active.is_empty() {
         true if states.contains(&MonitorState::Unused) => MonitorState::Unused,
         true => MonitorState::Unknown,
         false if all(MonitorState::Normal) => MonitorState::Normal,

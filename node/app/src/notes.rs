@@ -6,9 +6,9 @@ use tasuki_core::{ids::ServerName, registry::Command};
 use super::{App, AppError, Caller, Role};
 
 /// The maximum length of a name and of a value, in bytes.
-const LONGEST: usize = 500;
+const MAX_BYTES: usize = 500;
 /// The maximum number of names in a cluster.
-const MOST: usize = 1000;
+const MAX_NAMES: usize = 1000;
 
 impl App {
     /// Sets an attribute of a server or of the cluster. `None` deletes it.
@@ -25,15 +25,15 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:#".contains(c);
-        if name.is_empty() || name.len() > LONGEST || !name.chars().all(plain) {
+        if name.is_empty() || name.len() > MAX_BYTES || !name.chars().all(plain) {
             return Err(AppError::Invalid(format!(
                 "{name:?} is not a valid name: use letters, digits and `-_.:#`"
             )));
         }
         // Some agents pass the value to a shell.
-        let spoils = |c: char| c.is_control() || "\"'`$\\".contains(c);
-        if value.as_ref().is_some_and(|value| value.len() > LONGEST || value.contains(spoils)) {
-            let most = format!("at most {LONGEST} characters, without quotes, `$` or backslashes");
+        let is_forbidden = |c: char| c.is_control() || "\"'`$\\".contains(c);
+        if value.as_ref().is_some_and(|value| value.len() > MAX_BYTES || value.contains(is_forbidden)) {
+            let most = format!("at most {MAX_BYTES} characters, without quotes, `$` or backslashes");
             return Err(AppError::Invalid(format!("invalid value for {name}: use {most}")));
         }
         let state = self.node.read().await?;
@@ -46,9 +46,9 @@ impl App {
         if known == value.as_ref() {
             return Ok(Accepted { revision: state.revision, raft_id: None });
         }
-        if noted.is_none() && state.notes.len() >= MOST {
+        if noted.is_none() && state.notes.len() >= MAX_NAMES {
             return Err(AppError::Invalid(format!(
-                "agents have already set {MOST} attributes; delete some first"
+                "agents have already set {MAX_NAMES} attributes; delete some first"
             )));
         }
         self.propose(by, Command::Note { name, server, value, until_reboot }).await

@@ -22,11 +22,11 @@ pub fn installed() -> Vec<String> {
 
 /// The message for an unknown parameter.
 pub fn not_there(name: &str, all: &[&str]) -> String {
-    let meant = match nearest(name, all.iter().copied()) {
+    let hint = match nearest(name, all.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("it has {}", all.join(", ")),
     };
-    format!("there is no parameter `{name}`; {meant}")
+    format!("there is no parameter `{name}`; {hint}")
 }
 
 /// The message for an invalid or missing value, if any.
@@ -42,11 +42,11 @@ pub fn against(name: &str, kind: &str, is_needed: bool, about: &str, value: Opti
 
 /// Whether a value is valid for a type. Unknown types accept anything.
 pub fn fits(kind: &str, value: &str) -> bool {
-    let truth = ["yes", "no", "true", "false", "on", "off", "1", "0", "y", "n", "ja", "nein"];
+    let booleans = ["yes", "no", "true", "false", "on", "off", "1", "0", "y", "n", "ja", "nein"];
     match kind {
         _ if value.is_empty() => true,
         "integer" => value.trim().parse::<i64>().is_ok(),
-        "boolean" => truth.contains(&value.to_lowercase().as_str()),
+        "boolean" => booleans.contains(&value.to_lowercase().as_str()),
         _ => true,
     }
 }

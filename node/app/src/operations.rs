@@ -16,7 +16,7 @@ pub struct Operation {
 }
 
 /// Methods whose commands have other names.
-const OTHER_COMMANDS: &[(&str, &[&str])] = &[
+const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("Cluster/Status", &["cluster status", "check"]),
     ("Access/List", &["cluster certificate"]),
     ("Access/Note", &["cluster certificate"]),
@@ -55,7 +55,7 @@ const WITHOUT_COMMAND: &[(&str, &str)] = &[
 ];
 
 /// Commands without a method, with the reason.
-const OFFLINE: &[(&str, &str)] = &[
+const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("cluster init", "creates the cluster, before any node runs"),
     ("cluster recover", "works with the files of a node that is stopped"),
     ("profile verify", "compares the copies of this server, with or without its node"),
@@ -79,14 +79,14 @@ pub fn all(calls: &[(&'static str, &'static str)]) -> Vec<Operation> {
         let with_verb = |verb: String| Operation { rpc: Some(rpc), verb: Some(verb), why: "" };
         if let Some((_, why)) = WITHOUT_COMMAND.iter().find(|(silent, _)| *silent == rpc) {
             all.push(Operation { rpc: Some(rpc), verb: None, why });
-        } else if let Some((_, verbs)) = OTHER_COMMANDS.iter().find(|(other, _)| *other == rpc) {
+        } else if let Some((_, verbs)) = COMMAND_NAME_OVERRIDES.iter().find(|(other, _)| *other == rpc) {
             all.extend(verbs.iter().map(|verb| with_verb((*verb).to_owned())));
         } else {
             all.push(with_verb(name.replacen('_', " ", 1)));
         }
     }
     let offline =
-        OFFLINE.iter().map(|&(verb, why)| Operation { rpc: None, verb: Some(verb.to_owned()), why });
+        OFFLINE_COMMANDS.iter().map(|&(verb, why)| Operation { rpc: None, verb: Some(verb.to_owned()), why });
     all.extend(offline);
     all
 }

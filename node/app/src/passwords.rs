@@ -12,11 +12,11 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use super::{App, AppError, Caller, Role};
 
 /// The minimum length, in characters.
-const SHORTEST: usize = 12;
+const MIN_CHARS: usize = 12;
 /// The maximum length, in characters.
-const LONGEST: usize = 200;
+const MAX_CHARS: usize = 200;
 /// The minimum number of distinct characters.
-const DIFFERENT: usize = 5;
+const MIN_DISTINCT_CHARS: usize = 5;
 
 /// Hashes one password at a time: each takes some tenths of a second of CPU.
 static WORKS: Semaphore = Semaphore::const_new(1);
@@ -91,17 +91,17 @@ fn weakness(name: &str, password: &str) -> Option<String> {
     let mut different = letters.clone();
     different.sort_unstable();
     different.dedup();
-    if letters.len() < SHORTEST || letters.len() > LONGEST {
-        return Some(format!("has {} characters: it needs {SHORTEST} to {LONGEST}", letters.len()));
+    if letters.len() < MIN_CHARS || letters.len() > MAX_CHARS {
+        return Some(format!("has {} characters: it needs {MIN_CHARS} to {MAX_CHARS}", letters.len()));
     }
     if letters.iter().any(|one| one.is_control()) {
         return Some("contains a control character".to_owned());
     }
-    if different.len() < DIFFERENT {
+    if different.len() < MIN_DISTINCT_CHARS {
         return Some(format!("has only {} different characters", different.len()));
     }
     let rest = password.to_lowercase().replace(&name.to_lowercase(), "");
-    (rest.chars().count() < SHORTEST / 2).then(|| "is little more than the name".to_owned())
+    (rest.chars().count() < MIN_CHARS / 2).then(|| "is little more than the name".to_owned())
 }
 
 #[cfg(test)]

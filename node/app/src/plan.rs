@@ -135,9 +135,9 @@ impl PlanScenario {
 ///
 /// # Errors
 /// When the scenario is impossible.
-pub fn forecast(snapshot: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> Result<Plan, AppError> {
+pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
-        forecast::forecast(snapshot, &supposed.changes(), by).map_err(forecast_error)?;
+        forecast::forecast(snapshot, &scenario.changes(), by).map_err(forecast_error)?;
     let steps = steps.into_iter().map(|step| PlanStep {
         after_ms: step.after_ms,
         kind: step.what.word().to_owned(),
@@ -148,14 +148,14 @@ pub fn forecast(snapshot: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -
     });
     let (settled, ending) = describe_outcome(&ended);
     let ending = ending + &describe_leftovers(snapshot, &ended, &[]);
-    let needs_force = needs_force(snapshot, supposed, by);
+    let needs_force = needs_force(snapshot, scenario, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
 
 /// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
 /// their text, so the commands are tried on a copy of the state, without the scenario's other events.
-fn needs_force(snapshot: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> bool {
-    let mut commands = supposed.changes().into_iter().filter_map(|change| match change {
+fn needs_force(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> bool {
+    let mut commands = scenario.changes().into_iter().filter_map(|change| match change {
         Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
         Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
         Change::Stop { group } => Some(Command::StopGroup { group, force: false }),
@@ -266,10 +266,10 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, no quorum, or the scenario is impossible.
-    pub async fn plan_forecast(&self, by: &Caller, supposed: &PlanScenario) -> Result<Plan, AppError> {
+    pub async fn plan_forecast(&self, by: &Caller, scenario: &PlanScenario) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
         let snapshot = self.cluster_snapshot().await?;
-        forecast(&snapshot, supposed, &by.name)
+        forecast(&snapshot, scenario, &by.name)
     }
 
     /// Like [`App::plan_forecast`], with the configuration as text.
@@ -279,15 +279,15 @@ impl App {
     pub async fn plan_forecast_with(
         &self,
         by: &Caller,
-        mut supposed: PlanScenario,
+        mut scenario: PlanScenario,
         config: &str,
         file: &str,
     ) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
         if !config.is_empty() {
-            supposed.config = Some(parse(config, file)?.0);
+            scenario.config = Some(parse(config, file)?.0);
         }
-        self.plan_forecast(by, &supposed).await
+        self.plan_forecast(by, &scenario).await
     }
 
     /// The effect of losing each single server, link and network now.

@@ -49,13 +49,13 @@ impl Secrets {
     /// the file has `ended`.
     pub(super) fn drain_redacted(&self, text: &mut Vec<u8>, ended: bool) -> Vec<u8> {
         let longest = self.0.first().map_or(1, String::len);
-        let sure = if ended { text.len() } else { (text.len() + 1).saturating_sub(longest) };
+        let safe_len = if ended { text.len() } else { (text.len() + 1).saturating_sub(longest) };
         let mut begins = [false; 256];
         for first in self.0.iter().filter_map(|secret| secret.as_bytes().first()) {
             begins[usize::from(*first)] = true;
         }
-        let (mut masked, mut at) = (Vec::with_capacity(sure), 0);
-        while at < sure {
+        let (mut masked, mut at) = (Vec::with_capacity(safe_len), 0);
+        while at < safe_len {
             let rest = &text[at..];
             let secret = self.0.iter().filter(|_| begins[usize::from(rest[0])]);
             match secret.map(String::as_bytes).find(|secret| rest.starts_with(secret)) {

@@ -99,7 +99,7 @@ type ParsedOptions = BTreeMap<char, String>;
 /// A command's options: the letter of each long option, and the letters that take a value.
 type OptionSpec = (&'static [(&'static str, char)], &'static str);
 
-const ATTRIBUTE: OptionSpec = (
+const CRM_ATTRIBUTE_OPTIONS: OptionSpec = (
     &[
         ("promotion", 'p'),
         ("update", 'v'),
@@ -121,7 +121,7 @@ const ATTRIBUTE: OptionSpec = (
     ],
     "vNlntsd",
 );
-const UPDATER: OptionSpec = (
+const ATTRD_UPDATER_OPTIONS: OptionSpec = (
     &[
         ("name", 'n'),
         ("update", 'U'),
@@ -136,11 +136,11 @@ const UPDATER: OptionSpec = (
     ],
     "nUvBdNl",
 );
-const RESOURCE: OptionSpec = (
+const CRM_RESOURCE_OPTIONS: OptionSpec = (
     &[("meta", 'm'), ("get-parameter", 'g'), ("ban", 'B'), ("node", 'N'), ("quiet", 'Q'), ("resource", 'r')],
     "gNr",
 );
-const NODE: OptionSpec =
+const CRM_NODE_OPTIONS: OptionSpec =
     (&[("name", 'n'), ("cluster-id", 'i'), ("list", 'l'), ("partition", 'p'), ("quorum", 'q')], "");
 
 /// Parses a shim invocation.
@@ -156,11 +156,15 @@ pub fn ask(command: &str, args: &[String], by: &Caller) -> Result<ShimRequest, S
     };
     Ok(match command {
         "crm_attribute" | "crm_master" => {
-            return parse_crm_attribute(&parse_options(args, &ATTRIBUTE)?, command == "crm_master", by);
+            return parse_crm_attribute(
+                &parse_options(args, &CRM_ATTRIBUTE_OPTIONS)?,
+                command == "crm_master",
+                by,
+            );
         }
-        "attrd_updater" => return parse_attrd_updater(&parse_options(args, &UPDATER)?, by),
+        "attrd_updater" => return parse_attrd_updater(&parse_options(args, &ATTRD_UPDATER_OPTIONS)?, by),
         "crm_resource" => {
-            let given = parse_options(args, &RESOURCE)?;
+            let given = parse_options(args, &CRM_RESOURCE_OPTIONS)?;
             match given.get(&'g').map(String::as_str) {
                 Some("notify") => ShimRequest::Say("true".to_owned()),
                 None if given.contains_key(&'B') => {
@@ -172,7 +176,7 @@ pub fn ask(command: &str, args: &[String], by: &Caller) -> Result<ShimRequest, S
             }
         }
         "crm_node" => {
-            let given = parse_options(args, &NODE)?;
+            let given = parse_options(args, &CRM_NODE_OPTIONS)?;
             match ['n', 'q', 'i', 'l', 'p'].into_iter().find(|letter| given.contains_key(letter)) {
                 Some('n') => ShimRequest::Say(by.server.clone()),
                 Some('q') => ShimRequest::Say("1".to_owned()),

@@ -36,7 +36,7 @@ pub struct PartStatus {
 
 /// The components, in start order.
 fn components(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
-    let lives = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
+    let status_of = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
         // A node does not outlive its guard.
         ("guard", _) => (true, StartStats { since: guarded.since, took: Duration::ZERO, starts: 1 }),
         (_, None) => (false, StartStats::default()),
@@ -50,13 +50,13 @@ fn components(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
             .map_or((false, StartStats::default()), |child| (child.running, child.life.clone())),
     };
     let part = |StackResource { name, agent, description, .. }| {
-        let (running, life) = lives(&name);
-        let took_ms = u64::try_from(life.took.as_millis()).unwrap_or(u64::MAX);
+        let (running, stats) = status_of(&name);
+        let took_ms = u64::try_from(stats.took.as_millis()).unwrap_or(u64::MAX);
         PartStatus {
             running,
-            since: life.since,
+            since: stats.since,
             took_ms,
-            restarts: life.restarts(),
+            restarts: stats.restarts(),
             name,
             agent,
             description,

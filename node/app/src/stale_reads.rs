@@ -17,7 +17,7 @@ use tasuki_core::{
 use super::{App, AppError, status::current_report, wall_now};
 
 /// The detail of a resource whose stop is not in the registry.
-const STOPPED: &str = "stopped here, because the quorum was lost";
+const STOPPED_DETAIL: &str = "stopped here, because the quorum was lost";
 
 tokio::task_local! {
     static READ_CONTEXT: ReadContext;
@@ -87,7 +87,7 @@ fn mark_stopped(config: &GroupConfig, report: &mut GroupReport, since: WallTime)
             && reported.state != ResourceState::Offline
         {
             (reported.state, reported.detail, reported.since) =
-                (ResourceState::Offline, STOPPED.to_owned(), since);
+                (ResourceState::Offline, STOPPED_DETAIL.to_owned(), since);
             report.state = GroupState::Offline;
         }
     }

@@ -530,9 +530,10 @@ pub(super) fn unmet_requirement<'a>(
     name: &GroupName,
     entry: &GroupEntry,
 ) -> Option<(&'a ResourceName, &'a str)> {
-    let lack = &state.lacking.get(name)?.value;
-    let owner = entry.ownership.value.owner.as_ref().filter(|_| lack.epoch == entry.ownership.value.epoch)?;
-    Some((&lack.resource, lack.servers.get(owner)?.as_deref()?))
+    let missing = &state.lacking.get(name)?.value;
+    let owner =
+        entry.ownership.value.owner.as_ref().filter(|_| missing.epoch == entry.ownership.value.epoch)?;
+    Some((&missing.resource, missing.servers.get(owner)?.as_deref()?))
 }
 
 /// One group with its monitors.

@@ -12,11 +12,11 @@ use super::{
     monitors::{MonitorOnServer, MonitorStatus, aggregate_state},
 };
 
-const NAME: &str = "userw";
+const MONITOR_NAME: &str = "userw";
 
 /// Its status on every server; `None` if a configured monitor has the same name.
 pub(super) fn status(state: &State) -> Option<MonitorStatus> {
-    let name = MonitorName::new(NAME);
+    let name = MonitorName::new(MONITOR_NAME);
     let on_hang = state.settings.as_ref()?.value.on_hang;
     if state.monitors.contains_key(&name) {
         return None;
@@ -63,9 +63,9 @@ fn status_on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOnSe
 
 /// Refuses operations on the built-in monitor, which cannot be controlled.
 pub(super) fn refuse_built_in(state: &State, monitor: &MonitorName) -> Result<(), AppError> {
-    match monitor.as_str() == NAME && !state.monitors.contains_key(monitor) {
+    match monitor.as_str() == MONITOR_NAME && !state.monitors.contains_key(monitor) {
         true => Err(AppError::Invalid(format!(
-            "{NAME} is built into each server's guard: it cannot be suspended or tested. `on_hang` in [cluster] sets the action after a hang"
+            "{MONITOR_NAME} is built into each server's guard: it cannot be suspended or tested. `on_hang` in [cluster] sets the action after a hang"
         ))),
         false => Ok(()),
     }

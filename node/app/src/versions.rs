@@ -61,8 +61,8 @@ impl App {
         let config = config_at(&state, revision)?;
         let diff = diff_configs(&current_config(&state)?, &config, "now", &format!("revision {revision}"));
         let text = tasuki_config::to_toml(&config);
-        let supposed = PlanScenario { config: Some(config), ..PlanScenario::default() };
-        let plan = self.plan_forecast(by, &supposed).await?;
+        let scenario = PlanScenario { config: Some(config), ..PlanScenario::default() };
+        let plan = self.plan_forecast(by, &scenario).await?;
         let file = format!("revision {revision}");
         let push = self.config_push(by, &text, &file, !confirmed).await?;
         Ok(Rollback { diff, plan, push })

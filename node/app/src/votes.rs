@@ -25,7 +25,7 @@ use super::{
 };
 
 /// The maximum number of files in one check.
-const MOST: usize = 16;
+const MAX_FILES: usize = 16;
 
 /// One server's block in a voting file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,8 +171,11 @@ impl App {
         if !by.is_server() && paths.iter().any(|path| !configured.contains(path)) {
             by.must_be(Role::Admin)?;
         }
-        if paths.len() > MOST {
-            return Err(AppError::Invalid(format!("{} files at once; name at most {MOST}", paths.len())));
+        if paths.len() > MAX_FILES {
+            return Err(AppError::Invalid(format!(
+                "{} files at once; name at most {MAX_FILES}",
+                paths.len()
+            )));
         }
         let paths = if paths.is_empty() { &configured[..] } else { paths };
         let here = self.node.status();

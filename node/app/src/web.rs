@@ -12,9 +12,9 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 
 use super::{App, AppError, Caller, Role, error::Exit, wall_after, wall_now};
 
-const GOOD_FOR: Duration = Duration::from_secs(5 * 60);
+const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
 /// The maximum number of unused links; the oldest is dropped.
-const MOST: usize = 200;
+const MAX_UNUSED_LINKS: usize = 200;
 
 /// A login link, with the fingerprint that authenticates the server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,9 +76,9 @@ impl LoginLinks {
 
     fn issue_link(&self, by: &Caller, key: Option<Fingerprint>) -> WebLink {
         let token = format!("{:032x}", rand::random::<u128>());
-        let until = wall_after(GOOD_FOR);
+        let until = wall_after(LINK_LIFETIME);
         let mut waiting = self.pending();
-        if waiting.len() >= MOST
+        if waiting.len() >= MAX_UNUSED_LINKS
             && let Some(oldest) =
                 waiting.iter().min_by_key(|(_, login)| login.expires_at).map(|(token, _)| token.clone())
         {
@@ -164,8 +164,8 @@ mod tests {
     fn the_oldest_link_goes_for_a_new_one() {
         let links = LoginLinks::new(String::new(), String::new);
         let mei = Caller { name: "mei".into(), role: Role::Viewer };
-        let all: Vec<WebLink> = (0..MOST + 5).map(|_| links.issue_link(&mei, None)).collect();
-        assert_eq!(links.pending().len(), MOST);
+        let all: Vec<WebLink> = (0..MAX_UNUSED_LINKS + 5).map(|_| links.issue_link(&mei, None)).collect();
+        assert_eq!(links.pending().len(), MAX_UNUSED_LINKS);
         assert!(links.expects(all.last().unwrap().link.trim_start_matches("/login/")).is_some());
     }
 }

@@ -202,7 +202,7 @@ async fn list(context: &Context) -> Result<(), AppError> {
 }
 
 /// Number of fingerprint digits shown.
-const SHOWN: usize = 16;
+const FINGERPRINT_DIGITS: usize = 16;
 
 fn row(one: &Certificate) -> Vec<Cell> {
     let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
@@ -223,7 +223,7 @@ fn row(one: &Certificate) -> Vec<Cell> {
         time(one.since).into(),
         time(one.until).into(),
         one.by.as_str().into(),
-        key.get(..SHOWN).unwrap_or(key).into(),
+        key.get(..FINGERPRINT_DIGITS).unwrap_or(key).into(),
     ]
 }
 

@@ -11,14 +11,16 @@ use tokio::time::timeout;
 use super::{Context, output::Style};
 
 /// Shorter than the usual timeout of monitoring systems, so that they get a reason instead.
-const WITHIN: Duration = Duration::from_secs(8);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
-    let asked = timeout(WITHIN, async { context.connect().await?.cluster_status().await });
+    let asked = timeout(CHECK_TIMEOUT, async { context.connect().await?.cluster_status().await });
     let health = match asked.await {
         Ok(Ok(status)) => tasuki_render::health(&status, context.out.json),
         Ok(Err(error)) => Health::only(HealthLevel::Critical, format!("{error} ({})", error.code())),
-        Err(_) => Health::only(HealthLevel::Critical, format!("the node did not answer within {WITHIN:?}")),
+        Err(_) => {
+            Health::only(HealthLevel::Critical, format!("the node did not answer within {CHECK_TIMEOUT:?}"))
+        }
     };
     context.out.line(&health, |health| line(health, context.out.color))?;
     Ok(ExitCode::from(health.level as u8))

@@ -222,13 +222,13 @@ fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppErr
 }
 
 /// Creates a cluster offline. The identity is created first, because that step refuses a data directory that
-/// is in use. `besides` are further addresses for the server's certificate.
+/// is in use. `extra_addresses` are further addresses for the server's certificate.
 pub(super) fn bootstrap_cluster(
     context: &Context,
     loaded: &Loaded,
     file: &Path,
     server: ServerName,
-    besides: Vec<IpAddr>,
+    extra_addresses: Vec<IpAddr>,
 ) -> Result<(), AppError> {
     let text = Origin::unmark(&loaded.to_push());
     let config = loaded.config.clone();
@@ -240,7 +240,7 @@ pub(super) fn bootstrap_cluster(
     };
     let data = &context.options.data;
     ensure_blank(&config.settings.votes.files)?;
-    let mut addresses: Vec<_> = entry.addresses.values().copied().chain(besides).collect();
+    let mut addresses: Vec<_> = entry.addresses.values().copied().chain(extra_addresses).collect();
     addresses.sort();
     addresses.dedup();
     let identity = tasuki_identity::create_cluster(data, &config.settings.name, &server, &addresses)?;

@@ -31,7 +31,7 @@ _tasuki_names() {
 }
 
 "#;
-const ZSH_TYPED: &str = r#"_tasuki() {
+const ZSH_SAVE_WORDS: &str = r#"_tasuki() {
     local -a _tasuki_typed=("${(@)words[1,CURRENT]}")
 "#;
 
@@ -58,7 +58,7 @@ fn add_name_completion(shell: Shell, script: &str) -> String {
         // Options that take a free-form value end in `-r`.
         Shell::Fish => script.replace(" -r\n", " -r -a '(__fish_tasuki_names)'\n") + FISH,
         Shell::Zsh => script
-            .replacen("_tasuki() {\n", ZSH_TYPED, 1)
+            .replacen("_tasuki() {\n", ZSH_SAVE_WORDS, 1)
             .replace(":_default'", ":_tasuki_names'")
             .replacen("if [ \"$funcstack[1]\"", &(ZSH.to_owned() + "if [ \"$funcstack[1]\""), 1),
         _ => script.to_owned(),

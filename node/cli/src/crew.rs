@@ -64,10 +64,10 @@ fn render_changes(before: &[Claimant], now: &[Claimant], color: bool) -> String 
         let line = format!("{}  {}  {}", style.paint(label, color), program.server, program.says);
         line.trim_end().to_owned()
     };
-    let went = before.iter().filter(|program| !now.contains(program));
-    let came = now.iter().filter(|program| !before.contains(program));
-    let lines = went.map(|program| line("went", Style::Warn, program));
-    lines.chain(came.map(|program| line("came", Style::Good, program))).collect::<Vec<_>>().join("\n")
+    let left = before.iter().filter(|program| !now.contains(program));
+    let joined = now.iter().filter(|program| !before.contains(program));
+    let lines = left.map(|program| line("went", Style::Warn, program));
+    lines.chain(joined.map(|program| line("came", Style::Good, program))).collect::<Vec<_>>().join("\n")
 }
 
 fn render_list(crews: &[LockOrCrew], color: bool) -> String {

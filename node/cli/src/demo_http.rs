@@ -15,7 +15,7 @@ use super::args::DemoHttpArgs;
 /// Read and write timeout per client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request line and headers longer than this are cut off.
-const REQUEST: usize = 8 * 1024;
+const MAX_REQUEST_BYTES: usize = 8 * 1024;
 
 /// Serves until it is killed.
 pub(super) fn serve(arguments: &DemoHttpArgs) -> Result<(), AppError> {
@@ -76,7 +76,7 @@ fn reply(mut client: TcpStream, answer: &str) -> io::Result<()> {
     client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     let mut seen = Vec::with_capacity(512);
     let mut buffer = [0; 512];
-    while !seen.windows(4).any(|end| end == b"\r\n\r\n") && seen.len() < REQUEST {
+    while !seen.windows(4).any(|end| end == b"\r\n\r\n") && seen.len() < MAX_REQUEST_BYTES {
         match client.read(&mut buffer)? {
             0 => break,
             count => seen.extend_from_slice(&buffer[..count]),

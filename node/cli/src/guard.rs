@@ -16,8 +16,8 @@ use tasuki_system::{
 
 use super::args::{GuardArgs, Options};
 
-const DEFAULT_DATA: &str = "/var/lib/tasuki";
-const DEFAULT_RUN: &str = "/run/tasuki";
+const DEFAULT_DATA_DIR: &str = "/var/lib/tasuki";
+const DEFAULT_RUN_DIR: &str = "/run/tasuki";
 
 /// The runtime directory. A non-default data directory gets its own, so that several servers on one machine
 /// do not collide.
@@ -25,7 +25,7 @@ const DEFAULT_RUN: &str = "/run/tasuki";
 pub fn run_folder(data: &Path, given: Option<&Path>) -> PathBuf {
     match given {
         Some(run) => run.to_owned(),
-        None if data == Path::new(DEFAULT_DATA) => PathBuf::from(DEFAULT_RUN),
+        None if data == Path::new(DEFAULT_DATA_DIR) => PathBuf::from(DEFAULT_RUN_DIR),
         None => data.join("run"),
     }
 }

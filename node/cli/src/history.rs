@@ -33,9 +33,9 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     let shown = limit.unwrap_or(if since.is_some() { HISTORY_LIMIT } else { HISTORY_SHOWN });
     // Scripts that read the table get every change in its stored wording.
-    let people = !context.out.json && io::stdout().is_terminal();
+    let interactive = !context.out.json && io::stdout().is_terminal();
     // Changes that are hidden on a terminal do not count towards the limit.
-    let asked = if people || since.is_some() { HISTORY_LIMIT } else { shown };
+    let asked = if interactive || since.is_some() { HISTORY_LIMIT } else { shown };
     let mut changes = context.connect().await?.registry_history(String::new(), Some(asked), name).await?;
     let now = wall_now();
     if let Some(since) = &since {
@@ -45,13 +45,13 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
         }
         changes.retain(|change| since.covers(change.at, now));
     }
-    if people {
+    if interactive {
         changes.retain(|change| !stored_text::is_passing(change));
     }
     changes.drain(..changes.len().saturating_sub(shown));
     context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
         true => "no changes".to_owned(),
-        false if people => render(changes, context.out.color),
+        false if interactive => render(changes, context.out.color),
         false => render_changes(changes, context.out.color),
     })
 }

@@ -36,7 +36,7 @@ Examples:
 /// The code with which a node refuses a claim that has ended.
 const CLAIM_ENDED: &str = "TSK-1852";
 /// The shortest interval between two renewals.
-const SOONEST: Duration = Duration::from_millis(5);
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// `tasuki lock …`
 #[derive(Debug, Args)]
@@ -153,8 +153,9 @@ async fn run(
     // A message of the stream can be arbitrarily old when it is read. It may extend the deadline only where the guard
     // enforces the real one, or where the node is too old to offer anything else.
     let by_request = guarded == Some(false);
-    let next_renewal =
-        |deadline: Timestamp| renew(client, &held.claim, (deadline.since(clock::now()) / 4).max(SOONEST));
+    let next_renewal = |deadline: Timestamp| {
+        renew(client, &held.claim, (deadline.since(clock::now()) / 4).max(MIN_RENEWAL_INTERVAL))
+    };
     let mut renewal = pin!(next_renewal(deadline));
 
     // On a terminal the command gets these signals too, and decides how to react.

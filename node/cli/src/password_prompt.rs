@@ -8,7 +8,7 @@ use tasuki_app::AppError;
 use super::output::Output;
 
 /// Maximum length of a piped password, in bytes.
-const LONGEST: u64 = 4096;
+const MAX_PASSWORD_BYTES: u64 = 4096;
 
 /// Disables terminal echo until it is dropped.
 struct NoEchoGuard(Termios);
@@ -39,7 +39,7 @@ pub(super) fn read_secret(out: &Output, what: &str) -> Result<String, AppError> 
     let unreadable = |error: io::Error| AppError::Failed(format!("the password cannot be read: {error}"));
     if !io::stdin().is_terminal() {
         let mut line = String::new();
-        io::stdin().lock().take(LONGEST).read_line(&mut line).map_err(unreadable)?;
+        io::stdin().lock().take(MAX_PASSWORD_BYTES).read_line(&mut line).map_err(unreadable)?;
         return Ok(line.trim_end_matches(['\n', '\r']).to_owned());
     }
     let ask = |question: &str| -> Result<String, AppError> {

@@ -129,12 +129,12 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
         };
         return context.out.show(&rows, |rows| matrix(rows, context.out.color));
     }
-    let supposed = build_scenario(context, &arguments)?;
+    let scenario = build_scenario(context, &arguments)?;
     let plan = match &snapshot {
-        Some(snapshot) => plan::forecast(snapshot, &supposed, OFFLINE_AUTHOR)?,
+        Some(snapshot) => plan::forecast(snapshot, &scenario, OFFLINE_AUTHOR)?,
         None => {
             let file = arguments.apply.as_deref().unwrap_or(Path::new("")).display().to_string();
-            context.connect().await?.plan_forecast(supposed, file).await?
+            context.connect().await?.plan_forecast(scenario, file).await?
         }
     };
     context.out.show(&plan, |plan| steps(plan, context.out.color))

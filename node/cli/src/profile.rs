@@ -101,10 +101,10 @@ fn verify(context: &Context) -> Result<(), AppError> {
     let data = &context.options.data;
     let identity = Identity::load(data)?;
     let local = LocalRegistry::open(data, identity.server(), wall_now())?;
-    let place = local.place().display().to_string();
-    let of_local = local.profile().map(|text| SignedProfile::check(&identity, &text, &place)).transpose();
-    let copy = |place: String, found: Result<Option<SignedProfile>, ProfileError>| ProfileCopy {
-        place,
+    let location = local.place().display().to_string();
+    let of_local = local.profile().map(|text| SignedProfile::check(&identity, &text, &location)).transpose();
+    let copy = |location: String, found: Result<Option<SignedProfile>, ProfileError>| ProfileCopy {
+        place: location,
         sequence: found.as_ref().ok().and_then(|one| Some(one.as_ref()?.profile().sequence.0)),
         error: match found {
             Ok(Some(_)) => None,
@@ -114,7 +114,7 @@ fn verify(context: &Context) -> Result<(), AppError> {
     };
     let copies = [
         copy(profile_file(data).display().to_string(), SignedProfile::load(&identity, data)),
-        copy(place, of_local),
+        copy(location, of_local),
     ];
     let rows = |copies: &[ProfileCopy; 2]| {
         let row = |one: &ProfileCopy| {

@@ -148,12 +148,12 @@ fn join_names(names: &[ServerName]) -> String {
 fn render_plan(plan: &Plan, color: bool) -> String {
     let Plan { cluster, server, by_backup, revision, last_entry, given_up, witnesses, answer, groups, disks } =
         plan;
-    let (whose, after) = match by_backup {
+    let (source, after) = match by_backup {
         true => ("the backup's state".to_owned(), "All changes"),
         false => (format!("the state on {server}"), "Changes and writes by the other servers"),
     };
     let mut text = format!(
-        "Cluster {cluster} continues with {server} alone, from {whose} at {last_entry} (revision {revision}).\n\
+        "Cluster {cluster} continues with {server} alone, from {source} at {last_entry} (revision {revision}).\n\
          {after} after that time are lost.\n\n"
     );
     if !given_up.is_empty() {

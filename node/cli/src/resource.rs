@@ -33,9 +33,9 @@ use super::{
 };
 
 /// Polling interval of `log --follow`.
-const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// Overlap between polls in milliseconds, to allow for clock skew.
-const CLOCKS_APART: u64 = 2000;
+const CLOCK_SKEW_MARGIN_MS: u64 = 2000;
 
 /// `tasuki resource …`
 #[derive(Debug, Subcommand)]
@@ -309,11 +309,11 @@ async fn log(
         if let Some(last) = lines.last() {
             // Overlap the polls, to catch lines with the same timestamp or from a server whose clock is
             // slightly behind.
-            asked.since = WallTime(last.at.0.saturating_sub(CLOCKS_APART));
+            asked.since = WallTime(last.at.0.saturating_sub(CLOCK_SKEW_MARGIN_MS));
             seen = lines;
         }
         asked.lines = Some(usize::MAX);
-        tokio::time::sleep(FOLLOW_EVERY).await;
+        tokio::time::sleep(FOLLOW_INTERVAL).await;
         lines = ask(&asked).await?.lines;
     }
 }

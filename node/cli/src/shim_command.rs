@@ -18,7 +18,7 @@ use tasuki_rpc::client::Client;
 use super::{Context, output::exactly};
 
 /// The exit code that agents read as "no such object".
-const NONE: u8 = 105;
+const EXIT_NO_SUCH_OBJECT: u8 = 105;
 
 pub(super) async fn perform(context: &Context, command: &str, args: &[String]) -> Result<ExitCode, AppError> {
     let env_var = |name: &str| env::var(name).unwrap_or_default();
@@ -59,7 +59,7 @@ pub(super) async fn perform(context: &Context, command: &str, args: &[String]) -
             Some(shim::servers(what, &servers(&status), &by))
         }
     };
-    let Some(output) = output else { return Ok(ExitCode::from(NONE)) };
+    let Some(output) = output else { return Ok(ExitCode::from(EXIT_NO_SUCH_OBJECT)) };
     exactly(&output)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -32,7 +32,7 @@ use super::{
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Upper bound from a node's exit until its guard's exit is visible.
-const GUARD_ENDS: Duration = Duration::from_secs(2);
+const GUARD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The target of a shutdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,10 +155,10 @@ impl ShutdownWatch {
                 // Wait until the guard's parent has reaped it: until then, a service manager would treat the
                 // next start as redundant.
                 Some(guard) => match stat(guard.pid).filter(|now| now.id == guard) {
-                    Some(now) => now.ended && silent > GUARD_ENDS,
+                    Some(now) => now.ended && silent > GUARD_EXIT_TIMEOUT,
                     None => true,
                 },
-                None => !stops && silent > GUARD_ENDS,
+                None => !stops && silent > GUARD_EXIT_TIMEOUT,
             }
     }
 

@@ -38,8 +38,8 @@ impl ServerDrain {
         server: ServerName,
         force: bool,
     ) -> Result<Self, AppError> {
-        let stays = unmovable_groups(context, &server).await?;
-        Ok(Self { server, force, unmovable: stays })
+        let unmovable = unmovable_groups(context, &server).await?;
+        Ok(Self { server, force, unmovable })
     }
 
     /// Puts the server on standby, and waits as `waiting` specifies.
@@ -50,8 +50,8 @@ impl ServerDrain {
         because: String,
         waiting: WaitOptions,
     ) -> Result<ExitCode, AppError> {
-        let Self { server, force, unmovable: stays } = self;
-        for group in stays {
+        let Self { server, force, unmovable } = self;
+        for group in unmovable {
             context.out.say(&if *force {
                 format!("{group} stops: it, or a group that must run with it, can run nowhere else now")
             } else {
@@ -131,8 +131,8 @@ fn groups_on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterato
 async fn unmovable_groups(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
     let client = context.connect().await?;
     let now = client.cluster_status().await?;
-    let supposed = PlanScenario { standby: vec![server.clone()], ..PlanScenario::default() };
-    let plan = client.plan_forecast(supposed, String::new()).await?;
+    let scenario = PlanScenario { standby: vec![server.clone()], ..PlanScenario::default() };
+    let plan = client.plan_forecast(scenario, String::new()).await?;
     let leaves = |plan: &Plan, group: &GroupName| {
         plan.steps.iter().any(|step| {
             step.kind == "release"
@@ -140,6 +140,6 @@ async fn unmovable_groups(context: &Context, server: &ServerName) -> Result<BTre
                 && step.server.as_ref() == Some(server)
         })
     };
-    let stays = groups_on(&now, server).filter(|group| !group.releasing && !leaves(&plan, &group.name));
-    Ok(stays.map(|group| group.name.clone()).collect())
+    let unmovable = groups_on(&now, server).filter(|group| !group.releasing && !leaves(&plan, &group.name));
+    Ok(unmovable.map(|group| group.name.clone()).collect())
 }

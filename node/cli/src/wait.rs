@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::Context;
 
 /// The exit code after Ctrl-C.
-const INTERRUPTED: u8 = 130;
+const EXIT_INTERRUPTED: u8 = 130;
 
 /// Waits until the group reaches its goal or fails to, the limit passes, or Ctrl-C is pressed.
 pub(super) async fn wait_for_group(
@@ -37,7 +37,7 @@ pub(super) async fn wait_for_group(
 
 /// The exit code of an interrupted wait.
 pub(super) fn interrupted() -> ExitCode {
-    ExitCode::from(INTERRUPTED)
+    ExitCode::from(EXIT_INTERRUPTED)
 }
 
 /// Like [`wait_for_group`] for several groups. After Ctrl-C it prints `hint` and returns `None`.

@@ -146,7 +146,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     let runtime = runtime.map_err(|error| AppError::Failed(format!("cannot start: {error}")))?;
     let watched = async {
         let stop_listener = StopListener::open(&id)?;
-        let looking = async {
+        let probe_loop = async {
             let mut bad = 0;
             loop {
                 let next = Instant::now() + Duration::from_secs(interval.into());
@@ -172,7 +172,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
             }
         };
         tokio::select! {
-            error = looking => Err(error),
+            error = probe_loop => Err(error),
             // Keep the connection open: `--stop` detects the exit when it closes.
             who = stop_listener.accept_trusted() => { std::mem::forget(who); Ok(()) }
         }

@@ -176,14 +176,14 @@ fn assemble_votes(
     files: Vec<PathBuf>,
     servers: &BTreeMap<ServerName, ServerConfig>,
 ) -> Votes {
-    let unsaid = default_tie_break(servers, &files);
+    let default_rule = default_tie_break(servers, &files);
     let Some(votes) = votes else {
-        return Votes { tie_break: unsaid, files, disk_timeout: DEFAULT_DISK_TIMEOUT };
+        return Votes { tie_break: default_rule, files, disk_timeout: DEFAULT_DISK_TIMEOUT };
     };
     let register = servers.iter().find(|(_, server)| !server.role.may_vote());
     let addresses = votes.addresses.into_iter().map(Spanned::into_inner).collect();
     let tie_break = match votes.tie_break.map(Spanned::into_inner) {
-        None => unsaid,
+        None => default_rule,
         Some(TieBreakKeyword::None) => TieBreak::None,
         Some(TieBreakKeyword::Witness) => {
             register.map_or(TieBreak::None, |(witness, _)| TieBreak::Witness { witness: witness.clone() })
@@ -318,7 +318,7 @@ fn assemble_monitor(monitor: MonitorDraft, targets: &Targets<'_>) -> Option<Moni
     let recovery = monitor.recovery?;
     let target = recovery.target.into_inner();
     let target = match target.as_str() {
-        CLUSTER => RecoveryTarget::Cluster,
+        CLUSTER_TARGET => RecoveryTarget::Cluster,
         name if targets.groups.contains_key(&GroupName::new(name)) => RecoveryTarget::Group(name.into()),
         name => RecoveryTarget::Resource(name.into()),
     };
@@ -343,7 +343,7 @@ fn assemble_monitor(monitor: MonitorDraft, targets: &Targets<'_>) -> Option<Moni
 }
 
 /// The target of a recovery that means every group of a server.
-pub(crate) const CLUSTER: &str = "cluster";
+pub(crate) const CLUSTER_TARGET: &str = "cluster";
 
 fn assemble_group(
     group: GroupDraft,

@@ -11,17 +11,17 @@ pub struct Handover {
 }
 
 /// The subcommands that start a service in most service managers.
-const STARTS: &[&str] = &["start", "restart", "force-restart", "condrestart", "try-restart"];
+const START_SUBCOMMANDS: &[&str] = &["start", "restart", "force-restart", "condrestart", "try-restart"];
 
 /// Clients of service managers: the program, its subcommands that start something, and the manager's name.
-const MANAGERS: &[(&str, &[&str], &str)] = &[
+const SERVICE_MANAGERS: &[(&str, &[&str], &str)] = &[
     ("systemctl", &["start", "restart", "try-restart", "reload-or-restart", "isolate", "enable"], "systemd"),
     ("systemd-run", &[], "systemd"),
-    ("service", STARTS, "the init system"),
-    ("rc-service", STARTS, "the init system"),
-    ("invoke-rc.d", STARTS, "the init system"),
-    ("initctl", STARTS, "the init system"),
-    ("pg_ctlcluster", STARTS, "systemd"),
+    ("service", START_SUBCOMMANDS, "the init system"),
+    ("rc-service", START_SUBCOMMANDS, "the init system"),
+    ("invoke-rc.d", START_SUBCOMMANDS, "the init system"),
+    ("initctl", START_SUBCOMMANDS, "the init system"),
+    ("pg_ctlcluster", START_SUBCOMMANDS, "systemd"),
     ("supervisorctl", &["start", "restart", "update", "add"], "supervisord"),
     ("sv", &["start", "restart", "up"], "runit"),
     ("docker", &["run", "start", "restart", "up"], "the container engine"),
@@ -40,7 +40,7 @@ const NON_STARTING_SUBCOMMANDS: &[&str] = &[
 ];
 
 /// Options that keep the program in the caller's cgroup.
-const STAYS_HERE: &[&str] = &["--skip-systemctl-redirect", "--cgroups=split", "--cgroups=disabled"];
+const KEEP_CGROUP_OPTIONS: &[&str] = &["--skip-systemctl-redirect", "--cgroups=split", "--cgroups=disabled"];
 
 /// Programs that run another program: their short options that take a value, and the number of arguments
 /// before the wrapped program.
@@ -65,7 +65,7 @@ const WRAPPERS: &[(&str, &str, usize)] = &[
 const SHELLS: &[&str] = &["sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser"];
 
 /// Shell keywords that can precede a command.
-const BEFORE_COMMANDS: &[&str] = &["if", "then", "else", "elif", "while", "until", "do", "!", "{"];
+const COMMAND_PREFIX_KEYWORDS: &[&str] = &["if", "then", "else", "elif", "while", "until", "do", "!", "{"];
 
 /// Detects a handover from the command's words, also inside `sh -c '…'` and after wrappers such as `sudo` and
 /// `env`. Reports only certain cases.
@@ -77,7 +77,7 @@ pub fn hands_over(command: &[String]) -> Option<Handover> {
 
 fn find_handover(argv: &[&str]) -> Option<Handover> {
     let (program, arguments) = argv.split_first()?;
-    if BEFORE_COMMANDS.contains(program) || is_assignment(program) {
+    if COMMAND_PREFIX_KEYWORDS.contains(program) || is_assignment(program) {
         return find_handover(arguments);
     }
     let name = program.rsplit('/').next().unwrap_or_default();
@@ -89,13 +89,14 @@ fn find_handover(argv: &[&str]) -> Option<Handover> {
     if let Some((_, valued, positions)) = WRAPPERS.iter().find(|(wrapper, ..)| *wrapper == name) {
         return find_handover(skip_options(arguments, valued).get(*positions..)?);
     }
-    let is_script = program.contains("/init.d/") && arguments.first().is_some_and(|arg| STARTS.contains(arg));
+    let is_script =
+        program.contains("/init.d/") && arguments.first().is_some_and(|arg| START_SUBCOMMANDS.contains(arg));
     if is_script {
         let command = format!("{program} {}", arguments[0]);
         return Some(Handover { command, to: "the init system" });
     }
-    let (_, begins, to) = MANAGERS.iter().find(|(manager, ..)| *manager == name)?;
-    if arguments.iter().any(|arg| STAYS_HERE.contains(arg)) {
+    let (_, begins, to) = SERVICE_MANAGERS.iter().find(|(manager, ..)| *manager == name)?;
+    if arguments.iter().any(|arg| KEEP_CGROUP_OPTIONS.contains(arg)) {
         return None;
     }
     let found = arguments

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 /// The kernel reads no more bytes than this.
-const MOST: u64 = 256;
+const MAX_SHEBANG_BYTES: u64 = 256;
 
 /// Why a program cannot be run, with what to do.
 pub(crate) struct ProgramError {
@@ -15,7 +15,7 @@ pub(crate) struct ProgramError {
 pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), ProgramError> {
     let mut begin = Vec::new();
     // An unreadable executable is a binary, or another user's script.
-    let read = File::open(script).and_then(|file| file.take(MOST).read_to_end(&mut begin));
+    let read = File::open(script).and_then(|file| file.take(MAX_SHEBANG_BYTES).read_to_end(&mut begin));
     if read.is_err() {
         return Ok(());
     }

@@ -100,7 +100,7 @@ impl Loaded {
 }
 
 /// In bytes; far more than a configuration of 32 servers needs.
-const LARGEST_FILE: u64 = 4 * 1024 * 1024;
+const MAX_FILE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Reads a configuration file. Relative paths of scripts and directories are resolved against the file's
 /// directory, so that they mean the same on every server. [`Loaded::check_scripts`] checks that the scripts
@@ -120,7 +120,7 @@ pub fn load_alone(path: impl AsRef<Path>, server: &str) -> Result<Loaded, Config
     load_with(path.as_ref(), |text| single_server::complete(&text, server))
 }
 
-fn load_with(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
+fn load_with(path: &Path, preprocess: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
     let name = path.display().to_string();
     let refuse = |found: String, remedy: &str| {
         let message = "the configuration file cannot be read";
@@ -129,7 +129,7 @@ fn load_with(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded
         ))
     };
     match fs::metadata(path) {
-        Ok(meta) if meta.len() > LARGEST_FILE => {
+        Ok(meta) if meta.len() > MAX_FILE_BYTES => {
             return refuse(
                 format!("{} bytes", meta.len()),
                 "give the path of the cluster's configuration file (TOML, at most 4 MiB)",
@@ -148,7 +148,7 @@ fn load_with(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded
         }
         Err(error) => return refuse(error.to_string(), "check the path and the file's permissions"),
     };
-    let mut loaded = parse(&means(text), &name)?;
+    let mut loaded = parse(&preprocess(text), &name)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if let Ok(dir) = dir.canonicalize() {
         scripts::make_absolute(&mut loaded.config, &dir);

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use tasuki_core::ids::{Lineage, Revision};
 
-const BEGIN: &str = "# Revision ";
-const WHY: &str = "keep this line, and a push of this file undoes nobody else's change";
+const LINE_PREFIX: &str = "# Revision ";
+const KEEP_LINE_NOTE: &str = "keep this line, and a push of this file undoes nobody else's change";
 
 /// The base revision of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl Origin {
     /// The comment line. Its length is constant, so that it can be updated in place.
     #[must_use]
     pub fn line(&self) -> String {
-        format!("{BEGIN}{:08} of {}: {WHY}", self.revision.0, self.lineage)
+        format!("{LINE_PREFIX}{:08} of {}: {KEEP_LINE_NOTE}", self.revision.0, self.lineage)
     }
 
     /// The text with its origin line replaced by this one, or with this one prepended.
@@ -62,7 +62,7 @@ fn find_origin(text: &str) -> Option<(Range<usize>, Origin)> {
 }
 
 fn parse_line(line: &str) -> Option<Origin> {
-    let (revision, rest) = line.strip_prefix(BEGIN)?.split_once(" of ")?;
+    let (revision, rest) = line.strip_prefix(LINE_PREFIX)?.split_once(" of ")?;
     let lineage = rest.split(':').next()?.trim();
     let revision = Revision(revision.trim().parse().ok()?);
     (!lineage.is_empty()).then(|| Origin { revision, lineage: Lineage::new(lineage) })

@@ -9,7 +9,7 @@ use tasuki_core::config::{ClusterConfig, WEB_GROUP};
 use toml::de::DeTable;
 
 use crate::{
-    edit::MEMBER,
+    edit::MEMBER_HEADER,
     layout::{Edit, Layout, Value, apply, value_end},
     parse_unnumbered,
     write::{Item, TomlSection, to_sections},
@@ -18,7 +18,7 @@ use crate::{
 /// The longest text that is stored, in bytes.
 pub const MOST_KEPT: usize = 64 * 1024;
 
-const GROUP: &str = "[[group]]";
+const GROUP_HEADER: &str = "[[group]]";
 
 /// Edits a text that parses as `from` so that it parses as `to`; `None` if there is no simple edit.
 #[must_use]
@@ -32,8 +32,8 @@ pub fn rewrite(text: &str, from: &ClusterConfig, to: &ClusterConfig) -> Option<S
     // First try to keep the formatting of a command whose program changed.
     [true, false].into_iter().find_map(|spelling| {
         let changed = apply(text, edits(text, from, to, spelling)?)?;
-        let means = parse_unnumbered(&changed, "", from).ok()?.config;
-        (means == *to).then_some(changed)
+        let reparsed = parse_unnumbered(&changed, "", from).ok()?.config;
+        (reparsed == *to).then_some(changed)
     })
 }
 
@@ -49,22 +49,22 @@ struct Id {
 
 fn sections_by_id(config: &ClusterConfig) -> Vec<(Id, TomlSection)> {
     let (mut group, mut nameless) = (String::new(), 0);
-    let mut id = |sheet: &TomlSection| {
-        let name = match &sheet.name {
-            _ if !sheet.header.starts_with("[[") => String::new(),
+    let mut id = |section: &TomlSection| {
+        let name = match &section.name {
+            _ if !section.header.starts_with("[[") => String::new(),
             name if name.is_empty() => {
                 nameless += 1;
                 nameless.to_string()
             }
             name => name.clone(),
         };
-        if sheet.header == GROUP {
+        if section.header == GROUP_HEADER {
             group.clone_from(&name);
         }
-        let group = if sheet.header == MEMBER { group.clone() } else { String::new() };
-        Id { header: sheet.header, group, name }
+        let group = if section.header == MEMBER_HEADER { group.clone() } else { String::new() };
+        Id { header: section.header, group, name }
     };
-    to_sections(config).into_iter().map(|sheet| (id(&sheet), sheet)).collect()
+    to_sections(config).into_iter().map(|section| (id(&section), section)).collect()
 }
 
 fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -> Option<Vec<Edit>> {
@@ -73,7 +73,7 @@ fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -
     let (mut before, mut after) = (sections_by_id(from), sections_by_id(to));
     // The group that `[web]` creates has no section of its own.
     if root.get_ref().contains_key("web") {
-        let is_made = |id: &Id| id.group == WEB_GROUP || (id.header == GROUP && id.name == WEB_GROUP);
+        let is_made = |id: &Id| id.group == WEB_GROUP || (id.header == GROUP_HEADER && id.name == WEB_GROUP);
         before.retain(|(id, _)| !is_made(id));
         after.retain(|(id, _)| !is_made(id));
     }

@@ -4,7 +4,8 @@ use toml::de::{DeTable, DeValue};
 
 use crate::write::text::quoted;
 
-const WHY: &str = "# A single server, not reachable from the network; `tasuki single open` changes that.";
+const SINGLE_SERVER_COMMENT: &str =
+    "# A single server, not reachable from the network; `tasuki single open` changes that.";
 
 /// Adds what the text omits: the server, its loopback network, and the servers of each group. Invalid TOML is
 /// returned unchanged, for the parser to report.
@@ -21,7 +22,7 @@ pub(crate) fn complete(text: &str, server: &str) -> String {
     }
     if !["network", "server", "heartbeat"].into_iter().any(has) {
         completed += &format!(
-            "\n{WHY}\n[[network]]\nname = \"local\"\nsubnet = \"127.0.0.0/8\"\nuse = \"interconnect\"\n\n\
+            "\n{SINGLE_SERVER_COMMENT}\n[[network]]\nname = \"local\"\nsubnet = \"127.0.0.0/8\"\nuse = \"interconnect\"\n\n\
              [[server]]\nname = {server}\naddresses = {{ local = \"127.0.0.1\" }}\n\n\
              [[heartbeat]]\nkind = \"lan\"\nnetwork = \"local\"\n"
         );

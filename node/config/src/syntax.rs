@@ -12,7 +12,7 @@ use crate::{
 const DUPLICATE_KEY: &str = "duplicate key";
 
 /// The sections of which there may be several.
-const LISTS: [&str; 11] = [
+const REPEATABLE_SECTIONS: [&str; 11] = [
     "fence",
     "group",
     "group.resource",
@@ -39,7 +39,7 @@ pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
             continue;
         }
         lines.insert(line);
-        let (code, slip) = if error.message() == DUPLICATE_KEY {
+        let (code, hint) = if error.message() == DUPLICATE_KEY {
             let list = list_in_single_brackets(reading, &span);
             // The section reader reports this once for all of them.
             if whole && list.is_some() {
@@ -49,8 +49,8 @@ pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
         } else {
             (Code::Syntax, syntax_hint(reading, &span, error.message()))
         };
-        let mut problem = reading.problem(code, &slip.span, slip.message).remedy(slip.remedy);
-        problem.found = slip.found;
+        let mut problem = reading.problem(code, &hint.span, hint.message).remedy(hint.remedy);
+        problem.found = hint.found;
         reading.add(problem);
     }
     whole
@@ -66,7 +66,7 @@ struct SyntaxHint {
 fn list_in_single_brackets<'a>(reading: &'a Reading, span: &Span) -> Option<&'a str> {
     let (_, line) = reading.source.whole_line(span);
     let name = line.trim_start().strip_prefix('[')?.split(']').next()?.trim();
-    LISTS.contains(&name).then_some(name)
+    REPEATABLE_SECTIONS.contains(&name).then_some(name)
 }
 
 fn duplicate_key_hint(span: &Span, list: Option<&str>) -> SyntaxHint {
@@ -159,19 +159,19 @@ fn value_hint(start: usize, line: &str, at: usize) -> Option<SyntaxHint> {
     let text = whole.trim();
     let begin = start + from + (whole.len() - whole.trim_start().len());
     let span = begin..begin + text.len();
-    let slip = |message: String, remedy| Some(SyntaxHint { span, message, found: None, remedy });
+    let make_hint = |message: String, remedy| Some(SyntaxHint { span, message, found: None, remedy });
     if text.is_empty() {
         let rest = line[from..].trim_start();
         let empty = line[..from].ends_with('=') && (rest.is_empty() || rest.starts_with('#'));
-        return slip(format!("`{key}` has no value"), "add a value after the `=`".to_owned())
+        return make_hint(format!("`{key}` has no value"), "add a value after the `=`".to_owned())
             .filter(|_| empty);
     }
-    if let Some(truth) = parse_bool_like(text) {
-        return slip(format!("`{text}` is not a valid TOML value"), format!("write {truth}"));
+    if let Some(boolean) = parse_bool_like(text) {
+        return make_hint(format!("`{text}` is not a valid TOML value"), format!("write {boolean}"));
     }
     let number = text.bytes().all(|b| b.is_ascii_digit() || b"+-_".contains(&b));
     let bare = !number && !text.contains(['"', '\'']) && !text.contains(" = ");
-    slip(format!("`{text}` has no quotes"), format!("write {}", quoted(text))).filter(|_| bare)
+    make_hint(format!("`{text}` has no quotes"), format!("write {}", quoted(text))).filter(|_| bare)
 }
 
 #[cfg(test)]

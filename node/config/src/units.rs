@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// Milliseconds in each unit.
-const UNITS: [(&str, u64); 6] =
+const DURATION_UNITS: [(&str, u64); 6] =
     [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
 /// The number of units used for output: up to hours.
-const WRITTEN: usize = 4;
+const OUTPUT_DURATION_UNITS: usize = 4;
 
 /// A longer duration is probably a typo, and could overflow sums.
-const LONGEST: Duration = Duration::from_secs(30 * 24 * 3600);
+const MAX_DURATION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Why a text is not a duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if unit.is_empty() {
         return Err(DurationError::NoUnit);
     }
-    let factor = UNITS.iter().find(|(name, _)| *name == unit);
+    let factor = DURATION_UNITS.iter().find(|(name, _)| *name == unit);
     let factor = factor.ok_or_else(|| DurationError::UnknownUnit(unit.to_owned()))?.1;
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.contains('.') {
@@ -61,14 +61,14 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         }
         millis = millis.checked_add(parts / scale).ok_or(DurationError::TooLong)?;
     }
-    Some(Duration::from_millis(millis)).filter(|span| *span <= LONGEST).ok_or(DurationError::TooLong)
+    Some(Duration::from_millis(millis)).filter(|span| *span <= MAX_DURATION).ok_or(DurationError::TooLong)
 }
 
 /// Writes a duration in the largest unit that divides it: what [`parse_duration`] reads back.
 /// Anything below a millisecond is dropped.
 pub(crate) fn format_duration(span: Duration) -> String {
     let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    let (unit, factor) = UNITS[..WRITTEN]
+    let (unit, factor) = DURATION_UNITS[..OUTPUT_DURATION_UNITS]
         .iter()
         .rev()
         .find(|(_, factor)| millis != 0 && millis % factor == 0)
@@ -78,7 +78,7 @@ pub(crate) fn format_duration(span: Duration) -> String {
 }
 
 /// Bytes in each unit: powers of two, then powers of ten.
-const SIZES: [(&str, u64); 10] = [
+const SIZE_UNITS: [(&str, u64); 10] = [
     ("B", 1),
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
@@ -91,9 +91,9 @@ const SIZES: [(&str, u64); 10] = [
     ("TB", 1_000_000_000_000),
 ];
 /// The number of units used for output: the powers of two.
-const WRITTEN_SIZES: usize = 5;
+const OUTPUT_SIZE_UNITS: usize = 5;
 /// No disk is larger.
-const LARGEST: u64 = 1 << 50;
+const MAX_SIZE_BYTES: u64 = 1 << 50;
 
 /// Why a text is not a size.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,14 +130,14 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
     if unit.is_empty() {
         return if number == 0 { Ok(0) } else { Err(SizeError::NoUnit) };
     }
-    let factor = SIZES.iter().find(|(name, _)| *name == unit);
+    let factor = SIZE_UNITS.iter().find(|(name, _)| *name == unit);
     let factor = factor.ok_or_else(|| SizeError::UnknownUnit(unit.to_owned()))?.1;
-    number.checked_mul(factor).filter(|bytes| *bytes <= LARGEST).ok_or(SizeError::TooLarge)
+    number.checked_mul(factor).filter(|bytes| *bytes <= MAX_SIZE_BYTES).ok_or(SizeError::TooLarge)
 }
 
 /// Writes a size in the largest unit that divides it: what [`parse_size`] reads back.
 pub(crate) fn format_size(bytes: u64) -> String {
-    let unit = SIZES[..WRITTEN_SIZES].iter().rev();
+    let unit = SIZE_UNITS[..OUTPUT_SIZE_UNITS].iter().rev();
     let (unit, factor) =
         unit.copied().find(|(_, factor)| bytes != 0 && bytes.is_multiple_of(*factor)).unwrap_or(("B", 1));
     format!("{} {unit}", bytes / factor)

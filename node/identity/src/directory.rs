@@ -27,19 +27,19 @@ use super::{
     rotation::SecondKeySet,
 };
 
-const FACTS: &str = "identity.json";
-const INCARNATION: &str = "incarnation";
+const IDENTITY_FILE: &str = "identity.json";
+const INCARNATION_FILE: &str = "incarnation";
 const CA_PEM: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const SERVER_PEM: &str = "server.pem";
 const SERVER_KEY: &str = "server.key";
 const LINK_KEY: &str = "link.key";
 /// The token id and private key of a join in progress.
-const JOINING: &str = "joining.key";
+const PENDING_JOIN_FILE: &str = "joining.key";
 /// This server's next key and certificates, while they are being installed.
-const RENEWED: &str = "renewed.json";
+const PENDING_RENEWAL_FILE: &str = "renewed.json";
 /// The second key set, during a key rotation.
-const SECOND: &str = "second.json";
+const SECOND_KEYS_FILE: &str = "second.json";
 const ADMIN_PEM: &str = "admin.pem";
 const ADMIN_KEY: &str = "admin.key";
 
@@ -55,10 +55,11 @@ pub fn identity_folder(data: &Path) -> PathBuf {
 /// If there is no identity, or the counter cannot be read or written.
 pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
     let dir = IdentityDirectory::open(data)?;
-    let text = dir.read_text(INCARNATION)?;
-    let last: u64 = text.trim().parse().map_err(|_| dir.damaged(INCARNATION, "it is not a number".into()))?;
+    let text = dir.read_text(INCARNATION_FILE)?;
+    let last: u64 =
+        text.trim().parse().map_err(|_| dir.damaged(INCARNATION_FILE, "it is not a number".into()))?;
     let next = Incarnation(last).next();
-    dir.write(INCARNATION, format!("{next}\n").as_bytes())?;
+    dir.write(INCARNATION_FILE, format!("{next}\n").as_bytes())?;
     Ok(next)
 }
 
@@ -71,7 +72,7 @@ impl IdentityDirectory {
     pub fn create(data: &Path) -> Result<Self, IdentityError> {
         let dir = Self { path: identity_folder(data) };
         let files = |source| IdentityError::Files { place: dir.path.clone(), source };
-        if dir.path.join(FACTS).try_exists().map_err(files)? {
+        if dir.path.join(IDENTITY_FILE).try_exists().map_err(files)? {
             let holds = dir.read_record().map_or_else(
                 |_| "a server".into(),
                 |facts| format!("server {} of cluster {}", facts.server, facts.cluster),
@@ -108,7 +109,7 @@ impl IdentityDirectory {
     /// Opens the directory of an existing identity.
     pub fn open(data: &Path) -> Result<Self, IdentityError> {
         let path = identity_folder(data);
-        match fs::metadata(path.join(FACTS)) {
+        match fs::metadata(path.join(IDENTITY_FILE)) {
             Ok(_) => Ok(Self { path }),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Err(IdentityError::Missing { place: path }),
             Err(source) => Err(IdentityError::Files { place: path, source }),
@@ -119,9 +120,9 @@ impl IdentityDirectory {
         let (facts, held) = (&identity.record, identity.keys.current_ring().key_sets.clone());
         self.write_key_set(&held.first)?;
         self.write_second_key_set(held.second.as_ref())?;
-        self.write(INCARNATION, format!("{last}\n").as_bytes())?;
-        self.write_json(FACTS, facts)?;
-        self.remove(JOINING)
+        self.write(INCARNATION_FILE, format!("{last}\n").as_bytes())?;
+        self.write_json(IDENTITY_FILE, facts)?;
+        self.remove(PENDING_JOIN_FILE)
     }
 
     fn write_key_set(&self, pki: &Pki) -> Result<(), IdentityError> {
@@ -133,8 +134,8 @@ impl IdentityDirectory {
     }
 
     fn write_second_key_set(&self, second: Option<&(Arc<Pki>, Stage)>) -> Result<(), IdentityError> {
-        let Some((pki, stage)) = second else { return self.remove(SECOND) };
-        self.write_json(SECOND, &SecondKeySet::new(pki, *stage))
+        let Some((pki, stage)) = second else { return self.remove(SECOND_KEYS_FILE) };
+        self.write_json(SECOND_KEYS_FILE, &SecondKeySet::new(pki, *stage))
     }
 
     /// Stores changed key sets. The first set spans several files, so for crash safety it is first written
@@ -152,22 +153,22 @@ impl IdentityDirectory {
     /// Stores this server's new key and certificates. They span several files, so for crash safety they are
     /// first written whole to `renewed.json`.
     pub fn store_renewed(&self, renewed: &PendingRenewal) -> Result<(), IdentityError> {
-        self.write_json(RENEWED, renewed)?;
+        self.write_json(PENDING_RENEWAL_FILE, renewed)?;
         self.finish_renewal()
     }
 
     /// Completes a pending [`IdentityDirectory::store_renewed`], if there is one.
     fn finish_renewal(&self) -> Result<(), IdentityError> {
-        let Some(renewed) = self.read_json::<PendingRenewal>(RENEWED)? else { return Ok(()) };
-        let wrong = |why| self.damaged(RENEWED, why);
+        let Some(renewed) = self.read_json::<PendingRenewal>(PENDING_RENEWAL_FILE)? else { return Ok(()) };
+        let wrong = |why| self.damaged(PENDING_RENEWAL_FILE, why);
         let server_pem = renewed.by(&self.read_text(CA_PEM)?).map_err(wrong)?;
-        if let Some(mut second) = self.read_json::<SecondKeySet>(SECOND)? {
+        if let Some(mut second) = self.read_json::<SecondKeySet>(SECOND_KEYS_FILE)? {
             second.offer.server_pem = renewed.by(&second.offer.ca_pem).map_err(wrong)?.to_owned();
-            self.write_json(SECOND, &second)?;
+            self.write_json(SECOND_KEYS_FILE, &second)?;
         }
         self.write(SERVER_PEM, server_pem.as_bytes())?;
         self.write(SERVER_KEY, renewed.server_key.as_bytes())?;
-        self.remove(RENEWED)
+        self.remove(PENDING_RENEWAL_FILE)
     }
 
     fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), IdentityError> {
@@ -193,15 +194,15 @@ impl IdentityDirectory {
             return Ok(());
         };
         let facts = self.read_record()?;
-        let (name, role, end) = ("admin", Role::Admin, pki::expiry_after(pki::LONGEST));
+        let (name, role, end) = ("admin", Role::Admin, pki::expiry_after(pki::MAX_OPERATOR_VALIDITY));
         let certificate = pki.certify(&facts.cluster, &facts.lineage, name, role, end, &key)?;
         self.write(ADMIN_PEM, certificate.as_bytes())
     }
 
     fn read_second_key_set(&self, server_key: &str) -> Result<Option<(Arc<Pki>, Stage)>, IdentityError> {
-        let Some(second) = self.read_json::<SecondKeySet>(SECOND)? else { return Ok(None) };
+        let Some(second) = self.read_json::<SecondKeySet>(SECOND_KEYS_FILE)? else { return Ok(None) };
         let stage = second.stage;
-        let pki = second.offer.into_pki(server_key).map_err(|why| self.damaged(SECOND, why))?;
+        let pki = second.offer.into_pki(server_key).map_err(|why| self.damaged(SECOND_KEYS_FILE, why))?;
         Ok(Some((Arc::new(pki), stage)))
     }
 
@@ -216,12 +217,12 @@ impl IdentityDirectory {
 
     /// Stores the key of a join until it completes.
     pub fn begin_with(&self, token: &str, key: &KeyPair) -> Result<(), IdentityError> {
-        self.write(JOINING, format!("{token}\n{}", key.serialize_pem()).as_bytes())
+        self.write(PENDING_JOIN_FILE, format!("{token}\n{}", key.serialize_pem()).as_bytes())
     }
 
     /// The key of an earlier join attempt with this token, if any.
     pub fn begun_with(&self, token: &str) -> Option<KeyPair> {
-        let text = self.read_text(JOINING).ok()?;
+        let text = self.read_text(PENDING_JOIN_FILE).ok()?;
         let (of, key) = text.split_once('\n')?;
         KeyPair::from_pem(key).ok().filter(|_| of == token)
     }
@@ -269,13 +270,14 @@ impl IdentityDirectory {
         if lineage != facts.lineage {
             return Err(self.damaged(
                 SERVER_PEM,
-                format!("its cluster ID is {lineage}, but {FACTS} says {}", facts.lineage),
+                format!("its cluster ID is {lineage}, but {IDENTITY_FILE} says {}", facts.lineage),
             ));
         }
         if holder != Caller::Server(facts.server.clone()) {
-            return Err(
-                self.damaged(SERVER_PEM, format!("it belongs to {holder}, {FACTS} says {}", facts.server))
-            );
+            return Err(self.damaged(
+                SERVER_PEM,
+                format!("it belongs to {holder}, {IDENTITY_FILE} says {}", facts.server),
+            ));
         }
         let ca = self.certificates(CA_PEM, &pki.ca_pem)?;
         if chain.get(1) != ca.first() {
@@ -298,7 +300,8 @@ impl IdentityDirectory {
     }
 
     fn read_record(&self) -> Result<IdentityRecord, IdentityError> {
-        serde_json::from_slice(&self.read(FACTS)?).map_err(|e| self.damaged(FACTS, e.to_string()))
+        serde_json::from_slice(&self.read(IDENTITY_FILE)?)
+            .map_err(|e| self.damaged(IDENTITY_FILE, e.to_string()))
     }
 
     fn certificates(
@@ -310,19 +313,19 @@ impl IdentityDirectory {
     }
 
     fn check_mode(&self, name: &str, forbidden: u32) -> Result<(), IdentityError> {
-        let place = if name.is_empty() { self.path.clone() } else { self.path.join(name) };
-        match fs::metadata(&place) {
+        let path = if name.is_empty() { self.path.clone() } else { self.path.join(name) };
+        match fs::metadata(&path) {
             Ok(found) if found.mode() & forbidden != 0 => {
-                Err(IdentityError::Exposed { place, mode: found.mode() & 0o7777 })
+                Err(IdentityError::Exposed { place: path, mode: found.mode() & 0o7777 })
             }
             Ok(_) => Ok(()),
-            Err(source) => Err(IdentityError::Files { place, source }),
+            Err(source) => Err(IdentityError::Files { place: path, source }),
         }
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>, IdentityError> {
-        let place = self.path.join(name);
-        fs::read(&place).map_err(|source| IdentityError::Files { place, source })
+        let path = self.path.join(name);
+        fs::read(&path).map_err(|source| IdentityError::Files { place: path, source })
     }
 
     fn read_text(&self, name: &str) -> Result<String, IdentityError> {
@@ -331,7 +334,7 @@ impl IdentityDirectory {
 
     /// Replaces a file atomically and durably.
     pub fn write(&self, name: &str, content: &[u8]) -> Result<(), IdentityError> {
-        let place = self.path.join(name);
+        let path = self.path.join(name);
         let draft = self.path.join(format!(".{name}.new"));
         let write = || {
             // A temporary file left by a crash may have other permissions.
@@ -342,10 +345,10 @@ impl IdentityDirectory {
             let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
             file.write_all(content)?;
             file.sync_all()?;
-            fs::rename(&draft, &place)?;
+            fs::rename(&draft, &path)?;
             File::open(&self.path)?.sync_all()
         };
-        write().map_err(|source| IdentityError::Files { place: place.clone(), source })
+        write().map_err(|source| IdentityError::Files { place: path.clone(), source })
     }
 
     fn damaged(&self, name: &str, why: String) -> IdentityError {

@@ -105,23 +105,23 @@ impl KeyRequest {
     ///
     /// # Errors
     /// As [`KeyRequest::check`] and [`AdmittedIdentity::keep`].
-    pub fn store(self, welcome: JoinGrant, token: &Token) -> Result<Identity, IdentityError> {
-        self.check(welcome, token)?.keep()
+    pub fn store(self, grant: JoinGrant, token: &Token) -> Result<Identity, IdentityError> {
+        self.check(grant, token)?.keep()
     }
 
     /// Checks the answer against the token.
     ///
     /// # Errors
     /// When the answer is not for this server or not from the token's cluster.
-    pub fn check(self, welcome: JoinGrant, token: &Token) -> Result<AdmittedIdentity, IdentityError> {
+    pub fn check(self, grant: JoinGrant, token: &Token) -> Result<AdmittedIdentity, IdentityError> {
         let wrong = |why: String| IdentityError::WrongCluster { address: "the other end".into(), why };
-        if welcome.server != self.server {
-            return Err(wrong(format!("it answered for server {}", welcome.server)));
+        if grant.server != self.server {
+            return Err(wrong(format!("it answered for server {}", grant.server)));
         }
         let server_key = self.key.serialize_pem();
-        let JoinGrant { ca_pem, ca_key, link_key, server_pem, .. } = welcome;
+        let JoinGrant { ca_pem, ca_key, link_key, server_pem, .. } = grant;
         let first = KeyOffer { ca_pem, ca_key, link_key, server_pem }.into_pki(&server_key).map_err(wrong)?;
-        let second = match welcome.second {
+        let second = match grant.second {
             Some(NextKeys { keys, stage }) => {
                 Some((Arc::new(keys.into_pki(&server_key).map_err(wrong)?), stage))
             }
@@ -133,14 +133,14 @@ impl KeyRequest {
         }
         let facts = IdentityRecord {
             format: Format::default(),
-            server: welcome.server,
-            raft_id: welcome.raft_id,
-            lineage: welcome.lineage,
-            cluster: welcome.cluster,
+            server: grant.server,
+            raft_id: grant.raft_id,
+            lineage: grant.lineage,
+            cluster: grant.cluster,
         };
         held.trusted().iter().try_for_each(|pki| self.dir.check_parts(&facts, pki))?;
         let identity = Identity { record: facts, keys: Keys::new(held)? };
-        Ok(AdmittedIdentity { identity, last_incarnation: welcome.last_incarnation, dir: self.dir })
+        Ok(AdmittedIdentity { identity, last_incarnation: grant.last_incarnation, dir: self.dir })
     }
 }
 

@@ -145,11 +145,11 @@ pub fn create_cluster(
 }
 
 /// Separates the recovery count at the end of a cluster ID.
-const RECOVERED: char = '-';
+const RECOVERY_SEPARATOR: char = '-';
 
 /// The number of forced recoveries, as encoded in a cluster ID.
 fn recovery_count(lineage: &Lineage) -> u32 {
-    lineage.as_str().rsplit_once(RECOVERED).and_then(|(_, number)| number.parse().ok()).unwrap_or(0)
+    lineage.as_str().rsplit_once(RECOVERY_SEPARATOR).and_then(|(_, number)| number.parse().ok()).unwrap_or(0)
 }
 
 impl Identity {
@@ -193,7 +193,7 @@ impl Identity {
     /// If the system's random number generator fails.
     pub fn next_lineage(&self) -> Result<Lineage, IdentityError> {
         let number = recovery_count(&self.record.lineage) + 1;
-        Ok(Lineage::new(format!("{}{RECOVERED}{number}", pki::hex(&pki::random::<16>()?))))
+        Ok(Lineage::new(format!("{}{RECOVERY_SEPARATOR}{number}", pki::hex(&pki::random::<16>()?))))
     }
 
     /// Loads and validates the identity in a data directory.

@@ -11,15 +11,15 @@ use super::{IdentityError, pki::random};
 /// Costs a few tenths of a second for each check, and for each guess of an attacker.
 const ROUNDS: u32 = 600_000;
 /// The highest iteration count accepted in a stored hash.
-const MOST_ROUNDS: u32 = 10_000_000;
-const KIND: &str = "pbkdf2-sha256";
-const LONG: usize = 32;
+const MAX_ROUNDS: u32 = 10_000_000;
+const ALGORITHM_ID: &str = "pbkdf2-sha256";
+const DIGEST_LEN: usize = 32;
 
 /// A dummy hash, so that an unknown user takes as long to reject as a wrong password.
-static DUMMY_HASH: LazyLock<String> = LazyLock::new(|| encode_digest(ROUNDS, &[0; 16], &[0; LONG]));
+static DUMMY_HASH: LazyLock<String> = LazyLock::new(|| encode_digest(ROUNDS, &[0; 16], &[0; DIGEST_LEN]));
 
 fn encode_digest(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
-    format!("${KIND}$i={rounds}${}${}", BASE64.encode(salt), BASE64.encode(digest))
+    format!("${ALGORITHM_ID}$i={rounds}${}${}", BASE64.encode(salt), BASE64.encode(digest))
 }
 
 /// Hashes a password. Takes a few tenths of a second of CPU time.
@@ -27,7 +27,7 @@ fn encode_digest(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
 /// # Errors
 /// If the system's random number generator fails.
 pub fn digest_of(password: &str) -> Result<String, IdentityError> {
-    let (salt, mut digest) = (random::<16>()?, [0; LONG]);
+    let (salt, mut digest) = (random::<16>()?, [0; DIGEST_LEN]);
     let rounds = NonZeroU32::new(ROUNDS).unwrap_or(NonZeroU32::MAX);
     pbkdf2::derive(PBKDF2_HMAC_SHA256, rounds, &salt, password.as_bytes(), &mut digest);
     Ok(encode_digest(ROUNDS, &salt, &digest))
@@ -45,7 +45,7 @@ fn matches_digest(password: &str, digest: &str) -> Option<bool> {
     let mut parts = digest.strip_prefix('$')?.split('$');
     let (kind, rounds) = (parts.next()?, parts.next()?.strip_prefix("i=")?.parse::<NonZeroU32>().ok()?);
     let (salt, digest) = (BASE64.decode(parts.next()?).ok()?, BASE64.decode(parts.next()?).ok()?);
-    if kind != KIND || rounds.get() > MOST_ROUNDS || digest.len() < LONG {
+    if kind != ALGORITHM_ID || rounds.get() > MAX_ROUNDS || digest.len() < DIGEST_LEN {
         return None;
     }
     Some(pbkdf2::verify(PBKDF2_HMAC_SHA256, rounds, &salt, password.as_bytes(), &digest).is_ok())
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn an_invalid_digest_matches_nothing() {
         let no_rounds = "$pbkdf2-sha256$i=0$AAAA$AAAA";
-        let too_many = encode_digest(u32::MAX, &[0; 16], &[0; LONG]);
+        let too_many = encode_digest(u32::MAX, &[0; 16], &[0; DIGEST_LEN]);
         for wrong in ["", "$", "x", "$scrypt$i=1$AAAA$AAAA", no_rounds, "$pbkdf2-sha256$i=1$AAAA$", &too_many]
         {
             assert!(!verify_password("", Some(wrong)), "{wrong}");

@@ -24,10 +24,10 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 use super::{IdentityError, Role};
 
 /// The maximum validity of an operator's certificate, and that of the founder's administrator certificate.
-pub(super) const LONGEST: Duration = Duration::from_secs(10 * 31_556_952);
+pub(super) const MAX_OPERATOR_VALIDITY: Duration = Duration::from_secs(10 * 31_556_952);
 
 /// The DER encoding of the OID `organizationName`.
-const ORGANIZATION: [u8; 5] = [0x06, 0x03, 0x55, 0x04, 0x0a];
+const ORGANIZATION_OID: [u8; 5] = [0x06, 0x03, 0x55, 0x04, 0x0a];
 
 /// A certificate and its key, both PEM.
 #[derive(Clone)]
@@ -61,7 +61,8 @@ impl Pki {
     ) -> Result<(Self, Credentials), IdentityError> {
         let key = KeyPair::generate().map_err(crypto_error)?;
         let pki = Self::create_for(&key, cluster, lineage, server, addresses)?;
-        let admin = pki.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(LONGEST))?;
+        let admin =
+            pki.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(MAX_OPERATOR_VALIDITY))?;
         Ok((pki, admin))
     }
 
@@ -101,7 +102,8 @@ impl Pki {
         let key = KeyPair::generate().map_err(crypto_error)?;
         let end = Some(expiry_after(GOOD_FOR));
         let server_pem = self.issue_server(cluster, lineage, server, addresses, key.public_key_raw(), end)?;
-        let admin = self.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(LONGEST))?;
+        let admin =
+            self.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(MAX_OPERATOR_VALIDITY))?;
         let link_key = random::<32>()?;
         Ok((Self { server_pem, server_key: key.serialize_pem(), link_key, ..self.clone() }, admin))
     }
@@ -186,9 +188,9 @@ impl Pki {
     fn original_lineage(&self) -> Result<Lineage, IdentityError> {
         let authority = certificates(&self.ca_pem).map_err(IdentityError::Crypto)?;
         let der: &[u8] = authority.first().map(AsRef::as_ref).unwrap_or_default();
-        let at = der.windows(ORGANIZATION.len()).position(|bytes| bytes == ORGANIZATION);
+        let at = der.windows(ORGANIZATION_OID.len()).position(|bytes| bytes == ORGANIZATION_OID);
         // The OID is followed by a string's tag, length and content.
-        let text = at.and_then(|at| match der.get(at + ORGANIZATION.len()..)? {
+        let text = at.and_then(|at| match der.get(at + ORGANIZATION_OID.len()..)? {
             [_, length, rest @ ..] => std::str::from_utf8(rest.get(..usize::from(*length))?).ok(),
             _ => None,
         });
@@ -285,10 +287,10 @@ fn set_expiry(params: &mut CertificateParams, end: WallTime) {
     params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.0 / 1000);
 }
 
-/// The time `span` from now, capped at [`LONGEST`].
+/// The time `span` from now, capped at [`MAX_OPERATOR_VALIDITY`].
 pub(super) fn expiry_after(span: Duration) -> WallTime {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let end = now.as_secs().saturating_add(span.min(LONGEST).as_secs().max(1));
+    let end = now.as_secs().saturating_add(span.min(MAX_OPERATOR_VALIDITY).as_secs().max(1));
     WallTime(end.saturating_mul(1000))
 }
 

@@ -11,7 +11,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use super::{Caller, Identity, IdentityError, caller_from_certificates, check_certificate, keys::Keys, pki};
 
 /// Domain separation from what TLS signs with the same key. Changing it invalidates all tokens.
-const BEGINS: &str = "what a server of a Tasuki cluster vouches for: ";
+const DOMAIN_SEPARATOR: &str = "what a server of a Tasuki cluster vouches for: ";
 
 /// Signs and verifies tokens.
 pub struct TokenSigner {
@@ -80,7 +80,14 @@ impl TokenSigner {
     }
 
     fn signed_bytes(&self, purpose: &str, content: &[u8]) -> Vec<u8> {
-        [BEGINS.as_bytes(), purpose.as_bytes(), b"\0", self.lineage.as_str().as_bytes(), b"\0", content]
-            .concat()
+        [
+            DOMAIN_SEPARATOR.as_bytes(),
+            purpose.as_bytes(),
+            b"\0",
+            self.lineage.as_str().as_bytes(),
+            b"\0",
+            content,
+        ]
+        .concat()
     }
 }

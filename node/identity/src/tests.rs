@@ -284,7 +284,7 @@ fn a_certificate_is_issued_in_its_own_directory() {
     // The expiry is on a whole second, and within the maximum lifetime.
     assert_eq!(end.0 % 1000, 0);
     let far = identity.issue_operator("aoi", Role::Viewer, Duration::MAX).unwrap().1;
-    assert!(far.0 - end.0 < u64::try_from(pki::LONGEST.as_millis()).unwrap());
+    assert!(far.0 - end.0 < u64::try_from(pki::MAX_OPERATOR_VALIDITY.as_millis()).unwrap());
 }
 
 #[test]

@@ -154,13 +154,14 @@ pub fn explain_tls(error: &(dyn Error + 'static)) -> Option<String> {
         }
         // An alert that comes after the handshake (TLS 1.3 refuses clients late) passes through
         // HTTP/2, which keeps nothing but its text.
-        if let Some(alert) = io.map(ToString::to_string).and_then(|t| Some(t.split_once(ALERT)?.1.to_owned()))
+        if let Some(alert) =
+            io.map(ToString::to_string).and_then(|t| Some(t.split_once(ALERT_PREFIX)?.1.to_owned()))
         {
             let known = [UnknownCA, DecryptError, BadCertificate, CertificateExpired];
             let found = known.into_iter().find(|a| alert.starts_with(&format!("{a:?}")));
             return Some(match found {
                 Some(found) => explain(&rustls::Error::AlertReceived(found)),
-                None => format!("TLS: {ALERT}{alert} (TSK-1111)"),
+                None => format!("TLS: {ALERT_PREFIX}{alert} (TSK-1111)"),
             });
         }
         next = error.source();
@@ -169,7 +170,7 @@ pub fn explain_tls(error: &(dyn Error + 'static)) -> Option<String> {
 }
 
 /// The prefix of rustls's message for a TLS alert.
-const ALERT: &str = "received fatal alert: ";
+const ALERT_PREFIX: &str = "received fatal alert: ";
 
 fn explain(error: &rustls::Error) -> String {
     let text = match error {

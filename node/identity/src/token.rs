@@ -10,9 +10,9 @@ use super::{IdentityError, pki};
 
 const PREFIX: &str = "tasuki1";
 /// Hexadecimal digits of each part: 64, 128 and 128 bits.
-const ID: usize = 16;
-const SECRET: usize = 32;
-const AUTHORITY: usize = 32;
+const ID_DIGITS: usize = 16;
+const SECRET_DIGITS: usize = 32;
+const AUTHORITY_DIGITS: usize = 32;
 
 /// A join token. Its text is shown once; `Debug` hides the secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -26,9 +26,9 @@ pub struct Token {
 impl Token {
     pub(super) fn create(fingerprint: &str) -> Result<Self, IdentityError> {
         Ok(Self {
-            id: pki::hex(&pki::random::<{ ID / 2 }>()?),
-            secret: pki::hex(&pki::random::<{ SECRET / 2 }>()?),
-            authority: fingerprint.chars().take(AUTHORITY).collect(),
+            id: pki::hex(&pki::random::<{ ID_DIGITS / 2 }>()?),
+            secret: pki::hex(&pki::random::<{ SECRET_DIGITS / 2 }>()?),
+            authority: fingerprint.chars().take(AUTHORITY_DIGITS).collect(),
         })
     }
 
@@ -48,13 +48,13 @@ impl Token {
         let fits = |part: &str, length| {
             part.len() == length && part.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
         };
-        if !fits(id, ID) {
+        if !fits(id, ID_DIGITS) {
             return refuse("its second part (the id) must be 16 hexadecimal digits");
         }
-        if !fits(secret, SECRET) {
+        if !fits(secret, SECRET_DIGITS) {
             return refuse("its third part (the secret) must be 32 hexadecimal digits");
         }
-        if !fits(authority, AUTHORITY) {
+        if !fits(authority, AUTHORITY_DIGITS) {
             return refuse("its fourth part (the authority) must be 32 hexadecimal digits");
         }
         Ok(Self { id: id.into(), secret: secret.into(), authority: authority.into() })
@@ -87,7 +87,7 @@ impl Token {
     /// Whether an authority with this fingerprint issued the token.
     #[must_use]
     pub fn is_of(&self, fingerprint: &str) -> bool {
-        fingerprint.len() >= AUTHORITY && fingerprint.starts_with(&self.authority)
+        fingerprint.len() >= AUTHORITY_DIGITS && fingerprint.starts_with(&self.authority)
     }
 }
 

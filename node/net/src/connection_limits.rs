@@ -117,22 +117,27 @@ impl ConnectionSlot {
 
 impl SlotTable {
     /// The connection to evict when a class exceeds `room`; never the one that has just arrived.
-    fn eviction_candidate(&self, class: PeerClass, room: usize, came: u64) -> Option<ConnectionAddresses> {
+    fn eviction_candidate(
+        &self,
+        class: PeerClass,
+        room: usize,
+        newest_slot: u64,
+    ) -> Option<ConnectionAddresses> {
         let alike = || self.by_address.iter().filter(|(_, slot)| slot.class == class);
         if alike().count() <= room {
             return None;
         }
         let mut held: BTreeMap<IpAddr, usize> = BTreeMap::new();
         alike().for_each(|((from, _), _)| *held.entry(from.ip()).or_default() += 1);
-        let others = alike().filter(|(_, slot)| slot.number != came);
+        let others = alike().filter(|(_, slot)| slot.number != newest_slot);
         let first = others.max_by_key(|((from, _), slot)| (held.get(&from.ip()), Reverse(slot.number)));
         first.map(|(addresses, _)| *addresses)
     }
 
     /// Evicts one connection if a class exceeds `room`.
-    fn enforce_limit(&mut self, class: PeerClass, room: usize, came: u64) {
+    fn enforce_limit(&mut self, class: PeerClass, room: usize, newest_slot: u64) {
         if let Some(slot) = self
-            .eviction_candidate(class, room, came)
+            .eviction_candidate(class, room, newest_slot)
             .and_then(|addresses| self.by_address.remove(&addresses))
         {
             slot.evicted.cancel();
@@ -277,9 +282,9 @@ impl Drop for SlotGuard {
 }
 
 impl LimitedConnection {
-    pub fn new(stream: TcpStream, seat: SlotGuard) -> Self {
-        let over = Box::pin(evicted_or_idle(seat.slot.clone(), seat.slots.limits.first_call));
-        Self { stream, aborted: Some(over), guard: seat }
+    pub fn new(stream: TcpStream, slot_guard: SlotGuard) -> Self {
+        let over = Box::pin(evicted_or_idle(slot_guard.slot.clone(), slot_guard.slots.limits.first_call));
+        Self { stream, aborted: Some(over), guard: slot_guard }
     }
 
     /// Resolves when the connection is dropped.

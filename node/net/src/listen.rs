@@ -38,7 +38,7 @@ use super::listen::connection::ConnectionAcceptor;
 use crate::connection_limits::{ConnectionLimits, ConnectionSlots, pause_after_error};
 
 /// A dead connection is noticed after about this: two keepalives.
-const KEEPALIVE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const BACKLOG: i32 = 1024;
 
 /// Binds every address. An address that the server does not have yet is no error (`IP_FREEBIND`).
@@ -68,11 +68,11 @@ fn bind_one(address: SocketAddr) -> Result<TcpListener, ServeError> {
     bind().map_err(|source| bind_error(address.to_string(), source))
 }
 
-fn bind_error(place: String, source: io::Error) -> ServeError {
+fn bind_error(address: String, source: io::Error) -> ServeError {
     if source.kind() == io::ErrorKind::AddrInUse {
-        ServeError::InUse(place)
+        ServeError::InUse(address)
     } else {
-        ServeError::Listen { place, source }
+        ServeError::Listen { place: address, source }
     }
 }
 
@@ -139,9 +139,10 @@ async fn serve_one(
     frontend_runtime: Handle,
     shutdown: CancellationToken,
 ) {
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(KEEPALIVE));
+    let incoming =
+        TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(KEEPALIVE_INTERVAL));
     let mut connections = Box::pin(slots.guests(incoming));
-    let mut reception =
+    let mut acceptor =
         ConnectionAcceptor::new(slots.clone(), identity.server_tls(), routes, frontend_runtime);
     let mut keys = identity.key_changes();
     let served = shutdown.child_token();
@@ -155,10 +156,10 @@ async fn serve_one(
             () = keys.of_authorities() => {
                 now.cancel();
                 now = served.child_token();
-                reception = reception.with(identity.server_tls());
+                acceptor = acceptor.with(identity.server_tls());
             }
             guest = connections.next() => match guest {
-                Some(Ok(guest)) => drop(open.spawn(reception.clone().serve(guest, now.clone()))),
+                Some(Ok(guest)) => drop(open.spawn(acceptor.clone().serve(guest, now.clone()))),
                 Some(Err(_)) => {}
                 None => break,
             },
@@ -250,8 +251,8 @@ pub async fn serve_those(
 
 pub(super) fn server() -> Server {
     Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_INTERVAL))
         .concurrency_limit_per_connection(256)
 }
 

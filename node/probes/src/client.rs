@@ -14,9 +14,9 @@ use tasuki_core::monitor::ProbeError;
 use crate::slots::BlockingSlots;
 
 /// Maximum bytes of output that are read.
-const MOST: u64 = 1 << 16;
+const MAX_OUTPUT_BYTES: u64 = 1 << 16;
 /// A client is killed this long after its timeout, which has been reported by then.
-const GRACE: Duration = Duration::from_secs(1);
+const KILL_GRACE: Duration = Duration::from_secs(1);
 
 /// One invocation of a client program.
 pub(crate) struct Client {
@@ -47,7 +47,7 @@ impl Client {
     ) -> Result<ClientOutput, ProbeError> {
         let name = self.program.display().to_string();
         slots
-            .run(what, limit, move || self.run_blocking(limit + GRACE))
+            .run(what, limit, move || self.run_blocking(limit + KILL_GRACE))
             .await?
             .map_err(|why| ProbeError::NotRun(format!("{name} cannot be run: {why}")))
     }
@@ -65,7 +65,7 @@ impl Client {
         }
         let mut stdout = Vec::new();
         if let Some(output) = child.stdout.take() {
-            output.take(MOST).read_to_end(&mut stdout).map_err(failed)?;
+            output.take(MAX_OUTPUT_BYTES).read_to_end(&mut stdout).map_err(failed)?;
         }
         let ended = child.wait().map_err(failed)?;
         match ended.code() {
@@ -109,7 +109,7 @@ mod tests {
         let ended = run("sh", "read word; echo $word $SECRET; exit 3", LIMIT, &slots).await.unwrap();
         assert_eq!((ended.success, ended.stdout.as_str()), (false, "pencil none\n"));
         let endless = run("sh", "exec yes", LIMIT, &slots).await.unwrap();
-        assert_eq!(endless.stdout.len() as u64, MOST);
+        assert_eq!(endless.stdout.len() as u64, MAX_OUTPUT_BYTES);
         let Err(why) = run("/nowhere/sh", "", LIMIT, &slots).await else { panic!("it is not there") };
         assert_eq!(why.to_string(), "/nowhere/sh cannot be run: it is not installed (package dash)");
     }

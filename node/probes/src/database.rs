@@ -16,7 +16,7 @@ use crate::{
 /// The user name that is sent when no `user` is configured.
 pub(crate) const DEFAULT_USER: &str = "tasuki";
 /// Bytes of a query's result after which the probe succeeds without reading the rest.
-pub(crate) const ENOUGH: usize = 1 << 19;
+pub(crate) const MAX_RESULT_BYTES: usize = 1 << 19;
 
 pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 9] {
     [
@@ -52,14 +52,15 @@ pub(crate) fn check(given: &TypedConfig, ports: Ports) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Connects, and runs the database's protocol in `converse`.
+/// Connects, and runs the database's protocol in `run_protocol`.
 pub(crate) async fn run_probe<T: Future<Output = Result<(), ProbeError>>>(
     request: &ProbeRequest,
     slots: &BlockingSlots,
     ports: Ports,
-    converse: impl FnOnce(Dialogue, Option<Login>) -> T,
+    run_protocol: impl FnOnce(Dialogue, Option<Login>) -> T,
 ) -> Result<ProbeOutput, ProbeError> {
-    dialogue::run_dialogue(request, slots, ports, |talk| converse(talk, Login::of(&request.what))).await
+    dialogue::run_dialogue(request, slots, ports, |dialogue| run_protocol(dialogue, Login::of(&request.what)))
+        .await
 }
 
 /// Credentials and query. Holds the password: never print it.

@@ -28,19 +28,20 @@ use crate::{
 };
 
 /// Maximum bytes received in one dialogue.
-const MOST: usize = 1 << 20;
+const MAX_RECEIVED_BYTES: usize = 1 << 20;
 /// Maximum characters of a reply in a message.
 const MAX_QUOTED: usize = 200;
 /// How long to wait for text that is needed only for a message.
 const QUOTE_WAIT: Duration = Duration::from_millis(500);
 /// How long the server has to close the connection after our goodbye.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) const ADDRESS: BuiltIn = BuiltIn {
     required: true,
     ..key("address", TEXT, "The server: its address, its name, or the path of its socket.")
 };
-pub(crate) const REMOTE: BuiltIn = BuiltIn { doc: "The server: its address, or its name.", ..ADDRESS };
+pub(crate) const REMOTE_ADDRESS: BuiltIn =
+    BuiltIn { doc: "The server: its address, or its name.", ..ADDRESS };
 pub(crate) const TLS: BuiltIn = BuiltIn {
     default: Preset::Flag(false),
     ..key("tls", AttributeKind::Value(ValueKind::Boolean), "Whether to connect with TLS.")
@@ -175,19 +176,19 @@ impl ReceiveBuffer {
         &self,
         limit: Duration,
         doing: &CurrentStep,
-        talking: impl Future<Output = Result<(), ProbeError>>,
+        exchange: impl Future<Output = Result<(), ProbeError>>,
     ) -> Result<ProbeOutput, ProbeError> {
         let mut done = false;
-        let talked = doing.with_timeout(limit, async {
-            let talked = talking.await;
+        let result = doing.with_timeout(limit, async {
+            let result = exchange.await;
             done = true;
-            talked
+            result
         });
-        match talked.await {
+        match result.await {
             Err(ProbeError::Failed(why)) if !done && !self.lock_buffer().is_empty() => {
                 Err(ProbeError::Failed(format!("{why}, after {}", quote_reply(&self.lock_buffer()))))
             }
-            talked => talked.map(|()| ProbeOutput::default()),
+            result => result.map(|()| ProbeOutput::default()),
         }
     }
 }
@@ -219,12 +220,12 @@ pub(crate) struct Dialogue {
     bytes_received: usize,
 }
 
-/// Connects and runs `talking`, within the request's timeout.
+/// Connects and runs `run_protocol`, within the request's timeout.
 pub(crate) async fn run_dialogue<T: Future<Output = Result<(), ProbeError>>>(
     request: &ProbeRequest,
     slots: &BlockingSlots,
     ports: Ports,
-    talking: impl FnOnce(Dialogue) -> T,
+    run_protocol: impl FnOnce(Dialogue) -> T,
 ) -> Result<ProbeOutput, ProbeError> {
     let server = Server::of(&request.what, ports).map_err(invalid_setting)?;
     let tls = match server.tls {
@@ -237,7 +238,7 @@ pub(crate) async fn run_dialogue<T: Future<Output = Result<(), ProbeError>>>(
         let stream = doing.step(format!("connecting to {at}"), server.connect()).await?;
         let private = server.address.starts_with('/');
         let (name, doing, heard) = (server.name, doing.clone(), heard.clone());
-        talking(Dialogue {
+        run_protocol(Dialogue {
             stream,
             tls,
             name,
@@ -340,7 +341,7 @@ impl Dialogue {
     /// Receives more bytes. Returns `false` at EOF.
     pub(crate) async fn receive_more(&mut self) -> Result<bool, String> {
         let mut some = [0; 4096];
-        if self.bytes_received > MOST {
+        if self.bytes_received > MAX_RECEIVED_BYTES {
             return Err(format!("the response is too long: {}", quote_reply(&self.buffer.lock_buffer())));
         }
         let length =
@@ -400,8 +401,8 @@ impl Dialogue {
     }
 
     /// Reads and checks the greeting.
-    pub(crate) async fn read_greeting(&mut self, manner: ReplySyntax) -> Result<(), ProbeError> {
-        self.step(format!("the greeting of {}", self.endpoint), |talk| talk.read_reply(manner))
+    pub(crate) async fn read_greeting(&mut self, syntax: ReplySyntax) -> Result<(), ProbeError> {
+        self.step(format!("the greeting of {}", self.endpoint), |dialogue| dialogue.read_reply(syntax))
             .await
             .map(drop)
     }
@@ -410,11 +411,11 @@ impl Dialogue {
     pub(crate) async fn check_command(
         &mut self,
         command: &str,
-        manner: ReplySyntax,
+        syntax: ReplySyntax,
     ) -> Result<(), ProbeError> {
         let verb = command.split(' ').next().unwrap_or_default();
-        let line = format!("{}{command}\r\n", manner.tag);
-        self.send_command(verb, line.as_bytes(), manner).await.map(drop)
+        let line = format!("{}{command}\r\n", syntax.tag);
+        self.send_command(verb, line.as_bytes(), syntax).await.map(drop)
     }
 
     /// Sends `payload`, and returns the last line of the reply. Messages call the request `label`.
@@ -422,17 +423,17 @@ impl Dialogue {
         &mut self,
         label: &str,
         payload: &[u8],
-        manner: ReplySyntax,
+        syntax: ReplySyntax,
     ) -> Result<String, ProbeError> {
         let what = format!("the response from {} to {label}", self.endpoint);
-        self.step(what, |talk| async move {
-            talk.send_bytes(payload).await?;
-            talk.read_reply(manner).await
+        self.step(what, |dialogue| async move {
+            dialogue.send_bytes(payload).await?;
+            dialogue.read_reply(syntax).await
         })
         .await
     }
 
-    async fn read_reply(&mut self, manner: ReplySyntax) -> Result<String, String> {
+    async fn read_reply(&mut self, syntax: ReplySyntax) -> Result<String, String> {
         let (mut first, mut last) = (None::<String>, String::new());
         let (mut begin, mut scanned) = (0, 0); // start of the current line; bytes searched for its end
         let whole = |heard: &[u8]| loop {
@@ -443,7 +444,7 @@ impl Dialogue {
             last = String::from_utf8_lossy(&heard[begin..scanned + end]).trim_end().to_owned();
             begin = scanned + end + 1;
             scanned = begin;
-            if (manner.is_complete)(first.get_or_insert_with(|| last.clone()), &last) {
+            if (syntax.is_complete)(first.get_or_insert_with(|| last.clone()), &last) {
                 return true;
             }
         };
@@ -451,23 +452,23 @@ impl Dialogue {
             return Err(self.error_with_reply("the connection was closed"));
         }
         let all: Vec<u8> = self.buffer.lock_buffer().drain(..begin).collect();
-        if (manner.is_success)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
+        if (syntax.is_success)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
     }
 
-    /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `well` accepts the reply to `NOOP`.
-    pub(crate) async fn check_noop(self, well: fn(&str) -> bool) -> Result<(), ProbeError> {
-        let mut talk = self.start_tls().await?;
-        talk.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
-        talk.check_command("NOOP", numeric_replies(well)).await?;
-        talk.quit("QUIT\r\n");
+    /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `is_success` accepts the reply to `NOOP`.
+    pub(crate) async fn check_noop(self, is_success: fn(&str) -> bool) -> Result<(), ProbeError> {
+        let mut dialogue = self.start_tls().await?;
+        dialogue.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
+        dialogue.check_command("NOOP", numeric_replies(is_success)).await?;
+        dialogue.quit("QUIT\r\n");
         Ok(())
     }
 
-    /// Sends `goodbye` in the background, so that the server does not log a lost connection.
-    pub(crate) fn quit(mut self, goodbye: impl Into<Vec<u8>>) {
-        let goodbye = goodbye.into();
-        tokio::spawn(within(GOODBYE, async move {
-            if self.send_bytes(&goodbye).await.is_ok() {
+    /// Sends `quit_message` in the background, so that the server does not log a lost connection.
+    pub(crate) fn quit(mut self, quit_message: impl Into<Vec<u8>>) {
+        let quit_message = quit_message.into();
+        tokio::spawn(within(CLOSE_TIMEOUT, async move {
+            if self.send_bytes(&quit_message).await.is_ok() {
                 while self.receive_more().await.unwrap_or(false) {}
             }
         }));
@@ -486,14 +487,14 @@ pub(crate) struct ReplySyntax {
 }
 
 /// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
-pub(crate) const fn numeric_replies(well: fn(&str) -> bool) -> ReplySyntax {
+pub(crate) const fn numeric_replies(is_success: fn(&str) -> bool) -> ReplySyntax {
     let ends = |first: &str, last: &str| {
         let is_continuation =
             |begin: &&str| begin.ends_with('-') && begin[..3].bytes().all(|byte| byte.is_ascii_digit());
         let Some(begin) = first.get(..4).filter(is_continuation) else { return true };
         last.strip_prefix(&begin[..3]).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    ReplySyntax { tag: "", is_complete: ends, is_success: well }
+    ReplySyntax { tag: "", is_complete: ends, is_success }
 }
 
 #[cfg(test)]

@@ -31,10 +31,10 @@ pub(crate) const PROBE: ProbeType = ProbeType {
             ..key("device", AttributeKind::Path, "The block device, or a file on the file system to check.")
         },
         BuiltIn {
-            default: Preset::Text(READ),
+            default: Preset::Text(METHOD_READ),
             ..key(
                 "method",
-                AttributeKind::Word(&[READ, READY]),
+                AttributeKind::Word(&[METHOD_READ, METHOD_TEST_UNIT_READY]),
                 "Whether to read 4 KiB at a random offset, bypassing the cache, or to send SCSI TEST UNIT READY",
             )
         },
@@ -44,18 +44,18 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 
-const READ: &str = "read";
-const READY: &str = "tur";
+const METHOD_READ: &str = "read";
+const METHOD_TEST_UNIT_READY: &str = "tur";
 
 /// `O_DIRECT` needs whole blocks and an aligned buffer.
 #[repr(align(4096))]
-struct Block([u8; BLOCK]);
+struct Block([u8; BLOCK_SIZE]);
 
-const BLOCK: usize = 4096;
+const BLOCK_SIZE: usize = 4096;
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (device, limit) = (request.what.text("device").to_owned(), request.limit);
-    let ready = request.what.text("method") == READY;
+    let ready = request.what.text("method") == METHOD_TEST_UNIT_READY;
     let what = format!("{} {device}", if ready { "querying" } else { "reading" });
     let result = slots.run(&what, limit, move || match ready {
         true => test_unit_ready(&device, limit),
@@ -76,7 +76,7 @@ fn read_random_block(device: &str) -> io::Result<()> {
         return Err(io::Error::other("it is neither a disk nor a file"));
     }
     let offset = random_offset(length(&disk)?).ok_or_else(|| io::Error::other("it is empty"))?;
-    let mut block = Block([0; BLOCK]);
+    let mut block = Block([0; BLOCK_SIZE]);
     match disk.read_at(&mut block.0, offset) {
         Ok(0) => Err(io::Error::other(format!("no data at byte {offset}"))),
         Ok(_) => Ok(()),
@@ -91,7 +91,7 @@ fn length(mut disk: &File) -> io::Result<u64> {
 
 /// The offset of a random block within `length` bytes.
 fn random_offset(length: u64) -> Option<u64> {
-    let block = BLOCK as u64;
+    let block = BLOCK_SIZE as u64;
     let any = RandomState::new().hash_one(length);
     any.checked_rem(length.div_ceil(block)).map(|number| number * block)
 }
@@ -159,17 +159,17 @@ mod tests {
         let dir = tempfile::tempdir_in("/var/tmp").unwrap();
         let (data, slots) = (dir.path().join("data"), BlockingSlots::default());
         fs::write(&data, vec![7; 1 << 20]).unwrap();
-        assert_eq!(seen(&data, READ, LIMIT, &slots).await, Ok(()), "a file will do");
+        assert_eq!(seen(&data, METHOD_READ, LIMIT, &slots).await, Ok(()), "a file will do");
         let Some(device) = Loop::new(&data) else { return };
         let device = Path::new(&device.0);
-        assert_eq!(seen(device, READ, LIMIT, &slots).await, Ok(()));
-        let why = seen(device, READY, LIMIT, &slots).await.unwrap_err();
+        assert_eq!(seen(device, METHOD_READ, LIMIT, &slots).await, Ok(()));
+        let why = seen(device, METHOD_TEST_UNIT_READY, LIMIT, &slots).await.unwrap_err();
         assert_eq!(
             why,
             format!("querying {}: not a SCSI disk: it does not accept SCSI commands", device.display())
         );
         File::options().write(true).open(&data).unwrap().set_len(0).unwrap();
-        let why = seen(device, READ, LIMIT, &slots).await.unwrap_err();
+        let why = seen(device, METHOD_READ, LIMIT, &slots).await.unwrap_err();
         assert!(why.contains("Input/output error (os error 5), at byte "), "{why}");
     }
 
@@ -181,7 +181,7 @@ mod tests {
         fs::write(&empty, "").unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         for (device, why) in [(&gone, "No such file"), (&empty, "it is empty"), (&pipe, "")] {
-            let error = seen(device, READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
+            let error = seen(device, METHOD_READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
             assert!(error.starts_with(&format!("reading {}: {why}", device.display())), "{error}");
         }
     }
@@ -213,7 +213,7 @@ mod tests {
         let file = Path::new(&mount).join("file");
         fs::write(&file, vec![7; 1 << 20]).unwrap();
         let (pid, slots) = (Pid::from_raw(server.id().try_into().unwrap()), BlockingSlots::default());
-        let first = seen(&file, READ, LIMIT, &slots).await;
+        let first = seen(&file, METHOD_READ, LIMIT, &slots).await;
 
         kill(pid, Signal::SIGSTOP).unwrap();
         // Threads stop one by one, and the server may answer until the last has.
@@ -223,11 +223,11 @@ mod tests {
         while !fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().all(stopped) {
             tokio::time::sleep(SHORT / 100).await;
         }
-        let late = seen(&file, READ, SHORT, &slots).await;
-        let again = seen(&file, READ, SHORT, &slots).await;
+        let late = seen(&file, METHOD_READ, SHORT, &slots).await;
+        let again = seen(&file, METHOD_READ, SHORT, &slots).await;
         let hanging = slots.count();
         kill(pid, Signal::SIGCONT).unwrap();
-        let back = seen(&file, READ, LIMIT, &slots).await;
+        let back = seen(&file, METHOD_READ, LIMIT, &slots).await;
         let unmounted = run("umount", &[&mount]);
         let _it_ends_with_its_mount = server.wait();
 

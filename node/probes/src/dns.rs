@@ -17,7 +17,7 @@ use tokio::net::{UdpSocket, lookup_host};
 
 use crate::{
     current_step::CurrentStep,
-    dialogue::{REMOTE, ReceiveBuffer, Server, invalid_setting, port},
+    dialogue::{REMOTE_ADDRESS, ReceiveBuffer, Server, invalid_setting, port},
     rights::Rights,
     table::{Fault, ProbeType, TEXT, key},
 };
@@ -26,7 +26,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     name: "dns",
     doc: "a name server resolves a name",
     keys: &[
-        REMOTE,
+        REMOTE_ADDRESS,
         port("Its port; by default 53."),
         BuiltIn { required: true, ..key("ask", TEXT, "The name to resolve, such as `shop.example.com`.") },
         BuiltIn {
@@ -41,9 +41,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// Retransmission interval.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of a UDP response without EDNS.
-const ANSWER: usize = 512;
+const MAX_RESPONSE_BYTES: usize = 512;
 
 /// The query, and the expected result.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Question {
     fn packet(&self, id: u16) -> Vec<u8> {
         let recursion_desired = 0x0100_u16;
         let head = [id, recursion_desired, 1, 0, 0, 0];
-        let tail = [self.record as u16, INTERNET];
+        let tail = [self.record as u16, CLASS_IN];
         let bytes = |words: &[u16]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
         [bytes(&head), self.name.clone(), bytes(&tail)].concat()
     }
@@ -117,7 +117,7 @@ impl Question {
     }
 }
 
-const INTERNET: u16 = 1;
+const CLASS_IN: u16 = 1;
 
 /// `shop.example.com` as labels, each after its length.
 fn encode(name: &str) -> Option<Vec<u8>> {
@@ -216,10 +216,10 @@ fn parse_record(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
     let (kind, class, _time_to_live) = (reader.read_u16()?, reader.read_u16()?, reader.take(4)?);
     let length = reader.read_u16()?;
     let data = reader.take(length.into())?;
-    let (four, sixteen) = (<[u8; 4]>::try_from(data), <[u8; 16]>::try_from(data));
+    let (v4_octets, v6_octets) = (<[u8; 4]>::try_from(data), <[u8; 16]>::try_from(data));
     Some(match (kind, class) {
-        (1, INTERNET) => Some(Ipv4Addr::from(four.ok()?).into()),
-        (28, INTERNET) => Some(Ipv6Addr::from(sixteen.ok()?).into()),
+        (1, CLASS_IN) => Some(Ipv4Addr::from(v4_octets.ok()?).into()),
+        (28, CLASS_IN) => Some(Ipv6Addr::from(v6_octets.ok()?).into()),
         _ => None,
     })
 }
@@ -257,7 +257,7 @@ async fn send_query(
     let id = RandomState::new().hash_one(question.server.port) as u16; // unpredictable
     let packet = question.packet(id);
     let answered = async {
-        let mut answer = [0; ANSWER];
+        let mut answer = [0; MAX_RESPONSE_BYTES];
         loop {
             let length = socket.recv(&mut answer).await.map_err(|error| error.to_string())?;
             if let Some(answer) = parse_response(&answer[..length], &packet) {
@@ -269,7 +269,7 @@ async fn send_query(
     let mut answered = std::pin::pin!(answered);
     loop {
         socket.send(&packet).await.map_err(|error| error.to_string())?;
-        if let Some(answer) = within(AGAIN, &mut answered).await {
+        if let Some(answer) = within(RETRANSMIT_INTERVAL, &mut answered).await {
             return answer;
         }
     }

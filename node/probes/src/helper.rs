@@ -79,12 +79,12 @@ async fn handle_requests(node: UnixStream) -> io::Result<()> {
     let mut in_flight: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     while !writing.is_finished() {
         inbox.read_more(&mut from).await?;
-        in_flight.retain(|_, looking| !looking.is_finished());
+        in_flight.retain(|_, task| !task.is_finished());
         while let Some(asked) = inbox.next()? {
             match asked {
                 HelperRequest::Look(number, request) => {
                     let (reply_tx, slots) = (reply_tx.clone(), slots.clone());
-                    let looking = tokio::spawn(async move {
+                    let task = tokio::spawn(async move {
                         let seen = table::probe_in_process(request, slots).await;
                         let reply_rx = Frame::encode(&HelperReply::Seen(number, seen)).or_else(|error| {
                             let too_much = ProbeError::Failed(format!("cannot encode the result: {error}"));
@@ -92,11 +92,11 @@ async fn handle_requests(node: UnixStream) -> io::Result<()> {
                         });
                         let _the_node_has_ended = reply_rx.map(|reply_rx| reply_tx.send(reply_rx));
                     });
-                    in_flight.insert(number, looking.abort_handle());
+                    in_flight.insert(number, task.abort_handle());
                 }
                 HelperRequest::Drop(number) => {
-                    if let Some(looking) = in_flight.remove(&number) {
-                        looking.abort();
+                    if let Some(task) = in_flight.remove(&number) {
+                        task.abort();
                     }
                 }
                 HelperRequest::Moves => {

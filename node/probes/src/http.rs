@@ -61,7 +61,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// Maximum bytes of a body that are read.
-const READ: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// Maximum characters of a body in a failure message.
 const MAX_QUOTED: usize = 120;
 /// How long to wait for the body of a response with an unexpected status.
@@ -303,13 +303,13 @@ async fn send_request(
     }
 }
 
-/// Reads into `body` until `enough`, or [`READ`] bytes.
+/// Reads into `body` until `enough`, or [`MAX_BODY_BYTES`] bytes.
 async fn read_body(
     mut answer: Response<Incoming>,
     body: &mut Vec<u8>,
     mut enough: impl FnMut(&[u8]) -> bool,
 ) -> hyper::Result<()> {
-    while body.len() < READ && !enough(body) {
+    while body.len() < MAX_BODY_BYTES && !enough(body) {
         let Some(frame) = answer.body_mut().frame().await else { break };
         if let Ok(data) = frame?.into_data() {
             body.extend_from_slice(&data);

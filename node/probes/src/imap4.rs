@@ -28,17 +28,17 @@ const GREETING: ReplySyntax = ReplySyntax {
 };
 
 /// Untagged lines are skipped, except `BYE`. A continuation request (`+`) ends the reply.
-const ANSWER: ReplySyntax = ReplySyntax {
+const TAGGED_REPLY: ReplySyntax = ReplySyntax {
     tag: "a ",
     is_complete: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
     is_success: |line| line.starts_with("a OK"),
 };
 
-async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
-    let mut talk = talk.start_tls().await?;
-    talk.read_greeting(GREETING).await?;
-    talk.check_command("NOOP", ANSWER).await?;
-    talk.quit("b LOGOUT\r\n");
+async fn converse(dialogue: Dialogue) -> Result<(), ProbeError> {
+    let mut dialogue = dialogue.start_tls().await?;
+    dialogue.read_greeting(GREETING).await?;
+    dialogue.check_command("NOOP", TAGGED_REPLY).await?;
+    dialogue.quit("b LOGOUT\r\n");
     Ok(())
 }
 

@@ -30,14 +30,14 @@ async fn run_probe(request: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     }
     let any = request.what.flag("any");
     let needed = if any { 1 } else { asked.len() };
-    let (mut well, mut wrong, mut late) = (0, Vec::new(), None);
+    let (mut answered, mut wrong, mut late) = (0, Vec::new(), None);
     while let Some(answer) = asked.join_next().await {
         match answer.unwrap_or_else(|error| Err(ProbeError::Late(error.to_string()))) {
-            Ok(()) => well += 1,
+            Ok(()) => answered += 1,
             Err(ProbeError::Late(why)) => late = Some(why),
             Err(why) => wrong.push(why.to_string()),
         }
-        if well == needed {
+        if answered == needed {
             return Ok(ProbeOutput::default()); // the others are not waited for
         }
     }

@@ -36,17 +36,17 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (389, 636);
 /// Maximum size of a response.
-const MOST: usize = 1 << 16;
+const MAX_RESPONSE_BYTES: usize = 1 << 16;
 
 /// BER tags.
 mod is {
-    pub(super) const NUMBER: u8 = 0x02;
-    pub(super) const TEXT: u8 = 0x04;
+    pub(super) const INTEGER: u8 = 0x02;
+    pub(super) const OCTET_STRING: u8 = 0x04;
     pub(super) const ENUMERATED: u8 = 0x0A;
-    pub(super) const MESSAGE: u8 = 0x30;
-    pub(super) const LOG_IN: u8 = 0x60;
-    pub(super) const GOODBYE: u8 = 0x42;
-    pub(super) const PASSWORD: u8 = 0x80;
+    pub(super) const SEQUENCE: u8 = 0x30;
+    pub(super) const BIND_REQUEST: u8 = 0x60;
+    pub(super) const UNBIND_REQUEST: u8 = 0x42;
+    pub(super) const SIMPLE_AUTH: u8 = 0x80;
 }
 
 fn check_config(given: &TypedConfig) -> Result<(), Fault> {
@@ -71,14 +71,14 @@ fn check_config(given: &TypedConfig) -> Result<(), Fault> {
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (user, password) = (request.what.text("user"), request.what.text("password"));
-    dialogue::run_dialogue(&request, &slots, PORTS, |talk| converse(talk, user, password)).await
+    dialogue::run_dialogue(&request, &slots, PORTS, |dialogue| converse(dialogue, user, password)).await
 }
 
-async fn converse(talk: Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
-    let mut talk = talk.start_tls().await?;
-    let what = format!("the login at {}", talk.endpoint());
-    talk.step(what, |talk| bind(talk, user, password)).await?;
-    talk.quit(encode_message(2, &encode_tlv(is::GOODBYE, &[])));
+async fn converse(dialogue: Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
+    let mut dialogue = dialogue.start_tls().await?;
+    let what = format!("the login at {}", dialogue.endpoint());
+    dialogue.step(what, |dialogue| bind(dialogue, user, password)).await?;
+    dialogue.quit(encode_message(2, &encode_tlv(is::UNBIND_REQUEST, &[])));
     Ok(())
 }
 
@@ -93,32 +93,35 @@ fn encode_tlv(kind: u8, content: &[u8]) -> Vec<u8> {
 }
 
 fn encode_message(number: u8, content: &[u8]) -> Vec<u8> {
-    encode_tlv(is::MESSAGE, &[&encode_tlv(is::NUMBER, &[number]), content].concat())
+    encode_tlv(is::SEQUENCE, &[&encode_tlv(is::INTEGER, &[number]), content].concat())
 }
 
-async fn bind(talk: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
-    let version_3 = encode_tlv(is::NUMBER, &[3]);
-    let who =
-        [version_3, encode_tlv(is::TEXT, user.as_bytes()), encode_tlv(is::PASSWORD, password.as_bytes())];
-    talk.send_bytes(&encode_message(1, &encode_tlv(is::LOG_IN, &who.concat()))).await?;
-    let [kind, first] = talk.peek::<2>().await?;
+async fn bind(dialogue: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
+    let version_3 = encode_tlv(is::INTEGER, &[3]);
+    let who = [
+        version_3,
+        encode_tlv(is::OCTET_STRING, user.as_bytes()),
+        encode_tlv(is::SIMPLE_AUTH, password.as_bytes()),
+    ];
+    dialogue.send_bytes(&encode_message(1, &encode_tlv(is::BIND_REQUEST, &who.concat()))).await?;
+    let [kind, first] = dialogue.peek::<2>().await?;
     let more = usize::from(first & 0x7F); // bytes of the length, where it is long
-    if kind != is::MESSAGE || (first >= 0x80 && !(1..=4).contains(&more)) {
-        return Err(talk.wrong_protocol("LDAP").await);
+    if kind != is::SEQUENCE || (first >= 0x80 && !(1..=4).contains(&more)) {
+        return Err(dialogue.wrong_protocol("LDAP").await);
     }
     let mut size = 2;
     if first >= 0x80 {
         size += more;
-        talk.receive_until(|heard| heard.len() >= size).await?;
+        dialogue.receive_until(|heard| heard.len() >= size).await?;
     }
-    let length = parse_header(&talk.received()).map(|(_, length, _)| length);
+    let length = parse_header(&dialogue.received()).map(|(_, length, _)| length);
     match length {
-        Some(length) if length <= MOST => {
-            let answer = talk.read_bytes(size + length).await?;
+        Some(length) if length <= MAX_RESPONSE_BYTES => {
+            let answer = dialogue.read_bytes(size + length).await?;
             check_bind_response(&answer[size..], user.is_empty())
                 .unwrap_or_else(|| Err(not_ldap_message(&answer)))
         }
-        _ => Err(talk.wrong_protocol("LDAP").await),
+        _ => Err(dialogue.wrong_protocol("LDAP").await),
     }
 }
 
@@ -148,12 +151,12 @@ fn take_element<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
 
 /// Interprets a bind response; `None` if it is malformed.
 fn check_bind_response(mut answer: &[u8], anonymous: bool) -> Option<Result<(), String>> {
-    take_element(&mut answer, is::NUMBER)?;
+    take_element(&mut answer, is::INTEGER)?;
     // A bind response, or a notice of disconnection.
     let (0x61 | 0x78, _, mut result) = parse_header(answer)? else { return None };
     let &[code] = take_element(&mut result, is::ENUMERATED)? else { return None };
     let (_nearest_known, diagnostic) =
-        (take_element(&mut result, is::TEXT)?, take_element(&mut result, is::TEXT)?);
+        (take_element(&mut result, is::OCTET_STRING)?, take_element(&mut result, is::OCTET_STRING)?);
     let why = match code {
         0 => return Some(Ok(())),
         // The server requires authentication or TLS, so it is healthy.
@@ -183,8 +186,8 @@ mod tests {
     fn answer(code: u8, diagnostic: &str) -> Vec<u8> {
         let parts = [
             encode_tlv(is::ENUMERATED, &[code]),
-            encode_tlv(is::TEXT, b""),
-            encode_tlv(is::TEXT, diagnostic.as_bytes()),
+            encode_tlv(is::OCTET_STRING, b""),
+            encode_tlv(is::OCTET_STRING, diagnostic.as_bytes()),
         ];
         encode_message(1, &encode_tlv(0x61, &parts.concat()))
     }

@@ -26,7 +26,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (25, 465);
 /// Bytes per line of the base64 body.
-const LINE: usize = 57;
+const BODY_LINE_BYTES: usize = 57;
 /// Bytes per encoded word of a header.
 const ENCODED_WORD_BYTES: usize = 42;
 const MONTHS: [&str; 12] =
@@ -36,8 +36,8 @@ const MONTHS: [&str; 12] =
 async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let final_reply = Arc::new(Mutex::new(String::new()));
     let (mail, reply_slot) = (request.what.clone(), final_reply.clone());
-    dialogue::run_dialogue(&request, &slots, PORTS, |talk| async move {
-        let answer = deliver(talk, &mail).await?;
+    dialogue::run_dialogue(&request, &slots, PORTS, |dialogue| async move {
+        let answer = deliver(dialogue, &mail).await?;
         *reply_slot.lock().unwrap_or_else(PoisonError::into_inner) = answer;
         Ok(())
     })
@@ -46,33 +46,34 @@ async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput
     Ok(ProbeOutput { code: 0, first_line })
 }
 
-async fn deliver(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeError> {
-    const DONE: ReplySyntax = numeric_replies(|line| line.starts_with("250"));
+async fn deliver(dialogue: Dialogue, mail: &TypedConfig) -> Result<String, ProbeError> {
+    const REPLY_250: ReplySyntax = numeric_replies(|line| line.starts_with("250"));
     let hello = format!("EHLO {}", hostname());
     let in_plain = mail.flag("starttls");
-    let mut talk = if in_plain { talk } else { talk.start_tls().await? };
-    talk.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
-    talk.check_command(&hello, DONE).await?;
+    let mut dialogue = if in_plain { dialogue } else { dialogue.start_tls().await? };
+    dialogue.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
+    dialogue.check_command(&hello, REPLY_250).await?;
     if in_plain {
-        talk.check_command("STARTTLS", numeric_replies(|line| line.starts_with("220"))).await?;
-        talk = talk.start_tls().await?;
-        talk.check_command(&hello, DONE).await?;
+        dialogue.check_command("STARTTLS", numeric_replies(|line| line.starts_with("220"))).await?;
+        dialogue = dialogue.start_tls().await?;
+        dialogue.check_command(&hello, REPLY_250).await?;
     }
     let user = mail.text("user");
     if !user.is_empty() {
-        if !talk.is_private() {
+        if !dialogue.is_private() {
             let why = "the password would be sent unencrypted".to_owned();
             return Err(ProbeError::NotRun(why));
         }
         let secret = STANDARD.encode(format!("\0{user}\0{}", mail.text("password")));
-        talk.check_command(&format!("AUTH PLAIN {secret}"), numeric_replies(|line| line.starts_with("235")))
+        dialogue
+            .check_command(&format!("AUTH PLAIN {secret}"), numeric_replies(|line| line.starts_with("235")))
             .await?;
     }
-    talk.check_command(&format!("MAIL FROM:<{}>", mail.text("from")), DONE).await?;
+    dialogue.check_command(&format!("MAIL FROM:<{}>", mail.text("from")), REPLY_250).await?;
     let (mut refused, mut taken) = (None, false);
     for to in mail.names("to") {
-        let manner = numeric_replies(|line| line.starts_with("25"));
-        match talk.check_command(&format!("RCPT TO:<{to}>"), manner).await {
+        let syntax = numeric_replies(|line| line.starts_with("25"));
+        match dialogue.check_command(&format!("RCPT TO:<{to}>"), syntax).await {
             Ok(()) => taken = true,
             // Still deliver to the other recipients.
             Err(why) => refused = refused.or(Some(format!("{to}: {why}"))),
@@ -81,9 +82,9 @@ async fn deliver(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeErro
     if !taken {
         return Err(ProbeError::Failed(refused.unwrap_or_else(|| "there are no recipients".to_owned())));
     }
-    talk.check_command("DATA", numeric_replies(|line| line.starts_with("354"))).await?;
-    let answer = talk.send_command("the mail", encode_message(mail).as_bytes(), DONE).await?;
-    talk.quit("QUIT\r\n");
+    dialogue.check_command("DATA", numeric_replies(|line| line.starts_with("354"))).await?;
+    let answer = dialogue.send_command("the mail", encode_message(mail).as_bytes(), REPLY_250).await?;
+    dialogue.quit("QUIT\r\n");
     Ok(match refused {
         Some(refused) => format!("{answer}, but not for {refused}"),
         None => answer,
@@ -115,7 +116,7 @@ fn encode_message(mail: &TypedConfig) -> String {
     }
     text += "MIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
              Content-Transfer-Encoding: base64\r\nAuto-Submitted: auto-generated\r\n\r\n";
-    for line in mail.text("text").as_bytes().chunks(LINE) {
+    for line in mail.text("text").as_bytes().chunks(BODY_LINE_BYTES) {
         text += &STANDARD.encode(line);
         text += "\r\n";
     }

@@ -4,7 +4,7 @@ use ring::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA256, digest};
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
-    database::{self, DEFAULT_USER, ENOUGH, Login},
+    database::{self, DEFAULT_USER, Login, MAX_RESULT_BYTES},
     dialogue::{Dialogue, Ports, quote_reply},
     rights::Rights,
     table::ProbeType,
@@ -24,52 +24,54 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 const PORTS: Ports = (3306, 3306);
 
 /// Authentication plugins.
-const NATIVE: &str = "mysql_native_password";
-const CACHING: &str = "caching_sha2_password";
-const CLEAR: &str = "mysql_clear_password";
+const NATIVE_PASSWORD: &str = "mysql_native_password";
+const CACHING_SHA2_PASSWORD: &str = "caching_sha2_password";
+const CLEAR_PASSWORD: &str = "mysql_clear_password";
 
 /// Capability flags.
 mod can {
-    pub(super) const WITH_DATABASE: u32 = 1 << 3;
+    pub(super) const CONNECT_WITH_DB: u32 = 1 << 3;
     pub(super) const TLS: u32 = 1 << 11;
     /// Protocol 4.1 with long passwords, transactions and authentication plugins.
-    pub(super) const USUAL: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
+    pub(super) const BASELINE: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 }
 
-async fn run_dialogue(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
+async fn run_dialogue(mut dialogue: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
-    let at = talk.endpoint().to_owned();
-    let greeted = talk.step(format!("the greeting of {at}"), |talk| read_greeting(talk, login)).await?;
+    let at = dialogue.endpoint().to_owned();
+    let greeted =
+        dialogue.step(format!("the greeting of {at}"), |dialogue| read_greeting(dialogue, login)).await?;
     let Some(greeting) = greeted else { return Ok(()) };
-    let mut capabilities = can::USUAL;
+    let mut capabilities = can::BASELINE;
     if login.is_some_and(|login| !login.database.is_empty()) {
-        capabilities |= can::WITH_DATABASE;
+        capabilities |= can::CONNECT_WITH_DB;
     }
     let mut number = 1;
-    if talk.wants_tls() {
+    if dialogue.wants_tls() {
         capabilities |= can::TLS;
         let what = format!("the TLS request to {at}");
-        talk.step(what, |talk| request_tls(talk, &greeting, capabilities)).await?;
-        talk = talk.start_tls().await?;
+        dialogue.step(what, |dialogue| request_tls(dialogue, &greeting, capabilities)).await?;
+        dialogue = dialogue.start_tls().await?;
         number = 2;
     }
     // Attempt a login even without a `user`: servers block hosts that often abort the handshake.
     let what = format!("the login at {at}");
-    let ready = talk.step(what, |talk| log_in(talk, number, capabilities, &greeting, login)).await?;
+    let ready =
+        dialogue.step(what, |dialogue| log_in(dialogue, number, capabilities, &greeting, login)).await?;
     if let Some(login) = login.filter(|login| !login.query.is_empty()) {
-        talk.step(format!("the query at {at}"), |talk| run_query(talk, &login.query)).await?;
+        dialogue.step(format!("the query at {at}"), |dialogue| run_query(dialogue, &login.query)).await?;
     }
     if ready {
-        talk.quit(packet(0, &[1]));
+        dialogue.quit(packet(0, &[1]));
     }
     Ok(())
 }
 
-async fn request_tls(talk: &mut Dialogue, greeting: &Greeting, capabilities: u32) -> Result<(), String> {
+async fn request_tls(dialogue: &mut Dialogue, greeting: &Greeting, capabilities: u32) -> Result<(), String> {
     if greeting.capabilities & can::TLS == 0 {
         return Err("the server does not support TLS".to_owned());
     }
-    talk.send_bytes(&packet(1, &handshake_prefix(capabilities))).await
+    dialogue.send_bytes(&packet(1, &handshake_prefix(capabilities))).await
 }
 
 /// Encodes a packet with its sequence number.
@@ -79,18 +81,18 @@ fn packet(number: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// The length of the next packet.
-async fn peek_length(talk: &mut Dialogue) -> Result<usize, String> {
-    let [a, b, c, _number] = talk.peek::<4>().await?;
+async fn peek_length(dialogue: &mut Dialogue) -> Result<usize, String> {
+    let [a, b, c, _number] = dialogue.peek::<4>().await?;
     Ok(u32::from_le_bytes([a, b, c, 0]) as usize)
 }
 
-/// The sequence number and body of the next packet, at most [`ENOUGH`] bytes.
-async fn read_packet(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
-    let length = peek_length(talk).await?;
-    if length == 0 || length > ENOUGH {
-        return Err(talk.wrong_protocol("MySQL").await);
+/// The sequence number and body of the next packet, at most [`MAX_RESULT_BYTES`] bytes.
+async fn read_packet(dialogue: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
+    let length = peek_length(dialogue).await?;
+    if length == 0 || length > MAX_RESULT_BYTES {
+        return Err(dialogue.wrong_protocol("MySQL").await);
     }
-    let mut packet = talk.read_bytes(4 + length).await?;
+    let mut packet = dialogue.read_bytes(4 + length).await?;
     let body = packet.split_off(4);
     Ok((packet[3], body))
 }
@@ -128,8 +130,8 @@ struct Greeting {
 }
 
 /// `None` if the server refuses this host and no `user` is configured.
-async fn read_greeting(talk: &mut Dialogue, login: Option<&Login>) -> Result<Option<Greeting>, String> {
-    let (_, body) = read_packet(talk).await?;
+async fn read_greeting(dialogue: &mut Dialogue, login: Option<&Login>) -> Result<Option<Greeting>, String> {
+    let (_, body) = read_packet(dialogue).await?;
     match Refusal::parse(&body) {
         Some(refusal) if login.is_none() && refusal.is_access_denied() => Ok(None),
         Some(refusal) => Err(refusal.message),
@@ -159,7 +161,7 @@ fn handshake_prefix(capabilities: u32) -> Vec<u8> {
 
 /// Logs in. Returns `false` if there is no `user` and access was denied, which counts as healthy.
 async fn log_in(
-    talk: &mut Dialogue,
+    dialogue: &mut Dialogue,
     number: u8,
     capabilities: u32,
     greeting: &Greeting,
@@ -167,7 +169,7 @@ async fn log_in(
 ) -> Result<bool, String> {
     let password: &[u8] = login.map_or(&[], |login| &login.password);
     // A guess: the server asks to switch if the user has another plugin.
-    let proof = auth_response(talk, NATIVE, &greeting.nonce, password)?;
+    let proof = auth_response(dialogue, NATIVE_PASSWORD, &greeting.nonce, password)?;
     let mut body = handshake_prefix(capabilities);
     let text = |body: &mut Vec<u8>, text: &str| {
         body.extend(text.as_bytes());
@@ -176,29 +178,29 @@ async fn log_in(
     text(&mut body, login.map_or(DEFAULT_USER, |login| &login.user));
     body.push(u8::try_from(proof.len()).unwrap_or_default());
     body.extend(proof);
-    if capabilities & can::WITH_DATABASE != 0 {
+    if capabilities & can::CONNECT_WITH_DB != 0 {
         text(&mut body, login.map_or("", |login| &login.database));
     }
-    text(&mut body, NATIVE);
-    talk.send_bytes(&packet(number, &body)).await?;
+    text(&mut body, NATIVE_PASSWORD);
+    dialogue.send_bytes(&packet(number, &body)).await?;
     loop {
-        let (number, body) = read_packet(talk).await?;
+        let (number, body) = read_packet(dialogue).await?;
         let answer = match (&body[..], Refusal::parse(&body)) {
             (_, Some(refusal)) if login.is_none() && refusal.is_access_denied() => return Ok(false),
             (_, Some(refusal)) => return Err(refusal.message),
             ([0, ..], _) => return Ok(true),
             ([1, 3], _) => continue, // fast authentication succeeded
             // Not in the server's cache, as after a restart: it needs the password itself.
-            ([1, 4], _) => auth_response(talk, CLEAR, &[], password)?,
+            ([1, 4], _) => auth_response(dialogue, CLEAR_PASSWORD, &[], password)?,
             ([0xFE, rest @ ..], _) => {
                 let mut parts = rest.splitn(2, |byte| *byte == 0);
                 let plugin = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
                 let given = parts.next().unwrap_or_default();
-                auth_response(talk, &plugin, given.strip_suffix(&[0]).unwrap_or(given), password)?
+                auth_response(dialogue, &plugin, given.strip_suffix(&[0]).unwrap_or(given), password)?
             }
             _ => return Err(format!("unexpected message during login: {}", quote_reply(&body))),
         };
-        talk.send_bytes(&packet(number.wrapping_add(1), &answer)).await?;
+        dialogue.send_bytes(&packet(number.wrapping_add(1), &answer)).await?;
     }
 }
 
@@ -209,39 +211,48 @@ fn insecure_plugin_message(plugin: &str) -> String {
 }
 
 /// The authentication data for the plugin `plugin`.
-fn auth_response(talk: &Dialogue, plugin: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
+fn auth_response(
+    dialogue: &Dialogue,
+    plugin: &str,
+    number: &[u8],
+    password: &[u8],
+) -> Result<Vec<u8>, String> {
     let known = |one: &'static Algorithm, parts: &[&[u8]]| digest(one, &parts.concat());
     let mixed = |one: &[u8], other: &[u8]| -> Vec<u8> {
         one.iter().zip(other).map(|(one, other)| one ^ other).collect()
     };
     match plugin {
         _ if password.is_empty() => Ok(Vec::new()),
-        NATIVE => {
+        NATIVE_PASSWORD => {
             let once = known(&SHA1, &[password]);
             let twice = known(&SHA1, &[once.as_ref()]);
             Ok(mixed(once.as_ref(), known(&SHA1, &[number, twice.as_ref()]).as_ref()))
         }
-        // On an unencrypted connection, `CACHING` would work only until the server restarts.
-        CACHING | CLEAR if !talk.is_private() => Err(insecure_plugin_message(plugin)),
-        CACHING => {
+        // On an unencrypted connection, `CACHING_SHA2_PASSWORD` would work only until the server restarts.
+        CACHING_SHA2_PASSWORD | CLEAR_PASSWORD if !dialogue.is_private() => {
+            Err(insecure_plugin_message(plugin))
+        }
+        CACHING_SHA2_PASSWORD => {
             let once = known(&SHA256, &[password]);
             let twice = known(&SHA256, &[once.as_ref()]);
             Ok(mixed(once.as_ref(), known(&SHA256, &[twice.as_ref(), number]).as_ref()))
         }
-        CLEAR => Ok([password, &[0]].concat()),
-        _ => Err(format!("the authentication plugin {plugin:?} is not supported; use {NATIVE} or {CACHING}")),
+        CLEAR_PASSWORD => Ok([password, &[0]].concat()),
+        _ => Err(format!(
+            "the authentication plugin {plugin:?} is not supported; use {NATIVE_PASSWORD} or {CACHING_SHA2_PASSWORD}"
+        )),
     }
 }
 
-async fn run_query(talk: &mut Dialogue, query: &str) -> Result<(), String> {
-    talk.send_bytes(&packet(0, &[&[3][..], query.as_bytes()].concat())).await?;
+async fn run_query(dialogue: &mut Dialogue, query: &str) -> Result<(), String> {
+    dialogue.send_bytes(&packet(0, &[&[3][..], query.as_bytes()].concat())).await?;
     let mut ends = 0; // of the columns, and of the rows
     let mut first = true;
     while ends < 2 {
-        if talk.bytes_received() + peek_length(talk).await? > ENOUGH && !first {
+        if dialogue.bytes_received() + peek_length(dialogue).await? > MAX_RESULT_BYTES && !first {
             return Ok(());
         }
-        let (_, body) = read_packet(talk).await?;
+        let (_, body) = read_packet(dialogue).await?;
         match body[0] {
             0xFF => {
                 return Err(

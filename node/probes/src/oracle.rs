@@ -70,7 +70,7 @@ fn check_config(given: &TypedConfig) -> Result<(), Fault> {
 }
 
 /// Printed on success. Split in two, so that an echo of the script does not match.
-const WELL: [&str; 2] = ["tasuki finds ", "it well"];
+const SUCCESS_MARKER: [&str; 2] = ["tasuki finds ", "it well"];
 
 /// The script for `sqlplus`.
 fn script(given: &TypedConfig) -> Result<String, ProbeError> {
@@ -88,7 +88,7 @@ fn script(given: &TypedConfig) -> Result<String, ProbeError> {
         "" => "SELECT 1 FROM dual",
         query => query,
     };
-    let (database, [begin, end]) = (given.text("database"), WELL);
+    let (database, [begin, end]) = (given.text("database"), SUCCESS_MARKER);
     Ok(format!(
         "SET DEFINE OFF\nSET ECHO OFF\nWHENEVER OSERROR EXIT FAILURE\nWHENEVER SQLERROR EXIT FAILURE\n\
          CONNECT {user}/\"{password}\"@{database}{role}\n{query}\n/\n\
@@ -119,7 +119,7 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
 }
 
 fn check_output(ended: &ClientOutput, anonymous: bool) -> Result<(), String> {
-    if ended.stdout.contains(&WELL.concat()) {
+    if ended.stdout.contains(&SUCCESS_MARKER.concat()) {
         return Ok(());
     }
     // An unknown, locked or unprivileged user: the database has processed the login.
@@ -173,7 +173,7 @@ mod tests {
         assert!(
             stdin.contains("\nCONNECT sys/\"p&ncil\"@//10.1.0.88/ORCL AS SYSDBA\nSELECT 1 FROM orders\n/\n")
         );
-        assert!(!stdin.contains(&WELL.concat()));
+        assert!(!stdin.contains(&SUCCESS_MARKER.concat()));
     }
 
     #[tokio::test]

@@ -34,7 +34,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// Bound on a password's length, in bytes.
-const MOST: u64 = 4096;
+const MAX_PASSWORD_BYTES: u64 = 4096;
 
 /// The request that reads the password for `request`, if it needs one.
 pub(crate) fn password_request(request: &ProbeRequest) -> Option<ProbeRequest> {
@@ -54,12 +54,12 @@ fn read_password(file: &str) -> Result<String, String> {
     let wrong = |why: &dyn std::fmt::Display| format!("the password in {file} cannot be used: {why}");
     let mut text = Vec::new();
     let opened = File::open(file).map_err(|error| wrong(&error))?;
-    opened.take(MOST).read_to_end(&mut text).map_err(|error| wrong(&error))?;
+    opened.take(MAX_PASSWORD_BYTES).read_to_end(&mut text).map_err(|error| wrong(&error))?;
     let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = line.strip_suffix(b"\r").unwrap_or(line).to_vec();
     match String::from_utf8(line) {
         Ok(line) if line.is_empty() => Err(wrong(&"the first line is empty")),
-        Ok(line) if line.len() < MOST as usize && !line.contains('\0') => Ok(line),
+        Ok(line) if line.len() < MAX_PASSWORD_BYTES as usize && !line.contains('\0') => Ok(line),
         _ => Err(wrong(&"the first line is too long or is not text")),
     }
 }

@@ -36,15 +36,15 @@ use crate::{
 };
 
 /// Interval of liveness pings to a helper while probes are running.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Unanswered pings after which a helper is replaced.
-const SILENT: u32 = 5;
+const MAX_MISSED_PINGS: u32 = 5;
 /// Delay before a replacement is started.
-const PAUSE: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// Maximum of killed helpers that are stuck in uninterruptible I/O. At this limit no more are started.
-const MOST_LEFT: usize = 8;
+const MAX_STUCK_HELPERS: usize = 8;
 /// Maximum requests forwarded in one batch.
-const AT_ONCE: usize = 64;
+const MAX_BATCH_REQUESTS: usize = 64;
 
 type Answer = Result<ProbeOutput, ProbeError>;
 
@@ -156,11 +156,11 @@ async fn supervise_helper(
     program: Arc<impl Fn(Rights) -> Command + Send + Sync + 'static>,
     mut requests: mpsc::UnboundedReceiver<PoolRequest>,
 ) {
-    let left = Arc::new(Semaphore::new(MOST_LEFT));
+    let left = Arc::new(Semaphore::new(MAX_STUCK_HELPERS));
     while let Some(first) = requests.recv().await {
         let PoolRequest::Look(number, asked, reply_tx) = first else { continue };
         let started = match left.clone().try_acquire_owned() {
-            Err(_) => Err(format!("{MOST_LEFT} helpers were killed and have not exited")),
+            Err(_) => Err(format!("{MAX_STUCK_HELPERS} helpers were killed and have not exited")),
             Ok(permit) => match Helper::start(rights, program(rights)) {
                 Ok(helper) => Ok((helper, permit)),
                 Err(error) => Err(format!("no helper could be started: {error}")),
@@ -182,7 +182,7 @@ async fn supervise_helper(
             return;
         }
         tracing::warn!("{why}; health checks are delayed");
-        sleep(PAUSE).await;
+        sleep(RESTART_DELAY).await;
     }
 }
 
@@ -212,11 +212,11 @@ impl Helper {
     /// Forwards requests until the helper exits or hangs, or the node stops. Returns the reason.
     async fn serve(&mut self, requests: &mut mpsc::UnboundedReceiver<PoolRequest>) -> String {
         let (mut silent, mut some) = (0, Vec::new());
-        let mut ask = interval(ASK_EVERY);
+        let mut ask = interval(PING_INTERVAL);
         ask.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                count = requests.recv_many(&mut some, AT_ONCE) => {
+                count = requests.recv_many(&mut some, MAX_BATCH_REQUESTS) => {
                     if count == 0 {
                         return "the node is stopping".to_owned();
                     }
@@ -229,7 +229,7 @@ impl Helper {
                     }
                 }
                 _ = ask.tick(), if !self.pending.is_empty() => {
-                    if silent >= SILENT {
+                    if silent >= MAX_MISSED_PINGS {
                         return "the health check helper is unresponsive".to_owned();
                     }
                     silent += 1;
@@ -270,7 +270,7 @@ impl Helper {
         Ok(())
     }
 
-    /// Kills the helper. It counts against [`MOST_LEFT`] until it exits, which uninterruptible I/O can delay.
+    /// Kills the helper. It counts against [`MAX_STUCK_HELPERS`] until it exits, which uninterruptible I/O can delay.
     fn kill(self, permit: OwnedSemaphorePermit) {
         for reply_tx in self.pending.into_values() {
             let _nobody_may_wait = reply_tx.send(late("the health check helper was restarted"));

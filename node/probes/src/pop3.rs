@@ -21,14 +21,14 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (110, 995);
 
-const LINE: ReplySyntax =
+const STATUS_LINE: ReplySyntax =
     ReplySyntax { tag: "", is_complete: |_, _| true, is_success: |line| line.starts_with("+OK") };
 
 /// Sends `QUIT`, because `NOOP` needs a login.
-async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
-    let mut talk = talk.start_tls().await?;
-    talk.read_greeting(LINE).await?;
-    talk.check_command("QUIT", LINE).await
+async fn converse(dialogue: Dialogue) -> Result<(), ProbeError> {
+    let mut dialogue = dialogue.start_tls().await?;
+    dialogue.read_greeting(STATUS_LINE).await?;
+    dialogue.check_command("QUIT", STATUS_LINE).await
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ const fn number(name: &'static str, doc: &'static str) -> BuiltIn {
 }
 
 /// The kernel truncates `comm` to this length.
-const NAME: usize = 15;
+const MAX_COMM_LEN: usize = 15;
 
 /// Which processes, and how many.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl ProcessCriteria {
         }
         let called = cmdline.split(' ').next().unwrap_or_default();
         let file = called.rsplit('/').next().unwrap_or_default();
-        [called, file, cmdline].contains(&program) || (name == program && program.len() <= NAME)
+        [called, file, cmdline].contains(&program) || (name == program && program.len() <= MAX_COMM_LEN)
     }
 
     fn check_count(&self, found: usize) -> Result<(), String> {

@@ -9,7 +9,7 @@ use tasuki_core::{
 
 use crate::{
     client::Client,
-    dialogue::{self, Dialogue, Ports, REMOTE, Server, invalid_setting, port, quote_reply},
+    dialogue::{self, Dialogue, Ports, REMOTE_ADDRESS, Server, invalid_setting, port, quote_reply},
     password::PASSWORD_FILE,
     rights::Rights,
     slots::BlockingSlots,
@@ -20,7 +20,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     name: "samba",
     doc: "a Samba or Windows server answers an SMB 2 or 3 negotiation; with `share`, `smbclient` can access it",
     keys: &[
-        REMOTE,
+        REMOTE_ADDRESS,
         port("Its port; by default 445."),
         key("share", TEXT, "The share to access."),
         key("user", TEXT, "The user to log in as. Without one, guest access is used."),
@@ -33,12 +33,12 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (445, 445);
 /// Dialects 2.0.2, 2.1, 3.0 and 3.0.2. A server that requires a later one answers `STATUS_NOT_SUPPORTED`.
-const VERSIONS: [u16; 4] = [0x0202, 0x0210, 0x0300, 0x0302];
+const DIALECTS: [u16; 4] = [0x0202, 0x0210, 0x0300, 0x0302];
 /// The protocol id at the start of each message.
-const MARK: &[u8] = b"\xFESMB";
+const PROTOCOL_ID: &[u8] = b"\xFESMB";
 /// Maximum size of a response.
-const MOST: usize = 1 << 16;
-const HEAD: usize = 64;
+const MAX_RESPONSE_BYTES: usize = 1 << 16;
+const HEADER_LEN: usize = 64;
 
 fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     Server::remote(given, PORTS)?;
@@ -70,25 +70,26 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     }
 }
 
-async fn converse(mut talk: Dialogue) -> Result<(), ProbeError> {
-    let what = format!("the response from {}", talk.endpoint());
-    talk.step(what, negotiate).await
+async fn converse(mut dialogue: Dialogue) -> Result<(), ProbeError> {
+    let what = format!("the response from {}", dialogue.endpoint());
+    dialogue.step(what, negotiate).await
 }
 
 /// Sends NEGOTIATE. The chosen dialect does not matter.
-async fn negotiate(talk: &mut Dialogue) -> Result<(), String> {
+async fn negotiate(dialogue: &mut Dialogue) -> Result<(), String> {
     let bytes = |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>();
     let (credit, signing) = (1, 1);
-    let head = [MARK, &bytes(&[HEAD as u16, 0, 0, 0, 0, credit]), &[0; HEAD - 16]].concat();
-    let body = [bytes(&[36, VERSIONS.len() as u16, signing, 0]), vec![0; 28], bytes(&VERSIONS)].concat();
+    let head =
+        [PROTOCOL_ID, &bytes(&[HEADER_LEN as u16, 0, 0, 0, 0, credit]), &[0; HEADER_LEN - 16]].concat();
+    let body = [bytes(&[36, DIALECTS.len() as u16, signing, 0]), vec![0; 28], bytes(&DIALECTS)].concat();
     let length = u32::try_from(head.len() + body.len()).unwrap_or(u32::MAX).to_be_bytes();
-    talk.send_bytes(&[&length[..], &head, &body].concat()).await?;
-    let first = talk.peek::<8>().await?;
+    dialogue.send_bytes(&[&length[..], &head, &body].concat()).await?;
+    let first = dialogue.peek::<8>().await?;
     let length = u32::from_be_bytes([first[0], first[1], first[2], first[3]]) as usize;
-    if &first[4..] != MARK || !(HEAD..MOST).contains(&length) {
-        return Err(talk.wrong_protocol("SMB 2").await);
+    if &first[4..] != PROTOCOL_ID || !(HEADER_LEN..MAX_RESPONSE_BYTES).contains(&length) {
+        return Err(dialogue.wrong_protocol("SMB 2").await);
     }
-    let answer = talk.read_bytes(4 + HEAD).await?;
+    let answer = dialogue.read_bytes(4 + HEADER_LEN).await?;
     let status = u32::from_le_bytes([answer[12], answer[13], answer[14], answer[15]]);
     match status {
         0 | 0xC000_00BB => Ok(()), // success, or no common dialect
@@ -132,7 +133,7 @@ mod tests {
     use crate::dialogue::mock::{self, LIMIT, probe_request, seen, serve, text};
 
     fn answer(status: u32) -> Vec<u8> {
-        let head = [&[0, 0, 0, 64][..], MARK, &[64, 0, 0, 0], &status.to_le_bytes(), &[0; 52]];
+        let head = [&[0, 0, 0, 64][..], PROTOCOL_ID, &[64, 0, 0, 0], &status.to_le_bytes(), &[0; 52]];
         head.concat()
     }
 

@@ -11,7 +11,7 @@ use rustix::{
 use tokio::{io::Interest, net::TcpStream};
 
 /// Maximum idle sockets per thread.
-const KEPT: usize = 64;
+const MAX_IDLE_SOCKETS: usize = 64;
 
 thread_local! {
     /// Unconnected IPv4 sockets.
@@ -63,7 +63,7 @@ impl Connection {
         let Ok(socket) = self.stream.into_std() else { return };
         if connect_unspec(&socket).is_ok() && self.is_ipv4 {
             IDLE.with_borrow_mut(|idle| {
-                if idle.len() < KEPT {
+                if idle.len() < MAX_IDLE_SOCKETS {
                     idle.push(socket.into());
                 }
             });

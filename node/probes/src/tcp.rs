@@ -21,27 +21,27 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         HOST,
         CA,
     ],
-    check: |given| Server::of(given, PORTS).map(drop),
+    check: |given| Server::of(given, DEFAULT_PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// There is no default port.
-const PORTS: Ports = (0, 0);
+const DEFAULT_PORTS: Ports = (0, 0);
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (send, contains) = (request.what.text("send"), request.what.text("contains"));
-    let converse = |talk: Dialogue| async move {
-        let mut talk = talk.start_tls().await?;
-        let what = format!("the response from {}", talk.endpoint());
-        talk.step(what, |talk| send_and_expect(talk, send, contains)).await
+    let exchange = |conn: Dialogue| async move {
+        let mut conn = conn.start_tls().await?;
+        let what = format!("the response from {}", conn.endpoint());
+        conn.step(what, |conn| send_and_expect(conn, send, contains)).await
     };
-    dialogue::run_dialogue(&request, &slots, PORTS, converse).await
+    dialogue::run_dialogue(&request, &slots, DEFAULT_PORTS, exchange).await
 }
 
-async fn send_and_expect(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
+async fn send_and_expect(conn: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
     if !send.is_empty() {
-        talk.send_bytes(send.as_bytes()).await?;
+        conn.send_bytes(send.as_bytes()).await?;
     }
     let text = contains.as_bytes();
     let mut searched = 0; // bytes already searched
@@ -50,10 +50,10 @@ async fn send_and_expect(talk: &mut Dialogue, send: &str, contains: &str) -> Res
         searched = heard.len().saturating_sub(text.len());
         found
     };
-    if talk.receive_until(found).await? {
+    if conn.receive_until(found).await? {
         return Ok(());
     }
-    Err(format!("{} without {contains:?}", quote_reply(&talk.received())))
+    Err(format!("{} without {contains:?}", quote_reply(&conn.received())))
 }
 
 #[cfg(test)]

@@ -12,13 +12,13 @@ use tokio::{
 };
 
 /// Maximum size of a message. A request can contain a program's environment.
-const MOST: u32 = 16 << 20;
+const MAX_MESSAGE_BYTES: u32 = 16 << 20;
 /// Size of the length prefix.
-const LENGTH: usize = size_of::<u32>();
+const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 /// Bytes reserved for each read.
-const READ: usize = 8 << 10;
+const READ_BUFFER_BYTES: usize = 8 << 10;
 /// Maximum messages per write.
-const AT_ONCE: usize = 64;
+const MAX_MESSAGES_PER_WRITE: usize = 64;
 
 /// A message to the helper. Generic, so that the sender can borrow the request.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,11 +46,13 @@ impl Frame {
     /// When it is too long.
     pub(crate) fn encode(message: &impl Serialize) -> io::Result<Self> {
         let mut frame = Vec::with_capacity(512);
-        frame.extend([0; LENGTH]);
+        frame.extend([0; LENGTH_PREFIX_BYTES]);
         serde_json::to_writer(&mut frame, message)?;
-        let length = u32::try_from(frame.len() - LENGTH).ok().filter(|length| *length <= MOST);
+        let length = u32::try_from(frame.len() - LENGTH_PREFIX_BYTES)
+            .ok()
+            .filter(|length| *length <= MAX_MESSAGE_BYTES);
         let length = length.ok_or_else(|| io::Error::other("the message is too long"))?;
-        frame[..LENGTH].copy_from_slice(&length.to_be_bytes());
+        frame[..LENGTH_PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
         Ok(Self(frame))
     }
 }
@@ -61,7 +63,7 @@ pub(crate) async fn write_all(
     messages: &mut mpsc::UnboundedReceiver<Frame>,
 ) -> io::Result<()> {
     let (mut some, mut together) = (Vec::new(), Vec::new());
-    while messages.recv_many(&mut some, AT_ONCE).await > 0 {
+    while messages.recv_many(&mut some, MAX_MESSAGES_PER_WRITE).await > 0 {
         together.clear();
         some.drain(..).for_each(|Frame(frame)| together.extend(frame));
         to.write_all(&together).await?;
@@ -76,7 +78,7 @@ pub(crate) struct Inbox(BytesMut);
 impl Inbox {
     /// Reads more bytes. Cancel-safe.
     pub(crate) async fn read_more(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-        self.0.reserve(READ);
+        self.0.reserve(READ_BUFFER_BYTES);
         match from.read_buf(&mut self.0).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
@@ -86,16 +88,16 @@ impl Inbox {
     /// The next message, if it is complete.
     pub(crate) fn next<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let Some(length) = self.0.first_chunk().copied().map(u32::from_be_bytes) else { return Ok(None) };
-        if length > MOST {
+        if length > MAX_MESSAGE_BYTES {
             return Err(io::Error::other("the message is too long"));
         }
-        let end = LENGTH + length as usize;
+        let end = LENGTH_PREFIX_BYTES + length as usize;
         if self.0.len() < end {
             self.0.reserve(end - self.0.len());
             return Ok(None);
         }
         let message = self.0.split_to(end);
-        Ok(Some(serde_json::from_slice(&message[LENGTH..])?))
+        Ok(Some(serde_json::from_slice(&message[LENGTH_PREFIX_BYTES..])?))
     }
 }
 

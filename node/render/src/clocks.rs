@@ -8,13 +8,13 @@ use super::format_duration;
 use crate::table::{Cell, Style, table};
 
 /// The offset, in microseconds, from which the logs of two servers are hard to correlate.
-const FAR: u64 = 500_000;
+const LARGE_OFFSET_US: u64 = 500_000;
 
 /// Renders one row per server.
 #[must_use]
 pub fn clocks(clocks: &[ServerClock], color: bool) -> String {
     let row = |clock: &ServerClock| -> Vec<Cell> {
-        let far = clock.ahead_us.unsigned_abs() > FAR.saturating_add(clock.error_us);
+        let far = clock.ahead_us.unsigned_abs() > LARGE_OFFSET_US.saturating_add(clock.error_us);
         let offset = match clock {
             ServerClock { problem, .. } if !problem.is_empty() => {
                 Cell::new(format!("unknown: {problem}"), Style::Dim)

@@ -234,8 +234,8 @@ pub fn health(status: &ClusterStatus, for_json: bool) -> Health {
 
 /// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.
 fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String {
-    const DAY: u64 = 24 * 60 * 60 * 1000;
-    let recent_failures = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY).count();
+    const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+    let recent_failures = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY_MS).count();
     if recent_failures == 0 {
         return because;
     }

@@ -4,22 +4,26 @@
 use tasuki_app::resources::view::{InstanceState, InstanceView, ResourceView};
 use tasuki_core::registry::state::Target;
 
-const RULE: &str = "--------------------------------------------------------------------------------";
+const SEPARATOR_LINE: &str =
+    "--------------------------------------------------------------------------------";
 
 /// Renders one line per instance: local resources by server, cluster resources by number.
 #[must_use]
 pub fn table(resources: &[ResourceView]) -> String {
-    let mut lines =
-        vec![RULE.to_owned(), row("NAME", "TARGET", "STATE", "SERVER", "STATE_DETAILS"), RULE.to_owned()];
+    let mut lines = vec![
+        SEPARATOR_LINE.to_owned(),
+        row("NAME", "TARGET", "STATE", "SERVER", "STATE_DETAILS"),
+        SEPARATOR_LINE.to_owned(),
+    ];
     for (heading, local) in [("Local Resources", true), ("Cluster Resources", false)] {
         let of_this: Vec<&ResourceView> = resources.iter().filter(|r| r.local == local).collect();
         if of_this.is_empty() {
             continue;
         }
         if lines.len() > 3 {
-            lines.push(RULE.to_owned());
+            lines.push(SEPARATOR_LINE.to_owned());
         }
-        lines.extend([heading.to_owned(), RULE.to_owned()]);
+        lines.extend([heading.to_owned(), SEPARATOR_LINE.to_owned()]);
         for resource in of_this {
             lines.push(resource.name.to_string());
             lines.extend(resource.instances.iter().map(|instance| line(instance, local)));

@@ -63,10 +63,10 @@ impl Since {
 }
 
 /// The printed form of a timestamp.
-const FORM: &str = "0000-00-00T00:00:00.000Z";
+const TIMESTAMP_PATTERN: &str = "0000-00-00T00:00:00.000Z";
 
 /// Length of the prefix that the web manager shows.
-const SHOWN: usize = "0000-00-00T00:00:00".len();
+const SHOWN_PREFIX_LEN: usize = "0000-00-00T00:00:00".len();
 
 /// Whether `text` matches `form`, in which `0` stands for any digit.
 fn matches_form(text: &str, form: &str) -> bool {
@@ -77,8 +77,9 @@ fn matches_form(text: &str, form: &str) -> bool {
 /// Converts a time with a UTC offset, as the web manager shows it, to UTC. Other text is returned unchanged.
 fn to_utc(text: String) -> String {
     let moved = || {
-        let (time, distance) =
-            text.split_at_checked(SHOWN).filter(|(time, _)| matches_form(time, &FORM[..SHOWN]))?;
+        let (time, distance) = text
+            .split_at_checked(SHOWN_PREFIX_LEN)
+            .filter(|(time, _)| matches_form(time, &TIMESTAMP_PATTERN[..SHOWN_PREFIX_LEN]))?;
         let distance = distance.trim_start();
         if distance == "Z" {
             return Some(time.to_owned());
@@ -93,7 +94,7 @@ fn to_utc(text: String) -> String {
         let at = day.0 + minutes(&time[11..13], &time[14..16])? * 60_000 + number(&time[17..])? * 1000;
         let distance = minutes(&distance[1..3], &distance[4..])? * 60_000;
         let at = if is_ahead { at.saturating_sub(distance) } else { at + distance };
-        Some(WallTime(at).to_string()[..SHOWN].to_owned())
+        Some(WallTime(at).to_string()[..SHOWN_PREFIX_LEN].to_owned())
     };
     moved().unwrap_or(text)
 }
@@ -104,9 +105,9 @@ pub fn since(text: &str) -> Result<Since, String> {
         return Ok(Since::Ago(span));
     }
     let time = to_utc(text.trim().replacen(' ', "T", 1));
-    if ["0000-00-00".len(), "0000-00-00T00:00".len(), SHOWN, FORM.len()]
+    if ["0000-00-00".len(), "0000-00-00T00:00".len(), SHOWN_PREFIX_LEN, TIMESTAMP_PATTERN.len()]
         .into_iter()
-        .any(|some| matches_form(&time, &FORM[..some]))
+        .any(|some| matches_form(&time, &TIMESTAMP_PATTERN[..some]))
     {
         return Ok(Since::At(time));
     }

@@ -7,13 +7,16 @@ use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use tasuki_core::registry::{Author, Change, alerts::Alert};
 
-use self::wordings::{ALERTS, CHANGES, ENDINGS, EXPLANATIONS, LEFT, MOVED, REASONS, STEPS, Wording, nested};
+use self::wordings::{
+    ALERTS, CHANGES, ENDINGS, EXPLANATIONS, MOVE_REASONS, NO_OWNER_REASONS, REASONS, STEPS, Wording, nested,
+};
 
 /// The changes by which a server acquires and releases a group.
-const OWNERS: [&str; 2] = ["{} owns {}, epoch {}", "{} released {}, epoch {}"];
-const RELEASE: &str = "{} (epoch {}) should be released";
-const FAILURES: &str = "{*}: {} retries used, handed on {} times";
-const TIGHT: &str = "TSK-1790: {*} apart on {*}: `detect` of {} ms is too tight for it; {} ms would do";
+const OWNER_CHANGE_TEMPLATES: [&str; 2] = ["{} owns {}, epoch {}", "{} released {}, epoch {}"];
+const RELEASE_TEMPLATE: &str = "{} (epoch {}) should be released";
+const FAILURES_TEMPLATE: &str = "{*}: {} retries used, handed on {} times";
+const TIGHT_DETECT_TEMPLATE: &str =
+    "TSK-1790: {*} apart on {*}: `detect` of {} ms is too tight for it; {} ms would do";
 
 /// Rewords the text of a `Reason`.
 pub fn reason(text: &str) -> Cow<'_, str> {
@@ -22,17 +25,17 @@ pub fn reason(text: &str) -> Cow<'_, str> {
 
 /// Rewords the reason for a group's placement, or for its having no owner.
 pub(super) fn reword_reason(text: &str, owned: bool) -> Cow<'_, str> {
-    reword(text, &[if owned { MOVED } else { LEFT }, REASONS])
+    reword(text, &[if owned { MOVE_REASONS } else { NO_OWNER_REASONS }, REASONS])
 }
 
 /// Like [`reword_reason`], with only the display forms that are part of `check --json`.
 pub(super) fn reword_reason_for_json(text: &str, owned: bool) -> Cow<'_, str> {
-    reword(text, &[if owned { MOVED } else { LEFT }])
+    reword(text, &[if owned { MOVE_REASONS } else { NO_OWNER_REASONS }])
 }
 
 /// Rewords the text of a `Command`.
 pub fn command(text: &str) -> Cow<'_, str> {
-    match match_template(text, RELEASE).as_deref() {
+    match match_template(text, RELEASE_TEMPLATE).as_deref() {
         Some([group, _]) => Cow::Owned(format!("{group} has to leave its server")),
         _ => reword(text, &[CHANGES]),
     }
@@ -61,7 +64,7 @@ pub fn ending(text: &str) -> String {
 
 /// Rewords one sentence of an explanation.
 pub fn explained(sentence: &str) -> String {
-    if let Some(parts) = match_template(sentence, FAILURES)
+    if let Some(parts) = match_template(sentence, FAILURES_TEMPLATE)
         && let [what, retries, failovers] = parts[..]
     {
         let what = reword(what, &[EXPLANATIONS]);
@@ -90,7 +93,7 @@ pub fn warnings(all: &[String]) -> Vec<String> {
 
 /// Parses a TSK-1790 warning into the recommended `detect` and the current one.
 fn parse_tight_warning(warning: &str) -> Option<(Duration, Duration)> {
-    let parts = match_template(warning, TIGHT)?;
+    let parts = match_template(warning, TIGHT_DETECT_TEMPLATE)?;
     let time = |at: usize| Some(Duration::from_millis(parts.get(at)?.parse().ok()?));
     Some((time(3)?, time(2)?))
 }
@@ -107,13 +110,13 @@ pub fn is_passing(change: &Change) -> bool {
 pub fn changes(all: &[Change]) -> Vec<Change> {
     let mut owners = BTreeMap::new();
     for change in all {
-        let found = OWNERS.iter().find_map(|kept| match_template(&change.what, kept));
+        let found = OWNER_CHANGE_TEMPLATES.iter().find_map(|kept| match_template(&change.what, kept));
         if let Some([server, group, epoch]) = found.as_deref() {
             owners.insert((*group, *epoch), *server);
         }
     }
     let what = |change: &Change| {
-        if let Some([group, epoch]) = match_template(&change.what, RELEASE).as_deref()
+        if let Some([group, epoch]) = match_template(&change.what, RELEASE_TEMPLATE).as_deref()
             && let Some(server) = owners.get(&(*group, *epoch))
         {
             return format!("{group} has to leave {server}");
@@ -121,7 +124,7 @@ pub fn changes(all: &[Change]) -> Vec<Change> {
         command(&change.what).into_owned()
     };
     let reworded = all.iter().map(|change| {
-        let owned = match_template(&change.what, OWNERS[0]).is_some();
+        let owned = match_template(&change.what, OWNER_CHANGE_TEMPLATES[0]).is_some();
         let reason = change.reason.as_ref().map(|reason| match &change.author {
             // An operator's reason is shown verbatim.
             Author::Operator(_) => reason.clone(),

@@ -8,7 +8,7 @@ use tasuki_core::ids::{NetworkName, ServerName};
 use tasuki_system::address::{AddressConflict, find_original, refuse_clones};
 
 /// Interval between the log lines of a refused clone.
-const REMINDER: Duration = Duration::from_secs(600);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Returns unless `server` runs on another machine. A clone never joins by itself, not even after the original has
 /// stopped: its Raft log and its replicas lack what the original has acknowledged since.
@@ -19,7 +19,7 @@ pub async fn stay_out_if_clone(server: &ServerName, addresses: BTreeMap<NetworkN
             "TSK-1793: {server} already runs on the machine with hardware address {mac} ({address}): this machine \
              is a clone and does not join the cluster"
         );
-        tokio::time::sleep(REMINDER).await;
+        tokio::time::sleep(REMINDER_INTERVAL).await;
     }
 }
 

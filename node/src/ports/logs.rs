@@ -35,18 +35,18 @@ use tokio_stream::wrappers::ReceiverStream;
 pub struct SystemLogs;
 
 /// Timeout for a log, which may be long. Reports have a shorter one.
-const LOG_WITHIN: Duration = Duration::from_secs(600);
-const REPORT_WITHIN: Duration = Duration::from_secs(15);
-const PIECE: usize = 64 << 10;
+const LOG_TIMEOUT: Duration = Duration::from_secs(600);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+const CHUNK_BYTES: usize = 64 << 10;
 /// The system logs of a machine without journald.
-const PLAIN_LOGS: [&str; 2] = ["/var/log/syslog", "/var/log/messages"];
+const SYSLOG_FILES: [&str; 2] = ["/var/log/syslog", "/var/log/messages"];
 
 /// Time synchronisation daemons, by process name.
-const CLOCK_KEEPERS: [&str; 7] =
+const TIME_SYNC_DAEMONS: [&str; 7] =
     ["chronyd", "ntpd", "ntpd-rs", "systemd-timesyn", "openntpd", "phc2sys", "ntp-daemon"];
 
 /// The diagnostic commands. None shows process arguments, which may contain passwords.
-const REPORTS: &[(&str, &[&str])] = &[
+const REPORT_COMMANDS: &[(&str, &[&str])] = &[
     ("kernel", &["uname", "-a"]),
     ("uptime", &["uptime"]),
     ("memory", &["free", "-m"]),
@@ -89,7 +89,7 @@ impl Machine for SystemLogs {
             fs::read_to_string(process.path().join("comm")).ok()
         });
         let known =
-            names.map(|name| name.trim().to_owned()).find(|name| CLOCK_KEEPERS.contains(&name.as_str()));
+            names.map(|name| name.trim().to_owned()).find(|name| TIME_SYNC_DAEMONS.contains(&name.as_str()));
         // If the kernel does not tell, assume that the clock is synchronised and leave it alone.
         let is_kept = || wall_clock::is_synchronised().unwrap_or(true);
         known.or_else(|| is_kept().then(|| "an unknown service, according to the kernel".to_owned()))
@@ -114,17 +114,17 @@ async fn collect_all(since_then: WallTime, to: &Reader) -> SendResult {
     let own = [&journal[..], &["--unit=tasuki", "--unit=tasuki-witness"]].concat();
     match own_log() {
         Some(file) => send_file("log/tasuki.log", &file, to).await?,
-        None => run("log/tasuki.log", &own, LOG_WITHIN, to).await?,
+        None => run("log/tasuki.log", &own, LOG_TIMEOUT, to).await?,
     }
     if is_installed("journalctl") {
-        run("log/system.log", &journal, LOG_WITHIN, to).await?;
+        run("log/system.log", &journal, LOG_TIMEOUT, to).await?;
     } else {
-        for file in PLAIN_LOGS.map(Path::new).into_iter().filter(|file| file.is_file()) {
+        for file in SYSLOG_FILES.map(Path::new).into_iter().filter(|file| file.is_file()) {
             send_file(&format!("log/{}", file.file_name().unwrap_or_default().display()), file, to).await?;
         }
     }
-    for (name, argv) in REPORTS {
-        run(&format!("machine/{name}.txt"), argv, REPORT_WITHIN, to).await?;
+    for (name, argv) in REPORT_COMMANDS {
+        run(&format!("machine/{name}.txt"), argv, REPORT_TIMEOUT, to).await?;
     }
     custom::collect_all(Path::new(custom::CONFIG_PATH), since_then, to).await
 }
@@ -146,7 +146,7 @@ fn search_path() -> String {
 /// Copies a file, possibly including data appended meanwhile.
 async fn send_file(name: &str, file: &Path, to: &Reader) -> SendResult {
     match tokio::fs::File::open(file).await {
-        Ok(open) => send_stream(name, open, Instant::now() + LOG_WITHIN, to).await,
+        Ok(open) => send_stream(name, open, Instant::now() + LOG_TIMEOUT, to).await,
         Err(error) => send_line(name, &format!("{} cannot be read: {error}", file.display()), to).await,
     }
 }
@@ -219,7 +219,7 @@ async fn send_stream(
     to: &Reader,
 ) -> SendResult {
     loop {
-        let mut data = Vec::with_capacity(PIECE);
+        let mut data = Vec::with_capacity(CHUNK_BYTES);
         match timeout_at(until, from.read_buf(&mut data)).await {
             // Send the final empty chunk too, so that an empty file is created.
             Ok(Ok(0)) => return to.send(FileChunk { file: name.to_owned(), data }).await,

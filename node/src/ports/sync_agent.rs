@@ -21,9 +21,9 @@ use tasuki_system::{clock, guard::GuardClient, scheduling};
 use super::SystemGuard;
 
 /// The thread's name, as `ps -L` and `top -H` show it.
-const NAME: &str = "sync-agent";
+const THREAD_NAME: &str = "sync-agent";
 /// Maximum check interval, however long the lease is.
-const LONGEST: Duration = Duration::from_millis(250);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Starts the thread, which ends with the process.
 ///
@@ -41,7 +41,7 @@ pub fn start(guard: &Arc<SystemGuard>) -> io::Result<()> {
             }
         }
     };
-    thread::Builder::new().name(NAME.to_owned()).stack_size(256 * 1024).spawn(body).map(drop)
+    thread::Builder::new().name(THREAD_NAME.to_owned()).stack_size(256 * 1024).spawn(body).map(drop)
 }
 
 fn watch(guard: &SystemGuard) {
@@ -54,7 +54,7 @@ fn watch(guard: &SystemGuard) {
         {
             report_hang(&client, silent);
         }
-        thread::sleep((lease / LOOKS_A_LEASE).min(LONGEST));
+        thread::sleep((lease / LOOKS_A_LEASE).min(MAX_CHECK_INTERVAL));
     }
 }
 
@@ -70,7 +70,7 @@ fn report_hang(client: &GuardClient, silent: Duration) {
     client.hangs(&format!("{} made no progress for {} ms", WatchedComponent::Sync, silent.as_millis()));
     tracing::error!(?silent, "the synchronisation service hangs (TSK-1509)");
     // The guard kills this process now; there is nothing more to watch.
-    thread::sleep(LONGEST);
+    thread::sleep(MAX_CHECK_INTERVAL);
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tasuki_core::ids::Lineage;
 use tasuki_storage::votes::{FileInspection, Files, Overwrite, Owner, VoteError, create, examine, retire};
 
 /// Timeout for inspecting or creating one file.
-const WITHIN: Duration = Duration::from_secs(5);
+const FILE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct SystemVotes {
     files: Arc<Files>,
@@ -35,10 +35,10 @@ impl SystemVotes {
 
 /// Runs blocking work on another thread, with a timeout for a hung disk.
 async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    match tokio::time::timeout(WITHIN, tokio::task::spawn_blocking(work)).await {
+    match tokio::time::timeout(FILE_TIMEOUT, tokio::task::spawn_blocking(work)).await {
         Ok(Ok(done)) => Ok(done),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("does not answer within {} s", WITHIN.as_secs())),
+        Err(_) => Err(format!("does not answer within {} s", FILE_TIMEOUT.as_secs())),
     }
 }
 
@@ -48,7 +48,7 @@ impl Votes for SystemVotes {
         let mut view = VoteView { path: path.to_owned(), ..VoteView::default() };
         let began = Instant::now();
         let peeked = match self.files.worker(path) {
-            Ok(worker) => worker.call(self.files.whose(), WITHIN, |file| file.peek::<DiskBeat>()).await,
+            Ok(worker) => worker.call(self.files.whose(), FILE_TIMEOUT, |file| file.peek::<DiskBeat>()).await,
             Err(error) => Err(error),
         };
         match peeked {

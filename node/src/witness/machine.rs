@@ -17,7 +17,7 @@ use tasuki_core::{
 };
 use tokio::sync::oneshot;
 
-const WHY: &str = "a witness runs nothing";
+const REFUSAL_REASON: &str = "a witness runs nothing";
 
 /// A machine on which nothing runs.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl Guard for NoMachine {
 #[async_trait]
 impl ResourceAgent for NoMachine {
     async fn start(&self, _: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        Err(AgentError::Failed(WHY.into()))
+        Err(AgentError::Failed(REFUSAL_REASON.into()))
     }
 
     async fn stop(&self, _: &ResourceRequest) -> Result<(), AgentError> {
@@ -72,14 +72,14 @@ impl ResourceAgent for NoMachine {
 #[async_trait]
 impl Prober for NoMachine {
     async fn look(&self, _: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-        Err(ProbeError::NotRun(WHY.into()))
+        Err(ProbeError::NotRun(REFUSAL_REASON.into()))
     }
 }
 
 #[async_trait]
 impl TieBreakRegister for NoMachine {
     async fn read(&self, _: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
-        Err(RegisterError::Unusable(WHY.into()))
+        Err(RegisterError::Unusable(REFUSAL_REASON.into()))
     }
 
     async fn swap(
@@ -88,20 +88,20 @@ impl TieBreakRegister for NoMachine {
         _: Option<&Record>,
         _: &Record,
     ) -> Result<Swap, RegisterError> {
-        Err(RegisterError::Unusable(WHY.into()))
+        Err(RegisterError::Unusable(REFUSAL_REASON.into()))
     }
 }
 
 #[async_trait]
 impl VotingFiles for NoMachine {
     async fn exchange(&self, _: &Path, _: &DiskBeat) -> Result<Vec<DiskBeat>, VotingFileError> {
-        Err(VotingFileError::Failed(WHY.into()))
+        Err(VotingFileError::Failed(REFUSAL_REASON.into()))
     }
 }
 
 #[async_trait]
 impl Fencer for NoMachine {
     async fn act(&self, _: &FenceAttempt) -> Result<(), String> {
-        Err(WHY.into())
+        Err(REFUSAL_REASON.into())
     }
 }

@@ -37,9 +37,9 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial and maximum retry delay for a cluster that failed.
 const RETRY_DELAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// The shutdown timeout.
-const END_WITHIN: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The runtime's threads. A witness has little work, even for many clusters.
-const WORKERS: usize = 2;
+const WORKER_THREADS: usize = 2;
 
 /// Why the service of one cluster ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,8 @@ enum StopReason {
 /// Serves every cluster in the directory until SIGTERM or SIGINT.
 #[must_use]
 pub fn run(dir: &WitnessDirectory) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(WORKER_THREADS).enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -62,7 +63,7 @@ pub fn run(dir: &WitnessDirectory) -> ExitCode {
         }
     };
     let served = runtime.block_on(serve(dir));
-    runtime.shutdown_timeout(END_WITHIN);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -107,7 +108,7 @@ async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clust
     let gone: Vec<ServedCluster> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
     gone.iter().for_each(|one| one.stop.cancel());
     for one in gone {
-        if tokio::time::timeout(END_WITHIN, one.task).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, one.task).await.is_err() {
             tracing::warn!("timed out while stopping the service of a cluster");
         }
     }

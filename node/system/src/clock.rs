@@ -77,21 +77,21 @@ pub struct ClockWatch {
 }
 
 /// Below this, a difference is scheduling noise between two reads.
-const NOISE: u64 = 50_000_000;
+const NOISE_NS: u64 = 50_000_000;
 /// Slewing changes the boot clock's rate by up to 8.3 %, so a difference above a tenth is a jump.
 const SLEW_DIVISOR: u64 = 10;
 /// Tolerance for the RTC, which counts whole seconds and is read slightly late.
-const RTC_BOUND: u64 = 2_500_000_000;
-const RTC_EVERY: u64 = 1_000_000_000;
+const RTC_TOLERANCE_NS: u64 = 2_500_000_000;
+const RTC_READ_INTERVAL_NS: u64 = 1_000_000_000;
 /// The RTC drifts, so it is compared over this span only.
-const RTC_SPAN: u64 = 60_000_000_000;
+const RTC_SPAN_NS: u64 = 60_000_000_000;
 /// Maximum difference of an RTC that was set from `CLOCK_REALTIME`: it lacks the fraction of a second, and
 /// may be written half a second late.
-const RTC_AGREES: i128 = 1_500_000_000;
+const RTC_SET_TOLERANCE_NS: i128 = 1_500_000_000;
 /// An RTC in local time is offset by a multiple of this.
-const ZONE: i128 = 900_000_000_000;
+const ZONE_STEP_NS: i128 = 900_000_000_000;
 /// Drift tolerated on top of that offset.
-const ZONE_DRIFT: i128 = 120_000_000_000;
+const ZONE_DRIFT_NS: i128 = 120_000_000_000;
 
 impl ClockWatch {
     #[must_use]
@@ -111,7 +111,7 @@ impl ClockWatch {
     /// be told from slewing.
     pub fn check(&mut self) -> Option<Jump> {
         let boot = read(ClockId::Boottime);
-        let rtc = if boot.saturating_sub(self.rtc_read) >= RTC_EVERY {
+        let rtc = if boot.saturating_sub(self.rtc_read) >= RTC_READ_INTERVAL_NS {
             self.rtc_read = boot;
             self.rtc_path.as_ref().and_then(read_rtc)
         } else {
@@ -126,7 +126,7 @@ impl ClockWatch {
         let raw = now.raw.saturating_sub(self.last.raw);
         self.last = now;
         let apart = boot.abs_diff(raw);
-        let jumped = (apart > NOISE + boot.max(raw) / SLEW_DIVISOR)
+        let jumped = (apart > NOISE_NS + boot.max(raw) / SLEW_DIVISOR)
             .then(|| Jump { against: "CLOCK_MONOTONIC_RAW", by: Duration::from_nanos(apart) });
         jumped.or(self.compare_rtc(now))
     }
@@ -136,7 +136,7 @@ impl ClockWatch {
         let boot = now.boot.saturating_sub(self.rtc_base.boot);
         let found = compare_battery_clock(&self.rtc_base, &now);
         if found != RtcComparison::RunsAlike
-            || boot > RTC_SPAN
+            || boot > RTC_SPAN_NS
             || self.rtc_base.rtc.is_none_or(|base| rtc < base)
         {
             self.rtc_base = now;
@@ -163,16 +163,16 @@ fn compare_battery_clock(base: &Reading, now: &Reading) -> RtcComparison {
     let (Some(before), Some(rtc)) = (base.rtc, now.rtc) else { return RtcComparison::RunsAlike };
     let Some(passed) = rtc.checked_sub(before) else { return RtcComparison::WasSet };
     let missed = passed.saturating_mul(1_000_000_000).saturating_sub(now.boot.saturating_sub(base.boot));
-    if missed <= RTC_BOUND {
+    if missed <= RTC_TOLERANCE_NS {
         return RtcComparison::RunsAlike;
     }
     let ahead = |rtc: u64, wall: u64| i128::from(rtc) * 1_000_000_000 - i128::from(wall);
     // Infer the RTC's time zone from the baseline.
     let off = ahead(before, base.wall);
-    let zone = (off + off.signum() * ZONE / 2) / ZONE * ZONE;
-    let zone = if (off - zone).abs() <= ZONE_DRIFT { zone } else { 0 };
+    let zone = (off + off.signum() * ZONE_STEP_NS / 2) / ZONE_STEP_NS * ZONE_STEP_NS;
+    let zone = if (off - zone).abs() <= ZONE_DRIFT_NS { zone } else { 0 };
     let ahead = ahead(rtc, now.wall);
-    if ahead.abs() <= RTC_AGREES || (ahead - zone).abs() <= RTC_AGREES {
+    if ahead.abs() <= RTC_SET_TOLERANCE_NS || (ahead - zone).abs() <= RTC_SET_TOLERANCE_NS {
         RtcComparison::WasSet
     } else {
         RtcComparison::Paused(Duration::from_nanos(missed))

@@ -23,11 +23,11 @@ use tokio::{io::unix::AsyncFd, time::Instant};
 use crate::{clock, readable::readable, running_timeout::within};
 
 /// Requests spread over the timeout, so that one lost packet does not fail the check.
-const REQUESTS: u16 = 3;
+const REQUESTS_PER_CHECK: u16 = 3;
 /// Type, code, checksum, identifier, sequence.
-const HEADER: usize = 8;
+const HEADER_LEN: usize = 8;
 /// Size of the unique payload that identifies our replies.
-const MARK: usize = 20;
+const MARK_LEN: usize = 20;
 
 /// Why a ping failed.
 #[derive(Debug, thiserror::Error)]
@@ -57,13 +57,14 @@ pub async fn echo(address: IpAddr, limit: Duration) -> Result<Duration, EchoErro
     connect(&socket, &SocketAddr::new(address, 0)).map_err(|error| unreachable(error.into()))?;
     let socket = readable(socket).map_err(|source| EchoError::NotPermitted { source })?;
     let mark = mark();
-    for request in 1..=REQUESTS {
+    for request in 1..=REQUESTS_PER_CHECK {
         match send(socket.as_fd(), &echo_request(address, request, &mark), SendFlags::NOSIGNAL) {
             // A full queue is packet loss, which the repetitions cover.
             Ok(_) | Err(Errno::NOBUFS | Errno::AGAIN) => {}
             Err(error) => return Err(unreachable(error.into())),
         }
-        let heard = within(limit / u32::from(REQUESTS), wait_for_reply(&socket, address, &mark)).await;
+        let heard =
+            within(limit / u32::from(REQUESTS_PER_CHECK), wait_for_reply(&socket, address, &mark)).await;
         if let Some(heard) = heard {
             return heard.map(|()| began.elapsed()).map_err(unreachable);
         }
@@ -86,7 +87,7 @@ fn open(address: IpAddr) -> io::Result<OwnedFd> {
 }
 
 /// Waits for the answer with this mark.
-async fn wait_for_reply(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; MARK]) -> io::Result<()> {
+async fn wait_for_reply(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; MARK_LEN]) -> io::Result<()> {
     let mut buffer = [0; 256];
     loop {
         let mut ready = socket.readable().await?;
@@ -101,12 +102,12 @@ async fn wait_for_reply(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; 
 
 /// An echo request. The kernel fills the identifier in for a datagram socket, and both checksums
 /// except that of a raw IPv4 socket.
-fn echo_request(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADER + MARK] {
-    let mut bytes = [0; HEADER + MARK];
+fn echo_request(address: IpAddr, sequence: u16, mark: &[u8; MARK_LEN]) -> [u8; HEADER_LEN + MARK_LEN] {
+    let mut bytes = [0; HEADER_LEN + MARK_LEN];
     bytes[0] = if address.is_ipv4() { 8 } else { 128 };
     bytes[4..6].copy_from_slice(&mark[2..4]);
-    bytes[6..HEADER].copy_from_slice(&sequence.to_be_bytes());
-    bytes[HEADER..].copy_from_slice(mark);
+    bytes[6..HEADER_LEN].copy_from_slice(&sequence.to_be_bytes());
+    bytes[HEADER_LEN..].copy_from_slice(mark);
     if address.is_ipv4() {
         let sum = checksum(&bytes);
         bytes[2..4].copy_from_slice(&sum.to_be_bytes());
@@ -116,10 +117,11 @@ fn echo_request(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADE
 
 /// Whether a packet is the reply with this mark. A raw IPv4 socket also receives the IP header, and every raw
 /// socket receives other programs' ICMP messages.
-fn is_reply(packet: &[u8], address: IpAddr, mark: &[u8; MARK]) -> bool {
+fn is_reply(packet: &[u8], address: IpAddr, mark: &[u8; MARK_LEN]) -> bool {
     let reply = if address.is_ipv4() { 0 } else { 129 };
     let is = |message: &[u8]| {
-        message.first() == Some(&reply) && message.get(HEADER..HEADER + MARK) == Some(mark.as_slice())
+        message.first() == Some(&reply)
+            && message.get(HEADER_LEN..HEADER_LEN + MARK_LEN) == Some(mark.as_slice())
     };
     let header = match packet.first() {
         Some(first) if address.is_ipv4() && first >> 4 == 4 => usize::from(first & 0x0f) * 4,
@@ -138,9 +140,9 @@ fn checksum(bytes: &[u8]) -> u16 {
 }
 
 /// Different for every request of every process on this server.
-fn mark() -> [u8; MARK] {
+fn mark() -> [u8; MARK_LEN] {
     static ASKED: AtomicU64 = AtomicU64::new(0);
-    let mut mark = [0; MARK];
+    let mut mark = [0; MARK_LEN];
     mark[..4].copy_from_slice(&std::process::id().to_be_bytes());
     mark[4..12].copy_from_slice(&ASKED.fetch_add(1, Ordering::Relaxed).to_be_bytes());
     mark[12..].copy_from_slice(&clock::now().0.to_be_bytes());
@@ -159,19 +161,19 @@ mod tests {
     #[test]
     fn the_checksum_is_that_of_the_rfc() {
         assert_eq!(checksum(&[0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7]), 0x220d);
-        let message = echo_request(V4, 1, &[7; MARK]);
+        let message = echo_request(V4, 1, &[7; MARK_LEN]);
         assert_eq!(checksum(&message), 0, "a message with its checksum adds up to nothing");
     }
 
     #[test]
     fn only_the_answer_with_the_mark_counts() {
-        let mark = [7; MARK];
+        let mark = [7; MARK_LEN];
         let asked = echo_request(V4, 1, &mark);
         assert!(!is_reply(&asked, V4, &mark), "the request itself, heard on loopback");
         let mut answer = asked;
         answer[0] = 0;
         assert!(is_reply(&answer, V4, &mark));
-        assert!(!is_reply(&answer, V4, &[8; MARK]), "somebody else's");
+        assert!(!is_reply(&answer, V4, &[8; MARK_LEN]), "somebody else's");
         let mut whole = vec![0x45; 20];
         whole.extend(answer);
         assert!(is_reply(&whole, V4, &mark), "with the IP header before it");

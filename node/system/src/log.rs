@@ -16,17 +16,17 @@ use nix::{
 use tracing::{Level, Metadata, callsite::Identifier};
 use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
 
-const DEFAULT: &str = "info,openraft=error,ractor=off";
+const DEFAULT_FILTER: &str = "info,openraft=error,ractor=off";
 /// A writable pipe accepts at least this many bytes without blocking.
-const AT_ONCE: usize = 4096;
-/// One statement of the guard may log this many lines in a row, and then one in each [`REFILL`].
-const BURST: u32 = 20;
-const REFILL: Duration = Duration::from_secs(5);
+const PIPE_BUF: usize = 4096;
+/// One statement of the guard may log this many lines in a row, and then one in each [`REFILL_INTERVAL`].
+const BURST_LINES: u32 = 20;
+const REFILL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The filter from `TASUKI_LOG`, or the default.
 #[must_use]
 pub fn filter() -> EnvFilter {
-    EnvFilter::try_from_env("TASUKI_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT))
+    EnvFilter::try_from_env("TASUKI_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER))
 }
 
 /// The guard's log, which drops lines instead of blocking. The reader may be stopped or waiting for a disk,
@@ -117,11 +117,11 @@ struct Allowance {
 impl Allowance {
     /// How many lines were dropped before this one; `None` if this one is dropped too.
     fn admit(&mut self, now: Instant) -> Option<u64> {
-        if self.full_at.saturating_duration_since(now) > REFILL * (BURST - 1) {
+        if self.full_at.saturating_duration_since(now) > REFILL_INTERVAL * (BURST_LINES - 1) {
             self.dropped += 1;
             return None;
         }
-        self.full_at = self.full_at.max(now) + REFILL;
+        self.full_at = self.full_at.max(now) + REFILL_INTERVAL;
         Some(std::mem::take(&mut self.dropped))
     }
 }
@@ -178,7 +178,7 @@ impl<W: Write + AsFd> Write for Lossy<W> {
         let mut ready = [PollFd::new(self.0.as_fd(), PollFlags::POLLOUT)];
         if poll(&mut ready, PollTimeout::ZERO) == Ok(1) {
             // There is nowhere to report a failure.
-            let _ = self.0.write(&line[..line.len().min(AT_ONCE)]);
+            let _ = self.0.write(&line[..line.len().min(PIPE_BUF)]);
         }
         Ok(line.len())
     }
@@ -245,7 +245,8 @@ mod tests {
         let now = Instant::now();
         let mut allowance = Allowance { full_at: now, dropped: 0 };
         assert_eq!((0..1000).filter_map(|_| allowance.admit(now)).count(), 20);
-        let mut writer = RateLimitedWriter { dropped: allowance.admit(now + REFILL), inner: Vec::new() };
+        let mut writer =
+            RateLimitedWriter { dropped: allowance.admit(now + REFILL_INTERVAL), inner: Vec::new() };
         writer.write_all(b"again\n").unwrap();
         assert_eq!(writer.inner, b"again (980 similar lines were dropped)\n");
     }
@@ -261,6 +262,6 @@ mod tests {
         drop(log);
         let mut kept = Vec::new();
         reader.read_to_end(&mut kept).unwrap();
-        assert!(kept.len() >= AT_ONCE && kept.len() % line.len() == 0, "{}", kept.len());
+        assert!(kept.len() >= PIPE_BUF && kept.len() % line.len() == 0, "{}", kept.len());
     }
 }

@@ -42,8 +42,8 @@ impl ProcessId {
     #[must_use]
     pub fn began(&self) -> Timestamp {
         /// `USER_HZ` is 100.
-        const TICK: u64 = 1_000_000_000 / 100;
-        Timestamp(self.start_time.saturating_mul(TICK))
+        const TICK_NS: u64 = 1_000_000_000 / 100;
+        Timestamp(self.start_time.saturating_mul(TICK_NS))
     }
 
     /// A pidfd of exactly this process, if it is alive.

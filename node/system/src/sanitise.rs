@@ -29,10 +29,10 @@ pub fn harmless(text: &str, with_colours: bool) -> String {
 
 /// The SGR sequence at the start of `text`, if any: `ESC [ 1 ; 31 m`.
 fn sgr_prefix(text: &str) -> Option<&str> {
-    const BEGIN: &str = "\u{1b}[";
-    let parameters = text.strip_prefix(BEGIN)?;
+    const CSI: &str = "\u{1b}[";
+    let parameters = text.strip_prefix(CSI)?;
     let end = parameters.find(|letter: char| !letter.is_ascii_digit() && !";:".contains(letter))?;
-    parameters[end..].starts_with('m').then(|| &text[..BEGIN.len() + end + 1])
+    parameters[end..].starts_with('m').then(|| &text[..CSI.len() + end + 1])
 }
 
 /// Excludes colours that could hide text against the background.

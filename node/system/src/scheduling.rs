@@ -23,12 +23,12 @@ use rustix::process::{self, Rlimit, setpriority_process};
 /// 28 times the weight of an ordinary thread.
 const THREAD_NICE: i32 = -15;
 /// Three times the weight of an ordinary thread.
-const AHEAD_NICE: i32 = -5;
+const RAISED_NICE: i32 = -5;
 /// Real-time priorities on Linux.
-const HIGHEST: i32 = 99;
-const LOWEST: i32 = 1;
+const MAX_REAL_TIME_PRIORITY: i32 = 99;
+const MIN_REAL_TIME_PRIORITY: i32 = 1;
 /// Where the nice value of a process's session is, on kernels that have one.
-const SESSION_NICE: &str = "/proc/self/autogroup";
+const AUTOGROUP_PATH: &str = "/proc/self/autogroup";
 /// Processor time that the guard may use at real-time priority without sleeping once, in microseconds.
 const REAL_TIME_LIMIT_US: u64 = 500_000;
 /// The OOM killer never chooses the guard.
@@ -52,7 +52,7 @@ pub struct GrantedPriority {
 #[must_use]
 pub fn prefer_in_time() -> GrantedPriority {
     // The highest priority, so that no program of root's can delay lease expiry.
-    let real_time = [HIGHEST, LOWEST].into_iter().any(set_real_time);
+    let real_time = [MAX_REAL_TIME_PRIORITY, MIN_REAL_TIME_PRIORITY].into_iter().any(set_real_time);
     GrantedPriority { real_time, locked_memory: lock_memory() }
 }
 
@@ -64,7 +64,7 @@ pub fn prefer_in_time() -> GrantedPriority {
 pub fn session_in_time() -> io::Result<bool> {
     let leads = getsid(None).is_ok_and(|session| session == getpid());
     if leads {
-        fs::write(SESSION_NICE, THREAD_NICE.to_string())?;
+        fs::write(AUTOGROUP_PATH, THREAD_NICE.to_string())?;
     }
     Ok(leads)
 }
@@ -86,12 +86,12 @@ pub fn thread_in_time() -> bool {
 
 /// A larger share than that of ordinary programs, and a smaller one than [`thread_in_time`] asks for.
 pub fn thread_ahead() -> bool {
-    kernel::schedule(Policy::Ordinary).is_ok() && setpriority_process(None, AHEAD_NICE).is_ok()
+    kernel::schedule(Policy::Ordinary).is_ok() && setpriority_process(None, RAISED_NICE).is_ok()
 }
 
 /// Real-time priority for a thread that only watches and shares no lock with others, if permitted.
 pub fn watcher_in_time() -> bool {
-    set_real_time(LOWEST)
+    set_real_time(MIN_REAL_TIME_PRIORITY)
 }
 
 /// Makes a process with one thread lose its real-time priority when it spins (`RLIMIT_RTTIME`). Only the soft limit
@@ -216,7 +216,7 @@ mod tests {
     fn no_program_outranks_the_guard() {
         let asked = std::thread::spawn(|| {
             // As the guard does, without locking the memory of all tests.
-            let permitted = set_real_time(HIGHEST);
+            let permitted = set_real_time(MAX_REAL_TIME_PRIORITY);
             let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
             let mut fields = stat.rsplit(')').next().unwrap().split_whitespace();
             // The 40th field, counted from 1; the third follows the name.

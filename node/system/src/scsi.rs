@@ -114,8 +114,8 @@ fn be_u64(bytes: &[u8]) -> u64 {
 /// Sends PERSISTENT RESERVE IN, and returns the data after the header.
 fn reserve_in(disk: &mut impl Disk, question: ReserveInAction) -> Result<Vec<u8>, ScsiError> {
     let mut answer = vec![0; usize::from(IN_LENGTH)];
-    let came = retry_unit_attention(|| disk.ask(command_in(question), &mut answer))?;
-    answer.truncate(came);
+    let received = retry_unit_attention(|| disk.ask(command_in(question), &mut answer))?;
+    answer.truncate(received);
     let header =
         answer.get(..8).ok_or_else(|| ScsiError::Transport("the disk's response is truncated".into()))?;
     let length = usize::try_from(be_u64(&header[4..8])).unwrap_or(usize::MAX);
@@ -245,8 +245,8 @@ mod kernel {
     use super::SgResult;
 
     const SG_IO: u64 = 0x2285;
-    const TO_DISK: c_int = -2;
-    const FROM_DISK: c_int = -3;
+    const SG_DXFER_TO_DEV: c_int = -2;
+    const SG_DXFER_FROM_DEV: c_int = -3;
 
     pub(super) enum Data<'a> {
         In(&'a mut [u8]),
@@ -288,9 +288,9 @@ mod kernel {
     ) -> io::Result<SgResult> {
         let mut sense = [0; 32];
         let (direction, pointer, length): (c_int, *mut c_void, usize) = match data {
-            Data::In(bytes) => (FROM_DISK, bytes.as_mut_ptr().cast(), bytes.len()),
+            Data::In(bytes) => (SG_DXFER_FROM_DEV, bytes.as_mut_ptr().cast(), bytes.len()),
             // Only read by the kernel: the direction says so.
-            Data::Out(bytes) => (TO_DISK, bytes.as_ptr().cast_mut().cast(), bytes.len()),
+            Data::Out(bytes) => (SG_DXFER_TO_DEV, bytes.as_ptr().cast_mut().cast(), bytes.len()),
         };
         let mut header = Header {
             interface: c_int::from(b'S'),

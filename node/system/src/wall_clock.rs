@@ -3,16 +3,16 @@
 use std::io;
 
 /// `ADJ_OFFSET_SINGLESHOT`: `offset` replaces any adjustment that is still pending.
-const LEAD: u32 = 0x8001;
+const ADJ_OFFSET_SINGLESHOT: u32 = 0x8001;
 /// `STA_UNSYNC`: the clock is not synchronised.
-const UNKEPT: i32 = 0x40;
+const STA_UNSYNC: i32 = 0x40;
 
 /// Whether a time service has marked the clock as synchronised.
 ///
 /// # Errors
 /// If `adjtimex` fails.
 pub fn is_synchronised() -> io::Result<bool> {
-    kernel::adjust(0, 0).map(|now| now.status & UNKEPT == 0)
+    kernel::adjust(0, 0).map(|now| now.status & STA_UNSYNC == 0)
 }
 
 /// Slews the clock by `by_us`, which may be negative, at half a millisecond per second. Zero cancels a
@@ -21,7 +21,7 @@ pub fn is_synchronised() -> io::Result<bool> {
 /// # Errors
 /// If that is not permitted, as in a container.
 pub fn slew_clock(by_us: i64) -> io::Result<()> {
-    kernel::adjust(LEAD, by_us).map(drop)
+    kernel::adjust(ADJ_OFFSET_SINGLESHOT, by_us).map(drop)
 }
 
 /// A system call without a safe binding.

@@ -10,7 +10,7 @@ use super::{
     requests::Fields,
 };
 
-const SHOWN: usize = 200;
+const MAX_ALERTS_SHOWN: usize = 200;
 
 pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
@@ -32,7 +32,7 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let mut alerts = seen.app.alert_list(seen.by, Some(filter), Some(ALERTS_LIMIT))?;
     let text = field("text");
     alerts.retain(|alert| text.is_empty() || stored_text::alert_contains(alert, text));
-    alerts.drain(..alerts.len().saturating_sub(SHOWN));
+    alerts.drain(..alerts.len().saturating_sub(MAX_ALERTS_SHOWN));
     let search = html! {
         form.search method="get" action="/alerts" {
             label { "About" input name="about" value=(field("about")) placeholder="a server or group"; }

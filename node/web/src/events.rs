@@ -13,13 +13,13 @@ use super::{
     requests::Fields,
 };
 
-const SHOWN: usize = 200;
+const MAX_EVENTS_SHOWN: usize = 200;
 
 pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
     let (about, until) = (field("about"), field("until"));
     let changes = match until {
-        "" => changes(seen, about, SHOWN)?,
+        "" => changes(seen, about, MAX_EVENTS_SHOWN)?,
         until => changes_until(seen, about, since(until).map_err(AppError::Invalid)?.begins(wall_now()))?,
     };
     let search = html! {
@@ -48,7 +48,7 @@ fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result
     let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
     changes.retain(|change| change.at.0 < until.0 + 1000);
     let mut changes = told(&changes);
-    changes.drain(..changes.len().saturating_sub(SHOWN));
+    changes.drain(..changes.len().saturating_sub(MAX_EVENTS_SHOWN));
     Ok(changes)
 }
 

@@ -33,11 +33,11 @@ use super::{Web, passwords::ClientAddress};
 /// The timeout for the TLS handshake, for request headers, and for HTTP/2 keep-alives.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long is disconnected.
-const READS_WITHIN: Duration = Duration::from_secs(30);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between checks for new addresses of this server.
-const AGAIN: Duration = Duration::from_secs(5);
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The most concurrent requests on one connection.
-const AT_ONCE: u32 = 64;
+const MAX_CONCURRENT_STREAMS: u32 = 64;
 
 /// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
 /// A port in use is only logged: no group depends on the web manager.
@@ -51,12 +51,12 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
         let wanted = web.addresses().into_iter().map(|address| SocketAddr::new(address, port));
         let wanted: Vec<SocketAddr> = wanted.collect();
         open.retain(|socket, ends| {
-            let stays = wanted.contains(socket);
-            if !stays {
+            let keep = wanted.contains(socket);
+            if !keep {
                 tracing::info!("the web manager no longer listens at https://{socket}");
                 ends.cancel();
             }
-            stays
+            keep
         });
         for socket in wanted {
             if open.contains_key(&socket) {
@@ -83,7 +83,7 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
             () = shutdown.cancelled() => return,
             // A server that has just joined learns its addresses from the registry.
             changed = registry.changed() => if changed.is_err() { return },
-            () = sleep(AGAIN) => {}
+            () = sleep(ADDRESS_CHECK_INTERVAL) => {}
         }
     }
 }
@@ -102,7 +102,7 @@ async fn accept_loop(
     let incoming = TcpListenerStream::new(listener).map(|accepted| {
         accepted.inspect(|stream| {
             // Best effort: the connection limit applies in any case.
-            let _ = SockRef::from(stream).set_tcp_user_timeout(Some(READS_WITHIN));
+            let _ = SockRef::from(stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
             let _ = stream.set_nodelay(true);
         })
     });
@@ -110,8 +110,8 @@ async fn accept_loop(
     while let Some(conn) = connections.next().await {
         let Ok(conn) = conn else { continue };
         // A slow handshake must not block other clients.
-        let asks = serve_connection(web.clone(), conn, slots.clone(), TlsAcceptor::from(tls.clone()));
-        tokio::spawn(run_until_cancelled(ends.clone(), asks));
+        let serving = serve_connection(web.clone(), conn, slots.clone(), TlsAcceptor::from(tls.clone()));
+        tokio::spawn(run_until_cancelled(ends.clone(), serving));
     }
 }
 
@@ -120,7 +120,7 @@ async fn serve_connection(web: Web, conn: LimitedConnection, slots: ConnectionSl
     from.insert::<TcpConnectInfo>(tonic::transport::server::Connected::connect_info(&conn));
     let client_addr = from.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
     let Ok(Ok(stream)) = timeout(CLIENT_TIMEOUT, tls.accept(conn)).await else { return };
-    let stays = slots.stays();
+    let max_age = slots.stays();
     let answering =
         hyper_util::service::TowerToHyperService::new(tower::service_fn(move |mut request: Request<_>| {
             slots.called(&from);
@@ -137,10 +137,10 @@ async fn serve_connection(web: Web, conn: LimitedConnection, slots: ConnectionSl
         .timer(TokioTimer::new())
         .keep_alive_interval(CLIENT_TIMEOUT)
         .keep_alive_timeout(CLIENT_TIMEOUT)
-        .max_concurrent_streams(AT_ONCE);
+        .max_concurrent_streams(MAX_CONCURRENT_STREAMS);
     let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), answering));
     // A connection error has no recipient.
-    if timeout(stays, serving.as_mut()).await.is_err() {
+    if timeout(max_age, serving.as_mut()).await.is_err() {
         // Open requests finish, and the browser reconnects for the next.
         serving.as_mut().graceful_shutdown();
         let _ = serving.await;

@@ -31,9 +31,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// The keep-alive interval, independent of how long rendering takes.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes within this time are sent as one batch.
-const GATHER: Duration = Duration::from_millis(150);
+const BATCH_WINDOW: Duration = Duration::from_millis(150);
 /// How often a page gets a new token for moving its session to another server.
-const PASS_EVERY: Duration = Duration::from_secs(30);
+const HANDOVER_TOKEN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of one page's stream, with the versions already sent.
 struct PageStream {
@@ -108,7 +108,7 @@ impl PageStream {
         if self.started {
             // The registry's channel closes only when the node stops.
             if let Ok(Ok(())) = timeout(REFRESH_INTERVAL, self.registry.changed()).await {
-                sleep(GATHER).await;
+                sleep(BATCH_WINDOW).await;
             }
         }
         self.started = true;
@@ -133,7 +133,7 @@ impl PageStream {
                 self.pending.push_back(sse_event("part", &format!("{id} {version:x}\n{content}")));
             }
         }
-        if self.pass_sent_at.is_none_or(|at| at.elapsed() >= PASS_EVERY)
+        if self.pass_sent_at.is_none_or(|at| at.elapsed() >= HANDOVER_TOKEN_INTERVAL)
             && let Ok(pass) = self.web.sessions().pass(&self.session)
         {
             self.pending.push_back(sse_event("pass", &pass));

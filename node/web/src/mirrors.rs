@@ -18,7 +18,7 @@ use super::{
 };
 
 /// The most files or ranges listed for each replica.
-const NAMED: usize = 100;
+const MAX_LISTED: usize = 100;
 
 pub async fn all(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let volumes = seen.app.mirror_status(seen.by, None).await?;
@@ -262,13 +262,13 @@ fn difference(one: &Difference) -> Markup {
             @if !one.note.is_empty() { p { (one.note) } }
             @if !one.files.is_empty() {
                 p { "Files (" (one.filesystem) "):" }
-                ul { @for file in one.files.iter().take(NAMED) { li { (file) } } }
-                @if one.files.len() > NAMED { p { "and " (one.files.len() - NAMED) " more" } }
+                ul { @for file in one.files.iter().take(MAX_LISTED) { li { (file) } } }
+                @if one.files.len() > MAX_LISTED { p { "and " (one.files.len() - MAX_LISTED) " more" } }
             }
             @else if !one.places.is_empty() {
                 details {
                     summary { "Byte ranges" }
-                    ul { @for (from, length) in one.places.iter().take(NAMED) { li { (from) " to " (from + length) } } }
+                    ul { @for (from, length) in one.places.iter().take(MAX_LISTED) { li { (from) " to " (from + length) } } }
                 }
             }
         }

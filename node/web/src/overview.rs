@@ -17,7 +17,7 @@ use super::{
 /// The number of recent events shown.
 const RECENT_EVENTS: usize = 10;
 /// The number of groups that fill a screen.
-const IN_SIGHT: usize = 10;
+const GROUPS_PER_SCREEN: usize = 10;
 
 pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let recent = events::changes(seen, "", RECENT_EVENTS)?;
@@ -46,7 +46,7 @@ fn placement_view(seen: &PageContext<'_>) -> Markup {
         let takes_groups = server.state == ServerState::Up && !server.silent && !server.standby;
         takes_groups && config.is_some_and(|config| config.value.servers.contains(&server.name))
     };
-    let (first, rest) = seen.status.groups.split_at(seen.status.groups.len().min(IN_SIGHT));
+    let (first, rest) = seen.status.groups.split_at(seen.status.groups.len().min(GROUPS_PER_SCREEN));
     html! {
         h2 { "Servers and groups" }
         ul.servers {

@@ -137,7 +137,7 @@ pub struct Part {
 
 /// A part larger than this, in bytes, is mostly off screen, so the first paint does not wait for it: see
 /// `style.css`.
-const LONG: usize = 8 << 10;
+const LONG_PART_BYTES: usize = 8 << 10;
 
 /// A page's own parts, without the banner that all pages have.
 pub struct Page {
@@ -307,7 +307,7 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
                     section #top { (top(seen)) }
                     h1 { (page.title) }
                     @for part in &page.parts {
-                        section id=(part.id) data-v=(format!("{:x}", version(&part.content.0))) data-long[part.content.0.len() > LONG] {
+                        section id=(part.id) data-v=(format!("{:x}", version(&part.content.0))) data-long[part.content.0.len() > LONG_PART_BYTES] {
                             (part.content)
                         }
                     }

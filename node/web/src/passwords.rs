@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::{Web, html_response, local_path_or_root, redirect_to, requests::Fields, sessions::Session};
 
 /// The most sources tracked. Beyond that, the one with the oldest attempt is evicted.
-const MOST: usize = 10_000;
+const MAX_TRACKED_SOURCES: usize = 10_000;
 /// The most concurrent logins from unknown browsers.
 const MAX_CONCURRENT_LOGINS: usize = 8;
 
@@ -80,10 +80,10 @@ impl LoginAttempts {
         if !wait.is_zero() {
             return Err(wait);
         }
-        if wrong.len() >= MOST {
+        if wrong.len() >= MAX_TRACKED_SOURCES {
             wrong.retain(|_, throttle| !throttle.are_forgotten(now));
         }
-        if wrong.len() >= MOST
+        if wrong.len() >= MAX_TRACKED_SOURCES
             && let Some(oldest) =
                 wrong.iter().min_by_key(|(_, throttle)| throttle.last()).map(|(source, _)| *source)
         {
@@ -163,12 +163,12 @@ mod tests {
     #[test]
     fn no_more_than_some_are_remembered() {
         let tries = LoginAttempts::default();
-        for number in 0..MOST as u64 + 100 {
+        for number in 0..MAX_TRACKED_SOURCES as u64 + 100 {
             assert!(tries.begin_attempt(LoginSource::Browser(number)).is_ok());
         }
         assert!(
-            tries.lock_failures().len() <= MOST
-                && tries.lock_failures().contains_key(&LoginSource::Browser(MOST as u64))
+            tries.lock_failures().len() <= MAX_TRACKED_SOURCES
+                && tries.lock_failures().contains_key(&LoginSource::Browser(MAX_TRACKED_SOURCES as u64))
         );
     }
 }

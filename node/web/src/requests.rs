@@ -9,9 +9,9 @@ use axum::{
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
 /// In bytes; far above the size of any ordinary form.
-const LARGEST_FORM: usize = 16 << 10;
+const MAX_FORM_BYTES: usize = 16 << 10;
 /// The timeout for reading a form.
-const FORM_WITHIN: Duration = Duration::from_secs(10);
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The status and message for a rejected request.
 #[derive(Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ pub fn check_origin(headers: &HeaderMap, host: &str) -> Result<(), HttpRejection
 /// # Errors
 /// If the body is not a form, is too large, or times out.
 pub async fn form(head: &Parts, body: Body) -> Result<Fields, HttpRejection> {
-    text(head, body, LARGEST_FORM).await.map(|text| fields(&text))
+    text(head, body, MAX_FORM_BYTES).await.map(|text| fields(&text))
 }
 
 /// Like [`form`], but returns the raw body and takes a size limit.
@@ -125,14 +125,14 @@ pub async fn text(head: &Parts, body: Body, largest: usize) -> Result<String, Ht
         let text = "The content type must be application/x-www-form-urlencoded.".to_owned();
         return Err(HttpRejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
-    match tokio::time::timeout(FORM_WITHIN, to_bytes(body, largest)).await {
+    match tokio::time::timeout(FORM_TIMEOUT, to_bytes(body, largest)).await {
         Ok(Ok(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Ok(Err(_)) => {
             let text = format!("The form is larger than {largest} bytes, or incomplete.");
             Err(HttpRejection(StatusCode::PAYLOAD_TOO_LARGE, text))
         }
         Err(_) => {
-            let text = format!("The form did not arrive within {} s.", FORM_WITHIN.as_secs());
+            let text = format!("The form did not arrive within {} s.", FORM_TIMEOUT.as_secs());
             Err(HttpRejection(StatusCode::REQUEST_TIMEOUT, text))
         }
     }

@@ -31,7 +31,7 @@ use super::{
 };
 
 /// The lines of output that the page shows.
-const PRINTED: usize = 30;
+const OUTPUT_LINES: usize = 30;
 
 pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<Page, AppError> {
     let name = ResourceName::new(name);
@@ -48,7 +48,7 @@ pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<P
         let asked = OutputRequest {
             name: name.clone(),
             server: None,
-            lines: Some(PRINTED),
+            lines: Some(OUTPUT_LINES),
             since: WallTime(0),
             here: false,
         };

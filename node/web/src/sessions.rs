@@ -18,19 +18,19 @@ use tasuki_core::{
 };
 use tasuki_identity::{TokenSigner, check_certificate};
 
-const LASTS: Duration = Duration::from_secs(10 * 3600);
+const SESSION_LIFETIME: Duration = Duration::from_secs(10 * 3600);
 /// The lifetime of a token that moves a session to another server.
-const PASS_LASTS: Duration = Duration::from_secs(90);
+const HANDOVER_LIFETIME: Duration = Duration::from_secs(90);
 /// The `__Host-` prefix binds the cookie to this host and to TLS.
 const COOKIE_NAME: &str = "__Host-tasuki";
 /// Marks a browser that has logged in before, so that other clients' failed logins do not throttle it.
-const KNOWN_NAME: &str = "__Host-tasuki-known";
-const KNOWN_LASTS: Duration = Duration::from_secs(180 * 24 * 3600);
+const KNOWN_BROWSER_COOKIE: &str = "__Host-tasuki-known";
+const KNOWN_BROWSER_LIFETIME: Duration = Duration::from_secs(180 * 24 * 3600);
 
 /// The purposes of signed tokens. They are part of the signature: changing one invalidates its tokens.
-const SESSION: &str = "a session of the web manager";
-const PASS: &str = "a session that goes to another server";
-const KNOWN: &str = "a browser that somebody has logged in with";
+const SESSION_PURPOSE: &str = "a session of the web manager";
+const HANDOVER_PURPOSE: &str = "a session that goes to another server";
+const KNOWN_BROWSER_PURPOSE: &str = "a browser that somebody has logged in with";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
@@ -81,7 +81,7 @@ impl Session {
             role,
             key: pending.key,
             password: None,
-            until: expiry_after(now, LASTS),
+            until: expiry_after(now, SESSION_LIFETIME),
         })
     }
 
@@ -89,7 +89,7 @@ impl Session {
     #[must_use]
     pub fn by_password(name: &str, known: &Password, now: WallTime) -> Self {
         let (role, password) = (known.role, Some(known.since));
-        Self { name: name.to_owned(), role, key: None, password, until: expiry_after(now, LASTS) }
+        Self { name: name.to_owned(), role, key: None, password, until: expiry_after(now, SESSION_LIFETIME) }
     }
 
     #[must_use]
@@ -115,8 +115,8 @@ impl Session {
 
 impl Sessions {
     #[must_use]
-    pub fn new(voucher: TokenSigner) -> Self {
-        Self { signer: voucher, used_tokens: Mutex::default() }
+    pub fn new(signer: TokenSigner) -> Self {
+        Self { signer, used_tokens: Mutex::default() }
     }
 
     fn verify_token<T: DeserializeOwned>(
@@ -140,21 +140,26 @@ impl Sessions {
     /// If signing fails.
     pub fn cookie(&self, session: &Session) -> Result<String, AppError> {
         let seconds = session.until.0.saturating_sub(wall_now().0) / 1000;
-        Ok(set_cookie_value(COOKIE_NAME, &self.sign_token(SESSION, session)?, seconds))
+        Ok(set_cookie_value(COOKIE_NAME, &self.sign_token(SESSION_PURPOSE, session)?, seconds))
     }
 
     /// The `Set-Cookie` value that marks a browser as known; only for users with a password.
     pub fn known_cookie(&self, session: &Session, registry: &State) -> Option<String> {
         registry.password(&session.name)?;
-        let until = expiry_after(wall_now(), KNOWN_LASTS);
+        let until = expiry_after(wall_now(), KNOWN_BROWSER_LIFETIME);
         let known = KnownBrowser { name: session.name.clone(), until, id: rand::random() };
-        Some(set_cookie_value(KNOWN_NAME, &self.sign_token(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
+        Some(set_cookie_value(
+            KNOWN_BROWSER_COOKIE,
+            &self.sign_token(KNOWN_BROWSER_PURPOSE, &known).ok()?,
+            KNOWN_BROWSER_LIFETIME.as_secs(),
+        ))
     }
 
     /// The browser's id, if this user has logged in with it before.
     pub fn knows(&self, headers: &HeaderMap, name: &str, registry: &State) -> Option<u64> {
-        let known: KnownBrowser =
-            self.verify_token(KNOWN, find_cookie(headers, KNOWN_NAME)?, registry).ok()?;
+        let known: KnownBrowser = self
+            .verify_token(KNOWN_BROWSER_PURPOSE, find_cookie(headers, KNOWN_BROWSER_COOKIE)?, registry)
+            .ok()?;
         (known.name == name && known.until > wall_now()).then_some(known.id)
     }
 
@@ -170,7 +175,7 @@ impl Sessions {
     ) -> Result<Session, Option<String>> {
         let text = find_cookie(headers, COOKIE_NAME).ok_or(None)?;
         let session: Session = self
-            .verify_token(SESSION, text, registry)
+            .verify_token(SESSION_PURPOSE, text, registry)
             .map_err(|why| Some(format!("your session is invalid: {why}")))?;
         match session.invalid_reason(registry, now) {
             None => Ok(session),
@@ -191,8 +196,11 @@ impl Sessions {
     /// # Errors
     /// If signing fails.
     pub fn pass(&self, session: &Session) -> Result<String, AppError> {
-        let until = expiry_after(wall_now(), PASS_LASTS);
-        self.sign_token(PASS, &HandoverToken { session: session.clone(), until, id: rand::random() })
+        let until = expiry_after(wall_now(), HANDOVER_LIFETIME);
+        self.sign_token(
+            HANDOVER_PURPOSE,
+            &HandoverToken { session: session.clone(), until, id: rand::random() },
+        )
     }
 
     /// Redeems such a token, once on each server.
@@ -200,7 +208,7 @@ impl Sessions {
     /// # Errors
     /// If the token or its session is invalid, expired or already used.
     pub fn passed(&self, text: &str, registry: &State, now: WallTime) -> Result<Session, String> {
-        let pass: HandoverToken = self.verify_token(PASS, text, registry)?;
+        let pass: HandoverToken = self.verify_token(HANDOVER_PURPOSE, text, registry)?;
         if pass.until <= now {
             return Err("the page was disconnected for too long".to_owned());
         }

@@ -16,10 +16,11 @@ use super::{
 };
 
 /// The prefix of each server's checkbox name.
-const OFF: &str = "off.";
+const SERVER_DOWN_PREFIX: &str = "off.";
 
 pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
-    let ticked = fields.keys().filter_map(|field| field.strip_prefix(OFF).map(ServerName::new));
+    let ticked =
+        fields.keys().filter_map(|field| field.strip_prefix(SERVER_DOWN_PREFIX).map(ServerName::new));
     let off: Vec<ServerName> = ticked.collect();
     let choice = html! {
         p { "This is a simulation: nothing is changed." }
@@ -28,7 +29,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
                 legend { "Servers that fail together" }
                 @for server in seen.servers().filter(|server| server.state == ServerState::Up) {
                     label {
-                        input type="checkbox" name={ (OFF) (server.name) } checked[off.contains(&server.name)];
+                        input type="checkbox" name={ (SERVER_DOWN_PREFIX) (server.name) } checked[off.contains(&server.name)];
                         " " (server.name) @if server.leader { small { " leader" } }
                     }
                 }

@@ -22,8 +22,8 @@ use tasuki_core::{
 
 use crate::StoreError;
 
-const CURRENT: &str = "decisions.log";
-const BEFORE: &str = "decisions.old";
+const CURRENT_FILE: &str = "decisions.log";
+const PREVIOUS_FILE: &str = "decisions.old";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Decision {
@@ -90,11 +90,11 @@ impl Decisions {
     /// [`StoreError::Io`] or [`StoreError::DiskFull`].
     pub fn open(dir: &Path, keep: usize) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
-        let path = dir.join(CURRENT);
+        let path = dir.join(CURRENT_FILE);
         let (records, lines) = read_records::<Id>(&path)?;
         let last = match records.last() {
             Some(last) => Some(last.id),
-            None => read_records::<Id>(&dir.join(BEFORE))?.0.last().map(|last| last.id),
+            None => read_records::<Id>(&dir.join(PREVIOUS_FILE))?.0.last().map(|last| last.id),
         };
         let mut current = open_for_append(&path)?;
         let size = current.metadata().map_err(|e| StoreError::io("read", &path, e))?.len();
@@ -124,7 +124,7 @@ impl Decisions {
     /// # Errors
     /// [`StoreError::Io`] or [`StoreError::DiskFull`]; the record is then not kept.
     pub fn append(&mut self, mut decision: Decision) -> Result<u64, StoreError> {
-        let path = self.dir.join(CURRENT);
+        let path = self.dir.join(CURRENT_FILE);
         let failed = |e: io::Error| StoreError::io("write", &path, e);
         decision.id = self.next_id;
         let mut line = encode_line(&decision).map_err(failed)?;
@@ -135,7 +135,7 @@ impl Decisions {
         if self.current_lines >= self.keep
             || self.current_size.saturating_add(line_len(&line)) > self.max_bytes
         {
-            fs::rename(&path, self.dir.join(BEFORE)).map_err(failed)?;
+            fs::rename(&path, self.dir.join(PREVIOUS_FILE)).map_err(failed)?;
             self.current = open_for_append(&path)?;
             (self.current_lines, self.current_size) = (0, 0);
         }
@@ -151,8 +151,8 @@ impl Decisions {
     /// # Errors
     /// When the files cannot be read.
     pub fn list(&self, limit: usize) -> Result<Vec<Decision>, StoreError> {
-        let mut all: VecDeque<Decision> = read_records(&self.dir.join(BEFORE))?.0.into();
-        all.extend(read_records(&self.dir.join(CURRENT))?.0);
+        let mut all: VecDeque<Decision> = read_records(&self.dir.join(PREVIOUS_FILE))?.0.into();
+        all.extend(read_records(&self.dir.join(CURRENT_FILE))?.0);
         all.drain(..all.len().saturating_sub(limit.min(self.keep)));
         Ok(all.into())
     }
@@ -173,8 +173,8 @@ impl Decisions {
 /// When the files cannot be read.
 pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
     // The newer file first: a rotation in between then duplicates records instead of losing them.
-    let newer = read_records::<SummaryRecord>(&dir.join(CURRENT))?.0;
-    let older = read_records::<SummaryRecord>(&dir.join(BEFORE))?.0;
+    let newer = read_records::<SummaryRecord>(&dir.join(CURRENT_FILE))?.0;
+    let older = read_records::<SummaryRecord>(&dir.join(PREVIOUS_FILE))?.0;
     let mut all: BTreeMap<u64, SummaryRecord> = older.into_iter().map(|short| (short.id, short)).collect();
     all.extend(newer.into_iter().map(|short| (short.id, short)));
     let left_out = all.len().saturating_sub(limit);
@@ -196,7 +196,7 @@ pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
 /// # Errors
 /// When the files cannot be read.
 pub fn find(dir: &Path, id: u64) -> Result<Option<Decision>, StoreError> {
-    for name in [CURRENT, BEFORE] {
+    for name in [CURRENT_FILE, PREVIOUS_FILE] {
         // Parse the ids first: inputs are large, and only one is needed.
         let path = dir.join(name);
         for line in lines(&read_or_empty(&path)?) {

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The polling interval for a lock that another opener holds.
-const LOCK_PAUSE: Duration = Duration::from_millis(5);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 // Fields are dropped in this order: sled, then our lock, then the channel that signals closing.
 pub(crate) struct Engine {
@@ -123,7 +123,7 @@ fn lock_directory(dir: &Path, until: Instant) -> Result<File, StoreError> {
     loop {
         match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(file),
-            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < until => thread::sleep(LOCK_PAUSE),
+            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < until => thread::sleep(LOCK_POLL_INTERVAL),
             Err(rustix::io::Errno::WOULDBLOCK) => return Err(StoreError::InUse { dir: dir.to_owned() }),
             Err(e) => return Err(StoreError::io("lock", &path, e.into())),
         }
@@ -176,7 +176,7 @@ fn open_sled(dir: &Path, directory: &Path, cache: u64, until: Instant) -> Result
         if Instant::now() >= until {
             return Err(StoreError::InUse { dir: dir.to_owned() });
         }
-        thread::sleep(LOCK_PAUSE);
+        thread::sleep(LOCK_POLL_INTERVAL);
     }
 }
 

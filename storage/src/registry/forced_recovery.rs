@@ -67,11 +67,11 @@ pub fn left_over(dir: &Path, options: &OpenOptions) -> Result<SurvivingRegistry,
 ///
 /// # Errors
 /// When it cannot be written.
-pub fn begin_with(dir: &Path, whose: &Identity, member: Member, state: &State) -> Result<(), StoreError> {
+pub fn begin_with(dir: &Path, identity: &Identity, member: Member, state: &State) -> Result<(), StoreError> {
     let engine = Engine::open(dir, &OpenOptions::default())?;
     migrate::to_current_format(&engine)?;
     let failed = |error| StoreError::io("write", dir, error);
-    let id = whose.raft_id.0;
+    let id = identity.raft_id.0;
     let first = LogId::new(Vote::new_committed(0, id).leader_id().to_committed(), 0);
     let members = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]))
         .map_err(|error| StoreError::damaged(dir, error))?;
@@ -82,6 +82,6 @@ pub fn begin_with(dir: &Path, whose: &Identity, member: Member, state: &State) -
     let data = serde_json::to_vec(state).map_err(|error| failed(error.into()))?;
     SnapshotStore::on_disk(&dir.join("snapshots"))?.store(&StoredSnapshot { meta, data })?;
     engine.write(keys::PURGED_KEY, &Some(first)).map_err(failed)?;
-    identity::bind(&engine, whose)?;
+    identity::bind(&engine, identity)?;
     engine.sync()
 }

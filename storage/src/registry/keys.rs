@@ -27,7 +27,7 @@ pub const FORMAT: u32 = 1;
 /// Most bytes in one value.
 pub const PART_MAX: usize = 4096;
 /// Bytes before an entry's JSON.
-const HEADER: usize = 8;
+const HEADER_LEN: usize = 8;
 
 pub(crate) const META_TREE: &str = "meta";
 pub(crate) const LOG_TREE: &str = "log";
@@ -64,7 +64,7 @@ pub(crate) fn key_range(indexes: Range<u64>) -> Range<PartKey> {
 
 /// The values that keep one entry; `None` when it is too large for the layout (268 MB).
 pub(crate) fn split(index: u64, json: &[u8]) -> Option<Vec<(PartKey, Vec<u8>)>> {
-    let mut whole = Vec::with_capacity(json.len() + HEADER);
+    let mut whole = Vec::with_capacity(json.len() + HEADER_LEN);
     whole.extend_from_slice(&u32::try_from(json.len()).ok()?.to_be_bytes());
     whole.extend_from_slice(&crc32fast::hash(json).to_be_bytes());
     whole.extend_from_slice(json);
@@ -77,7 +77,7 @@ pub(crate) fn split(index: u64, json: &[u8]) -> Option<Vec<(PartKey, Vec<u8>)>> 
 
 /// The JSON out of an entry's joined parts.
 pub(crate) fn join(whole: &[u8]) -> Result<&[u8], &'static str> {
-    let (header, json) = whole.split_at_checked(HEADER).ok_or("shorter than its header")?;
+    let (header, json) = whole.split_at_checked(HEADER_LEN).ok_or("shorter than its header")?;
     let number = |at: usize| header[at..at + 4].iter().fold(0u32, |n, byte| n << 8 | u32::from(*byte));
     if json.len() != number(0) as usize {
         return Err("some of its parts are missing");
@@ -99,11 +99,13 @@ mod tests {
 
     #[test]
     fn entries_of_every_size_come_back_from_their_parts() {
-        for size in [0, 1, PART_MAX - HEADER - 1, PART_MAX - HEADER, PART_MAX - HEADER + 1, 20_000] {
+        for size in
+            [0, 1, PART_MAX - HEADER_LEN - 1, PART_MAX - HEADER_LEN, PART_MAX - HEADER_LEN + 1, 20_000]
+        {
             let json = vec![b'x'; size];
             let parts = split(7, &json).unwrap();
             assert!(parts.iter().all(|(_, bytes)| bytes.len() <= PART_MAX));
-            assert_eq!(parts.len(), (size + HEADER).div_ceil(PART_MAX));
+            assert_eq!(parts.len(), (size + HEADER_LEN).div_ceil(PART_MAX));
             assert_eq!(parse_key(&parts[0].0), Some((7, 0)));
             assert_eq!(join(&joined(&parts)), Ok(&json[..]));
         }

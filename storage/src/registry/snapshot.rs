@@ -21,9 +21,9 @@ use crate::{StoreError, raft_types::SnapshotMeta};
 
 const MAGIC: &[u8; 8] = b"TSKSNAP1";
 const FORMAT: u32 = 1;
-const HEADER: usize = 8 + 4 + 4 + 8 + 4;
-const KEPT: usize = 2;
-const ENDING: &str = "snapshot";
+const HEADER_LEN: usize = 8 + 4 + 4 + 8 + 4;
+const SNAPSHOTS_KEPT: usize = 2;
+const FILE_EXTENSION: &str = "snapshot";
 
 /// A snapshot and what it covers.
 #[derive(Clone)]
@@ -83,7 +83,7 @@ impl SnapshotStore {
             Self::Disk(dir) => {
                 write(dir, snapshot)?;
                 let kept = list_snapshots(dir)?;
-                for (_, path) in kept.iter().rev().skip(KEPT) {
+                for (_, path) in kept.iter().rev().skip(SNAPSHOTS_KEPT) {
                     fs::remove_file(path).map_err(|e| StoreError::io("remove", path, e))?;
                 }
                 Ok(())
@@ -120,7 +120,7 @@ impl SnapshotStore {
         match self {
             Self::Memory(_) => Ok(u64::MAX),
             Self::Disk(dir) => {
-                Ok(list_snapshots(dir)?.iter().rev().nth(KEPT - 1).map_or(0, |(covers, _)| *covers))
+                Ok(list_snapshots(dir)?.iter().rev().nth(SNAPSHOTS_KEPT - 1).map_or(0, |(covers, _)| *covers))
             }
         }
     }
@@ -128,7 +128,7 @@ impl SnapshotStore {
 
 fn write(dir: &Path, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
     // Twenty digits hold any u64, so names sort as numbers do.
-    let path = dir.join(format!("{:020}.{ENDING}", snapshot.covered_entries()));
+    let path = dir.join(format!("{:020}.{FILE_EXTENSION}", snapshot.covered_entries()));
     let unfinished = path.with_extension("new");
     let written = encode(snapshot).and_then(|bytes| {
         let mut file = File::create(&unfinished)?;
@@ -150,7 +150,7 @@ fn encode(snapshot: &StoredSnapshot) -> io::Result<Vec<u8>> {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&meta);
     crc.update(&snapshot.data);
-    let mut bytes = Vec::with_capacity(HEADER + meta.len() + snapshot.data.len());
+    let mut bytes = Vec::with_capacity(HEADER_LEN + meta.len() + snapshot.data.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
     bytes.extend_from_slice(&meta_len.to_le_bytes());
@@ -168,7 +168,8 @@ enum Unreadable {
 
 fn decode(bytes: &[u8]) -> Result<StoredSnapshot, Unreadable> {
     use Unreadable::Damaged;
-    let (header, body) = bytes.split_at_checked(HEADER).ok_or(Damaged("it is shorter than its header"))?;
+    let (header, body) =
+        bytes.split_at_checked(HEADER_LEN).ok_or(Damaged("it is shorter than its header"))?;
     if header[..8] != *MAGIC {
         return Err(Damaged("its magic number is wrong"));
     }
@@ -194,7 +195,7 @@ fn decode(bytes: &[u8]) -> Result<StoredSnapshot, Unreadable> {
 /// The snapshots in a directory with the number of entries that each covers, oldest first.
 fn list_snapshots(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StoreError> {
     let covers = |path: &Path| path.file_stem()?.to_str()?.parse().ok();
-    let found = list_files(dir)?.into_iter().filter(|(_, ending)| ending == ENDING);
+    let found = list_files(dir)?.into_iter().filter(|(_, ending)| ending == FILE_EXTENSION);
     let mut found: Vec<_> = found.filter_map(|(path, _)| Some((covers(&path)?, path))).collect();
     found.sort_unstable();
     Ok(found)

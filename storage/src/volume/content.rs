@@ -23,7 +23,7 @@ impl fmt::Display for Content {
 }
 
 /// Offset, signature and meaning. The more reliable signatures come first.
-const MARKS: [(u64, &[u8], Content); 14] = [
+const SIGNATURES: [(u64, &[u8], Content); 14] = [
     (0, b"XFSB", Content::FileSystem("xfs")),
     (0x1_0040, b"_BHRfS_M", Content::FileSystem("btrfs")),
     (0x1_0034, b"ReIsErFs", Content::FileSystem("reiserfs")),
@@ -39,9 +39,9 @@ const MARKS: [(u64, &[u8], Content); 14] = [
     (512, b"EFI PART", Content::Other("a partition table (GPT)")),
     (3, b"NTFS    ", Content::FileSystem("ntfs")),
 ];
-const EXT_MAGIC: u64 = 1080;
-const EXT_FEATURES: u64 = 1116;
-const FAT: [u64; 2] = [54, 82];
+const EXT_MAGIC_OFFSET: u64 = 1080;
+const EXT_FEATURES_OFFSET: u64 = 1116;
+const FAT_SIGNATURE_OFFSETS: [u64; 2] = [54, 82];
 
 impl Content {
     pub(super) const MANAGEMENT: Self = Self::Other("a management area of a volume");
@@ -51,15 +51,15 @@ impl Content {
     /// # Errors
     /// When reading fails.
     pub fn of(area: &dyn Area) -> io::Result<Option<Self>> {
-        if has_signature(area, EXT_MAGIC, b"\x53\xef")? {
+        if has_signature(area, EXT_MAGIC_OFFSET, b"\x53\xef")? {
             return Ok(Some(Self::FileSystem(ext_version(area)?)));
         }
-        for (at, mark, content) in &MARKS {
+        for (at, mark, content) in &SIGNATURES {
             if has_signature(area, *at, mark)? {
                 return Ok(Some(content.clone()));
             }
         }
-        for at in FAT {
+        for at in FAT_SIGNATURE_OFFSETS {
             if has_signature(area, at, b"FAT")? {
                 return Ok(Some(Self::FileSystem("vfat")));
             }
@@ -89,7 +89,7 @@ fn has_signature(area: &dyn Area, at: u64, mark: &[u8]) -> io::Result<bool> {
 /// A journal means at least ext3; extents or 64-bit block numbers mean ext4.
 fn ext_version(area: &dyn Area) -> io::Result<&'static str> {
     let mut features = [0; 8];
-    area.read_at(&mut features, EXT_FEATURES)?;
+    area.read_at(&mut features, EXT_FEATURES_OFFSET)?;
     let [journal, _, _, _, newer, ..] = features;
     let (has_journal, ext4) = (journal & 0x4 != 0, newer & 0xc0 != 0);
     Ok(if ext4 {
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn each_mark_is_known_at_its_place() {
-        for (at, mark, content) in &MARKS {
+        for (at, mark, content) in &SIGNATURES {
             let area = MemoryArea::new(1 << 20);
             assert_eq!(Content::of(&area).unwrap(), None);
             area.write_at(mark, *at).unwrap();
@@ -126,8 +126,8 @@ mod tests {
     fn the_three_ext_file_systems_are_distinguished() {
         for (journal, newer, name) in [(0, 2, "ext2"), (4, 2, "ext3"), (4, 0xc2, "ext4"), (0, 0x40, "ext4")] {
             let area = MemoryArea::new(1 << 20);
-            area.write_at(b"\x53\xef", EXT_MAGIC).unwrap();
-            area.write_at(&[journal, 0, 0, 0, newer, 2, 0, 0], EXT_FEATURES).unwrap();
+            area.write_at(b"\x53\xef", EXT_MAGIC_OFFSET).unwrap();
+            area.write_at(&[journal, 0, 0, 0, newer, 2, 0, 0], EXT_FEATURES_OFFSET).unwrap();
             assert_eq!(Content::of(&area).unwrap(), Some(Content::FileSystem(name)));
         }
     }

@@ -27,12 +27,12 @@ use super::{
 };
 
 /// The alignment that `fallocate` needs for zeroing.
-const UNIT: u64 = 4096;
+const ZEROING_ALIGNMENT: u64 = 4096;
 
 /// The largest single write, in bytes. The page cache keeps one write in one folio, and walks all of its
 /// blocks on each later write to it: a 4 KiB write measured 20 µs after writes of 1 MiB, and 2.7 µs after
 /// writes of 32 KiB. Splitting adds 40 µs to a first write of 1 MiB.
-const PIECE: usize = 32 << 10;
+const MAX_WRITE_BYTES: usize = 32 << 10;
 
 /// A device or file that this process has opened exclusively.
 #[derive(Debug)]
@@ -58,8 +58,8 @@ impl FileArea {
                 let expected = format!("its size is configured as {size}");
                 Err(AreaError::Size { path: path.to_owned(), found, expected })
             }
-            _ if found < UNIT => {
-                let expected = format!("a data area needs at least {UNIT}");
+            _ if found < ZEROING_ALIGNMENT => {
+                let expected = format!("a data area needs at least {ZEROING_ALIGNMENT}");
                 Err(AreaError::Size { path: path.to_owned(), found, expected })
             }
             _ => Ok(area),
@@ -138,7 +138,8 @@ impl FileArea {
         if end > self.size() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the end of the area"));
         }
-        let (start, stop) = (offset.next_multiple_of(UNIT), end / UNIT * UNIT);
+        let (start, stop) =
+            (offset.next_multiple_of(ZEROING_ALIGNMENT), end / ZEROING_ALIGNMENT * ZEROING_ALIGNMENT);
         if start >= stop {
             return self.write_zeroes(offset, length);
         }
@@ -185,7 +186,7 @@ impl Area for FileArea {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.check_bounds(bytes.len(), offset)?;
-        let pieces = bytes.chunks(PIECE).zip((offset..).step_by(PIECE));
+        let pieces = bytes.chunks(MAX_WRITE_BYTES).zip((offset..).step_by(MAX_WRITE_BYTES));
         pieces.into_iter().try_for_each(|(piece, at)| self.file.write_all_at(piece, at))
     }
 

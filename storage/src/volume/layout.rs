@@ -24,12 +24,12 @@ pub const PEERS: usize = COPIES_LIMIT - 1;
 /// Pages of the largest dirty map.
 pub const MAP_PAGES: u64 = EXTENTS_LIMIT.div_ceil(MAP_PAGE_BITS);
 
-const FIRST_LOG: u64 = 1;
-const SECOND_SUPERBLOCK: u64 = FIRST_LOG + LOG_BLOCKS;
-const FIRST_MAP: u64 = SECOND_SUPERBLOCK + 1;
+const FIRST_LOG_BLOCK: u64 = 1;
+const SECOND_SUPERBLOCK: u64 = FIRST_LOG_BLOCK + LOG_BLOCKS;
+const FIRST_MAP_BLOCK: u64 = SECOND_SUPERBLOCK + 1;
 
 /// Bytes that are used.
-pub const USED: u64 = (FIRST_MAP + PEERS as u64 * MAP_PAGES * 2) * BLOCK as u64;
+pub const USED: u64 = (FIRST_MAP_BLOCK + PEERS as u64 * MAP_PAGES * 2) * BLOCK as u64;
 /// The minimum size of a management area, in bytes.
 pub const MANAGEMENT_LEAST: u64 = 10_000_000;
 /// The size of a newly created management file.
@@ -48,12 +48,12 @@ pub fn log_place(sequence: u64) -> u64 {
 
 /// The offset of a ring slot.
 pub fn log(slot: u64) -> u64 {
-    (FIRST_LOG + slot) * BLOCK as u64
+    (FIRST_LOG_BLOCK + slot) * BLOCK as u64
 }
 
 /// The offset of a dirty map page with this sequence number; two copies alternate.
 pub fn map(peer: usize, page: u32, sequence: u64) -> u64 {
-    (FIRST_MAP + (peer as u64 * MAP_PAGES + u64::from(page)) * 2 + sequence % 2) * BLOCK as u64
+    (FIRST_MAP_BLOCK + (peer as u64 * MAP_PAGES + u64::from(page)) * 2 + sequence % 2) * BLOCK as u64
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tasuki_core::{
 use super::layout::PEERS;
 
 /// The longest stored failure reason, in characters.
-const WHY: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 
 /// The replica that a management area belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ impl Superblock {
     /// Marks the disk as failed.
     pub fn fail(&mut self, why: &str) {
         self.disk = DiskState::Failed;
-        self.failed = Some(why.chars().take(WHY).collect());
+        self.failed = Some(why.chars().take(MAX_REASON_CHARS).collect());
     }
 
     /// Discards the replica's state, for example after a disk repair. All of it is compared before it is

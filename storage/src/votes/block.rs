@@ -15,10 +15,10 @@ use super::{
 };
 
 const MAGIC: &[u8; 8] = b"TASUKIVB";
-const HEAD: usize = 48;
+const HEADER_LEN: usize = 48;
 
 /// The longest payload of a block.
-pub const PAYLOAD: usize = BLOCK - HEAD;
+pub const PAYLOAD: usize = BLOCK - HEADER_LEN;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -68,7 +68,7 @@ pub fn seal(kind: Kind, file: FileId, slot: u32, seq: u64, payload: &[u8]) -> Re
     let mut block = [0; BLOCK];
     let too_long = || VoteError::TooLong { length: payload.len(), most: PAYLOAD };
     let length = u32::try_from(payload.len()).map_err(|_| too_long())?;
-    let dest = block.get_mut(HEAD..HEAD + payload.len()).ok_or_else(too_long)?;
+    let dest = block.get_mut(HEADER_LEN..HEADER_LEN + payload.len()).ok_or_else(too_long)?;
     dest.copy_from_slice(payload);
     put(&mut block, 0, MAGIC);
     put(&mut block, 8, &FORMAT.to_le_bytes());
@@ -102,8 +102,8 @@ pub fn open(kind: Kind, slot: u32, block: &[u8]) -> DecodedVoteBlock {
         return DecodedVoteBlock::Strange;
     }
     let length = usize::try_from(u32::from_le_bytes(get(block, 40))).unwrap_or(usize::MAX);
-    let end = HEAD.saturating_add(length);
-    let Some(payload) = block.get(HEAD..end) else { return DecodedVoteBlock::Torn };
+    let end = HEADER_LEN.saturating_add(length);
+    let Some(payload) = block.get(HEADER_LEN..end) else { return DecodedVoteBlock::Torn };
     let (file, seq) = (FileId(get(block, 16)), u64::from_le_bytes(get(block, 32)));
     DecodedVoteBlock::Whole { file, seq, payload: payload.to_vec() }
 }
@@ -111,7 +111,7 @@ pub fn open(kind: Kind, slot: u32, block: &[u8]) -> DecodedVoteBlock {
 fn checksum(block: &[u8]) -> u32 {
     let mut sum = crc32fast::Hasher::new();
     sum.update(block.get(..44).unwrap_or_default());
-    sum.update(block.get(HEAD..).unwrap_or_default());
+    sum.update(block.get(HEADER_LEN..).unwrap_or_default());
     sum.finalize()
 }
 

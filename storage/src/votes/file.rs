@@ -151,9 +151,9 @@ pub struct VotingFile {
 }
 
 /// Slots that are always read: those of a cluster's first stores.
-const FIRST_SLOTS: u32 = 8;
+const MIN_SLOTS_READ: u32 = 8;
 /// All slots are read once in this many exchanges.
-const ALL_SLOTS: u64 = 32;
+const FULL_SCAN_PERIOD: u64 = 32;
 
 impl VotingFile {
     /// Opens it, and reads back what this server wrote last.
@@ -203,12 +203,12 @@ impl VotingFile {
         self.heartbeat_seq += 1;
         let block = seal(Kind::Beat, self.header.id, self.slot, self.heartbeat_seq, &payload)?;
         self.write(beat(self.slot), &block)?;
-        let all = self.heartbeat_seq.is_multiple_of(ALL_SLOTS) || self.highest_slot == SLOTS;
+        let all = self.heartbeat_seq.is_multiple_of(FULL_SCAN_PERIOD) || self.highest_slot == SLOTS;
         let slots = if all { SLOTS } else { self.highest_slot };
         let blocks =
             read_blocks(&self.disk, &self.path, beat(1), usize::try_from(slots).unwrap_or_default())?;
         if all {
-            self.highest_slot = self.slot.max(FIRST_SLOTS);
+            self.highest_slot = self.slot.max(MIN_SLOTS_READ);
         }
         let mut others = Vec::new();
         for (slot, block) in (1..=slots).zip(blocks.chunks(BLOCK)) {

@@ -240,14 +240,14 @@ impl<V: Clone + PartialEq> Round<V> {
 
     /// Advances once a majority has responded, or no longer can.
     fn try_advance(&mut self) -> Vec<Action<V>> {
-        let hopeless = self.file_count - self.failed.len() < self.quorum;
-        if self.responses.len() < self.quorum && !hopeless {
+        let quorum_impossible = self.file_count - self.failed.len() < self.quorum;
+        if self.responses.len() < self.quorum && !quorum_impossible {
             return Vec::new();
         }
         match self.phase {
             // The decision stands even if publishing it failed.
             Phase::Tell => self.on_decision_written(),
-            _ if hopeless => self.finish(Outcome::NoMajority),
+            _ if quorum_impossible => self.finish(Outcome::NoMajority),
             Phase::Look => self.on_blocks_read(),
             Phase::Prepare => self.on_prepared(),
             Phase::Accept => {
@@ -280,7 +280,7 @@ impl<V: Clone + PartialEq> Round<V> {
         if let Some(decided) = decided.clone().filter(|decided| self.is_own_proposal(&decided.proposal)) {
             return self.finish(Outcome::Swapped(decided));
         }
-        if self.proposed_version.is_some_and(|hoped| hoped < version - 1) {
+        if self.proposed_version.is_some_and(|proposed| proposed < version - 1) {
             return self.finish(Outcome::Unclear);
         }
         if self.proposed_version == Some(version - 1) {

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// The most redirects or retries in one operation.
-const HOPS: usize = 8;
+const MAX_HOPS: usize = 8;
 
 /// The register's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +130,7 @@ impl Files {
         to: &Record,
     ) -> Result<SwapResult, RegisterFailure> {
         let _turn = self.operation_lock.lock().await;
-        for _ in 0..HOPS {
+        for _ in 0..MAX_HOPS {
             let (home, found) = self.locate(files).await?;
             let now = found.map(|decided| decided.proposal.value);
             let record = now.as_ref().and_then(|kept| kept.record.clone());
@@ -152,7 +152,7 @@ impl Files {
     pub async fn settle(&self, old: &[PathBuf], new: &[PathBuf]) -> Result<(), RegisterFailure> {
         let _turn = self.operation_lock.lock().await;
         let target = sorted(new);
-        for _ in 0..HOPS {
+        for _ in 0..MAX_HOPS {
             let (home, found) = self.locate(old).await?;
             let now = found.clone().map(|decided| decided.proposal.value);
             let decided = if home == target {
@@ -176,7 +176,7 @@ impl Files {
         files: &[PathBuf],
     ) -> Result<(Vec<PathBuf>, Option<Decided<RegisterValue>>), RegisterFailure> {
         let mut home = sorted(files);
-        for _ in 0..HOPS {
+        for _ in 0..MAX_HOPS {
             let found = match self.run_round(&home, Task::Read).await? {
                 Outcome::Is(found) => found,
                 Outcome::Swapped(_) | Outcome::Unclear | Outcome::NoMajority => {

@@ -8,8 +8,8 @@ use crate::time::Timestamp;
 /// The batching window.
 pub const GATHER: Duration = Duration::from_secs(10);
 /// The first retry delay; it doubles with each failure.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(10);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 /// A delivery that fails for this long raises an alert itself.
 const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(60);
 
@@ -62,7 +62,7 @@ impl DeliveryQueue {
             }
             Event::Failed(why) => {
                 let (since, before) = self.failures.unwrap_or((now, 0));
-                let pause = FIRST_PAUSE.saturating_mul(1 << before.min(10)).min(LONGEST_PAUSE);
+                let pause = INITIAL_RETRY_DELAY.saturating_mul(1 << before.min(10)).min(MAX_RETRY_DELAY);
                 (self.is_sending, self.due, self.failures) =
                     (false, Some(now + pause), Some((since, before + 1)));
                 let should_report = !self.failure_reported && now.since(since) >= REPORT_FAILURE_AFTER;

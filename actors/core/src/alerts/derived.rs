@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The longest alert text, in characters.
-const LONGEST: usize = 500;
+const MAX_TEXT_CHARS: usize = 500;
 
 struct Finding {
     kind: &'static str,
@@ -202,7 +202,7 @@ fn build_alert(
         kind: kind.word.to_owned(),
         object,
         code: code.to_owned(),
-        text: text.chars().take(LONGEST).collect(),
+        text: text.chars().take(MAX_TEXT_CHARS).collect(),
         over,
         seen: None,
     }

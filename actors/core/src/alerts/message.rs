@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The most alerts in one message.
-const MOST: usize = 50;
+const MAX_ALERTS_PER_MESSAGE: usize = 50;
 /// The delivery timeout of each channel.
 const DELIVERY_TIMEOUTS: [(NotifyChannel, Duration); 3] = [
     (NotifyChannel::Mail, Duration::from_secs(60)),
@@ -51,11 +51,11 @@ impl NotifyFilter {
 
 /// The alerts that a channel has not delivered yet. Programs get one alert at a time.
 #[must_use]
-pub fn next(state: &State, outlet: NotifyChannel) -> Option<Message> {
+pub fn next(state: &State, channel: NotifyChannel) -> Option<Message> {
     let settings = &state.settings.as_ref()?.value;
-    let (wanted, last_delivered) = (settings.notify.wanted(outlet)?, *state.alerts.told.get(&outlet)?);
+    let (wanted, last_delivered) = (settings.notify.wanted(channel)?, *state.alerts.told.get(&channel)?);
     let new = state.alerts.kept.iter().filter(|alert| alert.id > last_delivered && wanted.has(alert));
-    let most = if outlet == NotifyChannel::Programs { 1 } else { MOST };
+    let most = if channel == NotifyChannel::Programs { 1 } else { MAX_ALERTS_PER_MESSAGE };
     let alerts: Vec<Arc<Alert>> = new.take(most).cloned().collect();
     (!alerts.is_empty()).then(|| Message::of(&settings.name, alerts))
 }
@@ -98,9 +98,14 @@ impl Message {
 
     /// The requests that deliver it; none if the channel is not configured. `json` is the webhook's body.
     #[must_use]
-    pub fn orders(&self, settings: &ClusterSettings, outlet: NotifyChannel, json: &str) -> Vec<ProbeRequest> {
+    pub fn orders(
+        &self,
+        settings: &ClusterSettings,
+        channel: NotifyChannel,
+        json: &str,
+    ) -> Vec<ProbeRequest> {
         let notify = &settings.notify;
-        match outlet {
+        match channel {
             NotifyChannel::Mail => notify.mail.iter().map(|mail| self.mail_request(mail)).collect(),
             NotifyChannel::Webhook => {
                 notify.webhook.iter().map(|webhook| webhook_request(webhook, json)).collect()
@@ -208,7 +213,7 @@ fn flag_value(name: &'static str, value: bool) -> (&'static str, Value) {
 }
 
 fn delivery_request(
-    outlet: NotifyChannel,
+    channel: NotifyChannel,
     name: &str,
     values: Vec<(&str, Value)>,
     program: Option<Program>,
@@ -216,7 +221,7 @@ fn delivery_request(
     let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let what = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
     let limit =
-        DELIVERY_TIMEOUTS.iter().find(|(of, _)| *of == outlet).map_or(Duration::ZERO, |(_, limit)| *limit);
+        DELIVERY_TIMEOUTS.iter().find(|(of, _)| *of == channel).map_or(Duration::ZERO, |(_, limit)| *limit);
     ProbeRequest { what, program, limit, for_lease: false }
 }
 

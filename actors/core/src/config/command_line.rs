@@ -4,7 +4,7 @@
 use super::{HIDDEN, is_secret};
 
 /// The password options of common programs. A trailing `*` matches any suffix of the program's name.
-const SHORT: &[(&str, &str, PasswordPosition)] = &[
+const PASSWORD_OPTIONS: &[(&str, &str, PasswordPosition)] = &[
     ("mysql*", "-p", PasswordPosition::Attached),
     ("mariadb*", "-p", PasswordPosition::Attached),
     ("sshpass", "-p", PasswordPosition::Either),
@@ -17,7 +17,7 @@ const SHORT: &[(&str, &str, PasswordPosition)] = &[
 ];
 
 /// Programs that take `user/password@host`.
-const WITH_SLASH: &[&str] = &["sqlplus", "rman", "expdp", "impdp"];
+const SLASH_LOGIN_PROGRAMS: &[&str] = &["sqlplus", "rman", "expdp", "impdp"];
 
 /// Where the password is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,10 +125,12 @@ impl<'a> Reader<'a> {
             return self.mask_option(mask_token);
         }
         let name = mask_token.rsplit('/').next().unwrap_or(mask_token);
-        if WITH_SLASH.contains(&name) || SHORT.iter().any(|(program, ..)| matches_program(name, program)) {
+        if SLASH_LOGIN_PROGRAMS.contains(&name)
+            || PASSWORD_OPTIONS.iter().any(|(program, ..)| matches_program(name, program))
+        {
             self.program = name;
         }
-        mask_address(mask_token, WITH_SLASH.contains(&self.program))
+        mask_address(mask_token, SLASH_LOGIN_PROGRAMS.contains(&self.program))
     }
 
     /// After the password of `sshpass`, further options belong to the command that it runs.
@@ -139,7 +141,8 @@ impl<'a> Reader<'a> {
     }
 
     fn mask_option(&mut self, token: &'a str) -> String {
-        let mut of_program = SHORT.iter().filter(|(program, ..)| matches_program(self.program, program));
+        let mut of_program =
+            PASSWORD_OPTIONS.iter().filter(|(program, ..)| matches_program(self.program, program));
         if let Some((_, option, follows)) = of_program.find(|(_, option, _)| token.starts_with(option)) {
             let attached = matches!(follows, PasswordPosition::Attached | PasswordPosition::Either);
             match &token[option.len()..] {

@@ -20,12 +20,12 @@ use crate::ids::{ResourceName, TypeName};
 pub const START_KINDS: [&str; 5] = ["hard", "weak", "attraction", "pullup", "dispersion"];
 
 /// The modifiers before a name: for each start kind, and of the one stop kind.
-const HARD: &[&str] = &["intermediate", "global"];
-const WEAK: &[&str] = &["concurrent", "global", "uniform"];
-const ATTRACTION: &[&str] = &["intermediate"];
-const PULLUP: &[&str] = &["intermediate", "global"];
-const DISPERSION: &[&str] = &["intermediate"];
-const STOP_HARD: &[&str] = &["intermediate", "global", "shutdown"];
+const HARD_MODIFIERS: &[&str] = &["intermediate", "global"];
+const WEAK_MODIFIERS: &[&str] = &["concurrent", "global", "uniform"];
+const ATTRACTION_MODIFIERS: &[&str] = &["intermediate"];
+const PULLUP_MODIFIERS: &[&str] = &["intermediate", "global"];
+const DISPERSION_MODIFIERS: &[&str] = &["intermediate"];
+const STOP_HARD_MODIFIERS: &[&str] = &["intermediate", "global", "shutdown"];
 /// All modifiers, to recognise one in the wrong place.
 const MODIFIERS: [&str; 7] =
     ["intermediate", "global", "concurrent", "uniform", "shutdown", "always", "active"];
@@ -143,15 +143,14 @@ impl Fault {
 
     #[must_use]
     pub fn remedy(&self) -> String {
-        let meant = |near: Option<&str>| near.map(|near| format!("did you mean `{near}`?"));
+        let did_you_mean = |near: Option<&str>| near.map(|near| format!("did you mean `{near}`?"));
         match self {
-            Self::Kind { word, of: Side::Start } => {
-                meant(nearest(word, START_KINDS)).unwrap_or_else(|| "use one of these kinds".to_owned())
-            }
+            Self::Kind { word, of: Side::Start } => did_you_mean(nearest(word, START_KINDS))
+                .unwrap_or_else(|| "use one of these kinds".to_owned()),
             Self::Kind { of: Side::Stop, .. } => "use `hard`, or make it a start dependency".to_owned(),
             Self::Exclusion => "use `dispersion` to keep two resources on different servers".to_owned(),
             Self::Modifier { word, allowed, kind } => {
-                meant(nearest(word, allowed.iter().copied().chain(["type"]))).unwrap_or_else(|| {
+                did_you_mean(nearest(word, allowed.iter().copied().chain(["type"]))).unwrap_or_else(|| {
                     if MODIFIERS.contains(&word.as_str()) {
                         format!("`{kind}` does not have it: remove it")
                     } else {
@@ -368,12 +367,12 @@ impl Kind {
     /// The modifiers before a name.
     fn modifiers(self, side: Side) -> &'static [&'static str] {
         match (self, side) {
-            (Self::Hard, Side::Stop) => STOP_HARD,
-            (Self::Hard, Side::Start) => HARD,
-            (Self::Weak, _) => WEAK,
-            (Self::Attraction, _) => ATTRACTION,
-            (Self::Pullup, _) => PULLUP,
-            (Self::Dispersion, _) => DISPERSION,
+            (Self::Hard, Side::Stop) => STOP_HARD_MODIFIERS,
+            (Self::Hard, Side::Start) => HARD_MODIFIERS,
+            (Self::Weak, _) => WEAK_MODIFIERS,
+            (Self::Attraction, _) => ATTRACTION_MODIFIERS,
+            (Self::Pullup, _) => PULLUP_MODIFIERS,
+            (Self::Dispersion, _) => DISPERSION_MODIFIERS,
         }
     }
 

@@ -124,8 +124,8 @@ impl Notify {
 
     /// A channel's alert filter; `None` if the channel is not configured.
     #[must_use]
-    pub fn wanted(&self, outlet: NotifyChannel) -> Option<&NotifyFilter> {
-        match outlet {
+    pub fn wanted(&self, channel: NotifyChannel) -> Option<&NotifyFilter> {
+        match channel {
             NotifyChannel::Mail => self.mail.as_ref().map(|mail| &mail.wanted),
             NotifyChannel::Webhook => self.webhook.as_ref().map(|webhook| &webhook.wanted),
             NotifyChannel::Programs => self.programs.as_ref().map(|programs| &programs.wanted),

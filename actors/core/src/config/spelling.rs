@@ -77,13 +77,13 @@ fn distance(a: &str, b: &str) -> usize {
 }
 
 /// The most words that [`one_of`] lists; the rest are counted.
-const MOST_NAMED: usize = 40;
+const MAX_LISTED: usize = 40;
 
 /// "`a`, `b` or `c`"
 #[must_use]
 pub fn one_of<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     let mut all = words.into_iter();
-    let mut words: Vec<String> = all.by_ref().take(MOST_NAMED).map(|word| format!("`{word}`")).collect();
+    let mut words: Vec<String> = all.by_ref().take(MAX_LISTED).map(|word| format!("`{word}`")).collect();
     match all.count() {
         0 => {}
         more => words.push(format!("one of {more} more")),

@@ -105,10 +105,10 @@ pub enum Action {
 }
 
 /// The shortest time between two ticks.
-const STEP: Duration = Duration::from_millis(1);
-const LONGEST_POLL: Duration = Duration::from_secs(1);
-const FIRST_AGENT_RETRY: Duration = Duration::from_secs(1);
-const LONGEST_AGENT_RETRY: Duration = Duration::from_secs(30);
+const MIN_TICK_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const INITIAL_AGENT_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_AGENT_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Agents started in one tick. Forking hundreds in a row would delay an address that falls due meanwhile.
 const CALLS_PER_TICK: usize = 8;
 
@@ -117,18 +117,18 @@ const CALLS_PER_TICK: usize = 8;
 #[must_use]
 pub fn poll_interval(deadline: Timestamp, now: Timestamp) -> Duration {
     if planted::is(Planted::NoBackoff) {
-        return STEP;
+        return MIN_TICK_INTERVAL;
     }
-    (now.since(deadline) / 2).clamp(STEP, LONGEST_POLL)
+    (now.since(deadline) / 2).clamp(MIN_TICK_INTERVAL, MAX_POLL_INTERVAL)
 }
 
 /// The pause after an agent has failed to stop so many times in a row: 1 s, doubling up to 30 s.
 #[must_use]
 pub fn retry_interval(failures: u32) -> Duration {
     if planted::is(Planted::NoBackoff) {
-        return STEP;
+        return MIN_TICK_INTERVAL;
     }
-    (FIRST_AGENT_RETRY * 2_u32.pow(failures.saturating_sub(1).min(5))).min(LONGEST_AGENT_RETRY)
+    (INITIAL_AGENT_RETRY_DELAY * 2_u32.pow(failures.saturating_sub(1).min(5))).min(MAX_AGENT_RETRY_DELAY)
 }
 
 /// Everything that is not known to be gone yet.
@@ -192,7 +192,7 @@ impl Cleanup {
             Progress::Calling { timeout_at, .. } => Some(timeout_at),
             Progress::Trying | Progress::Aborting(_) => None,
         });
-        due.min().map(|at| at.max(now + STEP))
+        due.min().map(|at| at.max(now + MIN_TICK_INTERVAL))
     }
 
     /// Nothing is left.

@@ -82,7 +82,7 @@ pub enum TemplateFault {
 }
 
 /// Placeholders that repeat their line for each address.
-const PER_ADDRESS: [&str; 2] = ["address", "end_point"];
+const PER_ADDRESS_PLACEHOLDERS: [&str; 2] = ["address", "end_point"];
 const SOCKET: &str = "socket";
 
 /// Expands a template with the environment of the resource's programs.
@@ -108,7 +108,9 @@ pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<St
         let pieces = split_placeholders(line).ok_or(TemplateFault::Open(number))?;
         let names: BTreeSet<&str> = pieces.iter().filter_map(|(_, name)| *name).collect();
         let is_known = |name: &str| {
-            PER_ADDRESS.contains(&name) || [SOCKET, "server"].contains(&name) || own(name).is_some()
+            PER_ADDRESS_PLACEHOLDERS.contains(&name)
+                || [SOCKET, "server"].contains(&name)
+                || own(name).is_some()
         };
         if let Some(name) = names.iter().find(|name| !is_known(name)) {
             return Err(TemplateFault::Unknown {
@@ -131,7 +133,7 @@ pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<St
         if names.contains(SOCKET) && own(SOCKET).is_none() {
             continue;
         }
-        if PER_ADDRESS.iter().any(|name| names.contains(name)) {
+        if PER_ADDRESS_PLACEHOLDERS.iter().any(|name| names.contains(name)) {
             addresses.iter().for_each(|address| write(Some(*address)));
         } else {
             write(None);
@@ -165,8 +167,12 @@ fn known_placeholders(environment: &BTreeMap<String, String>) -> String {
     let own = environment.keys().filter_map(|name| name.strip_prefix(&attribute(""))).map(str::to_lowercase);
     let hidden = [TEMPLATE, FILE, RELOAD, "type", "cardinality_id"];
     let own = own.filter(|name| !hidden.contains(&name.as_str()));
-    let all: BTreeSet<String> =
-        PER_ADDRESS.into_iter().chain([SOCKET, "server"]).map(str::to_owned).chain(own).collect();
+    let all: BTreeSet<String> = PER_ADDRESS_PLACEHOLDERS
+        .into_iter()
+        .chain([SOCKET, "server"])
+        .map(str::to_owned)
+        .chain(own)
+        .collect();
     all.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 

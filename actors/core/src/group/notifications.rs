@@ -175,11 +175,11 @@ impl State {
     #[must_use]
     pub fn has_role(&self, resource: &str, server: &ServerName) -> bool {
         self.instances(resource).any(|one| {
-            let stays = !matches!(
+            let is_settled = !matches!(
                 one.state,
                 ResourceState::Offline | ResourceState::OnlinePending | ResourceState::OfflinePending
             );
-            one.is_role && one.server == server && stays
+            one.is_role && one.server == server && is_settled
         })
     }
 

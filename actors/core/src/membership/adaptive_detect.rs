@@ -22,16 +22,16 @@ use crate::{
 pub const LEAST: Duration = Duration::from_millis(500);
 /// The minimum with a tie-break. The survivor must detect the loss, win the tie-break and be elected within
 /// its lease, and renewals do not show how long that takes.
-const LEAST_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
+const MIN_DETECT_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
 /// The possible values, in milliseconds.
-const VALUES: [u64; 11] = [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
+const DETECT_STEPS_MS: [u64; 11] = [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
 /// The initial quiet period: the time without a late renewal before `detect` is lowered.
-const CALM: Duration = Duration::from_secs(30);
+const INITIAL_QUIET_PERIOD: Duration = Duration::from_secs(30);
 /// The quiet period after the first raise; it doubles with each further one.
-const CALM_AGAIN: Duration = Duration::from_secs(600);
-const CALM_MOST: Duration = Duration::from_secs(24 * 3600);
+const QUIET_PERIOD_AFTER_RAISE: Duration = Duration::from_secs(600);
+const MAX_QUIET_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// Delays are ignored for this long after a change, while servers adopt the new heartbeat interval.
-const SETTLES: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The current value, as stored in the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl DetectSetting {
     /// The initial setting, from the configured value.
     #[must_use]
     pub fn first(detect: Duration) -> Self {
-        Self { detect, calm: CALM, late: None }
+        Self { detect, calm: INITIAL_QUIET_PERIOD, late: None }
     }
 }
 
@@ -91,7 +91,11 @@ pub fn room(detect: Duration) -> Duration {
 #[must_use]
 pub fn allowed(settings: &ClusterSettings) -> Duration {
     let configured = settings.least_detect.unwrap_or(LEAST);
-    if settings.votes.tie_break == TieBreak::None { configured } else { configured.max(LEAST_WITH_TIE_BREAK) }
+    if settings.votes.tie_break == TieBreak::None {
+        configured
+    } else {
+        configured.max(MIN_DETECT_WITH_TIE_BREAK)
+    }
 }
 
 /// The lowest value that this cluster can use now. Raft's shortest timeouts are fixed when it starts, so a
@@ -119,7 +123,7 @@ pub fn timing(detect: Duration, settings: &ClusterSettings) -> Timing {
     if settings.votes.tie_break == TieBreak::None {
         return Timing::automatic(detect, settings.timing.watchdog);
     }
-    let times = Timing::automatic(detect.max(LEAST_WITH_TIE_BREAK), settings.timing.watchdog);
+    let times = Timing::automatic(detect.max(MIN_DETECT_WITH_TIE_BREAK), settings.timing.watchdog);
     let Timing { detect, watchdog, clock_margin, automatic, .. } = times;
     Timing { watchdog, clock_margin, automatic, ..Timing::from_detect(detect) }
 }
@@ -132,7 +136,7 @@ pub fn above(detect: Duration) -> Option<Duration> {
 
 /// The possible values, in ascending order.
 pub fn values() -> impl DoubleEndedIterator<Item = Duration> {
-    VALUES.into_iter().map(Duration::from_millis)
+    DETECT_STEPS_MS.into_iter().map(Duration::from_millis)
 }
 
 /// The leader's controller for `detect`.
@@ -158,7 +162,7 @@ impl DetectController {
     /// Records a late renewal.
     pub fn late(&mut self, late: LateRenewal, now: Timestamp) {
         let worse = self.worst.as_ref().is_none_or(|worst| late.by > worst.by);
-        if worse && now.since(self.since) >= SETTLES {
+        if worse && now.since(self.since) >= SETTLE_TIME {
             self.worst = Some(late);
         }
     }
@@ -178,7 +182,7 @@ impl DetectController {
         if by >= room(present.detect) / 2 {
             let late = self.worst.take();
             let fits = values().find(|value| *value > present.detect && by <= room(*value) * 2 / 5);
-            let calm = (present.calm * 2).clamp(CALM_AGAIN, CALM_MOST);
+            let calm = (present.calm * 2).clamp(QUIET_PERIOD_AFTER_RAISE, MAX_QUIET_PERIOD);
             self.since = now;
             return Some(DetectSetting { detect: fits.or(values().next_back())?, calm, late })
                 .filter(|set| set.detect > present.detect);
@@ -233,7 +237,7 @@ mod tests {
         assert_eq!(
             DetectController::new(at(0)).decide(
                 &DetectSetting::first(ms(1000)),
-                LEAST_WITH_TIE_BREAK,
+                MIN_DETECT_WITH_TIE_BREAK,
                 at(60_000)
             ),
             None
@@ -264,14 +268,14 @@ mod tests {
         assert_eq!(controller.decide(&set, LEAST, at(10_000)), None, "the lease has 250 ms of room");
         controller.late(late(130), at(10_100));
         let raised = controller.decide(&set, LEAST, at(10_100)).expect("it is too tight");
-        assert_eq!((raised.detect, raised.calm), (ms(700), CALM_AGAIN));
+        assert_eq!((raised.detect, raised.calm), (ms(700), QUIET_PERIOD_AFTER_RAISE));
         assert_eq!(raised.to_string(), "`detect` is 700 ms now: lala was 130 ms late with its lease");
         assert_eq!(controller.decide(&raised, LEAST, at(10_100 + 599_999)), None);
         let lower = controller.decide(&raised, LEAST, at(10_100 + 600_000)).expect("it was calm");
-        assert_eq!((lower.detect, lower.calm), (ms(500), CALM_AGAIN));
+        assert_eq!((lower.detect, lower.calm), (ms(500), QUIET_PERIOD_AFTER_RAISE));
         controller.late(late(900), at(700_000));
         let raised = controller.decide(&lower, LEAST, at(700_000)).expect("a server was away for a moment");
-        assert_eq!((raised.detect, raised.calm), (ms(5000), CALM_AGAIN * 2));
+        assert_eq!((raised.detect, raised.calm), (ms(5000), QUIET_PERIOD_AFTER_RAISE * 2));
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The longest back-off between failed attempts to fence one server.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The next step of a fencing attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ struct Tries {
 
 impl FencingAttempt {
     /// Starts an attempt over a server's levels. A level that names an undefined device cannot confirm, and
-    /// is skipped. `lighter`: this server applies the fencing delay of a two-node cluster.
+    /// is skipped. `applies_delay`: this server applies the fencing delay of a two-node cluster.
     #[must_use]
-    pub fn new(settings: &ClusterSettings, levels: &[Vec<FenceName>], lighter: bool) -> Self {
+    pub fn new(settings: &ClusterSettings, levels: &[Vec<FenceName>], applies_delay: bool) -> Self {
         let tries = |device: &FenceName| {
             let config = settings.fences.get(device)?;
             Some(Tries { device: device.clone(), remaining: config.retries })
@@ -79,7 +79,7 @@ impl FencingAttempt {
         let levels: Vec<Vec<Tries>> =
             levels.iter().filter_map(level).filter(|level| !level.is_empty()).collect();
         let delays = levels.iter().flatten().filter_map(|tries| settings.fences.get(&tries.device));
-        let delay = delays.map(|config| config.delay).max().filter(|_| lighter).unwrap_or_default();
+        let delay = delays.map(|config| config.delay).max().filter(|_| applies_delay).unwrap_or_default();
         Self { levels, level: 0, confirmed: Vec::new(), delay }
     }
 
@@ -115,7 +115,7 @@ impl FencingAttempt {
 /// The back-off before fencing is requested again, after `failures` consecutive failures.
 #[must_use]
 pub fn pause(failures: u32, detect: Duration) -> Duration {
-    (detect * 2u32.pow(failures.min(10))).min(LONGEST_PAUSE)
+    (detect * 2u32.pow(failures.min(10))).min(MAX_BACKOFF)
 }
 
 /// A fencing task that follows from the registry.

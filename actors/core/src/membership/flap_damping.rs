@@ -19,17 +19,17 @@ use crate::{
 /// Expiries older than this are forgotten.
 const EXPIRY_WINDOW: Duration = Duration::from_secs(600);
 /// The number of expiries that carry no penalty.
-const FREE: u32 = 1;
+const FREE_EXPIRIES: u32 = 1;
 /// The first penalty; each further one is twice as long.
-const FIRST: Duration = Duration::from_secs(10);
-const LONGEST: Duration = Duration::from_secs(300);
+const INITIAL_PENALTY: Duration = Duration::from_secs(10);
+const MAX_PENALTY: Duration = Duration::from_secs(300);
 
 /// How long a server is avoided after `ends` recent lease expiries.
 #[must_use]
 pub fn pause(ends: u32) -> Duration {
-    match ends.checked_sub(FREE + 1) {
+    match ends.checked_sub(FREE_EXPIRIES + 1) {
         None => Duration::ZERO,
-        Some(more) => FIRST.saturating_mul(2_u32.saturating_pow(more)).min(LONGEST),
+        Some(more) => INITIAL_PENALTY.saturating_mul(2_u32.saturating_pow(more)).min(MAX_PENALTY),
     }
 }
 

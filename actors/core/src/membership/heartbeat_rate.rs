@@ -14,7 +14,7 @@ const COM_INTERVAL: Duration = Duration::from_millis(200);
 /// Keeps the load on a shared disk low.
 const DISK_INTERVAL: Duration = Duration::from_millis(500);
 /// Followers send each other at most every nth heartbeat.
-const FOLLOWERS: u64 = 4;
+const FOLLOWER_RATE_DIVISOR: u64 = 4;
 
 /// A path's heartbeat rate and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl HeartbeatRate {
     /// The rate between two followers, given the number of other followers.
     #[must_use]
     fn between_followers(self, timing: &Timing, others: u64) -> Self {
-        let every = self.every.max(FOLLOWERS).max(others);
+        let every = self.every.max(FOLLOWER_RATE_DIVISOR).max(others);
         let lost = self.lost.max(timing.beat * u32::try_from(every * 4).unwrap_or(u32::MAX));
         Self { every, late: lost / 2, lost }
     }
@@ -89,7 +89,7 @@ impl RateSwitch {
         now: Timestamp,
     ) -> HeartbeatRate {
         // With `detect = "auto"`, followers contact the leader only once per round.
-        let seldom = |others: u64| others.max(FOLLOWERS) * u64::from(BEATS_A_ROUND);
+        let seldom = |others: u64| others.max(FOLLOWER_RATE_DIVISOR) * u64::from(BEATS_A_ROUND);
         self.other_followers = follow
             .map_or(self.other_followers, |others| if timing.automatic { seldom(others) } else { others });
         if std::mem::replace(&mut self.slow, follow.is_some()) != self.slow {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::time::Timestamp;
 
 /// Consecutive lost datagrams before falling back to RPC.
-const MISSES: u32 = 3;
+const MISSES_BEFORE_FALLBACK: u32 = 3;
 /// After a fallback, datagrams are retried after this many times `patience`.
-const AGAIN: u32 = 20;
+const DATAGRAM_RETRY_INTERVALS: u32 = 20;
 
 /// How long after a successful RPC heartbeats may use datagrams. Failing RPCs do no harm until entries are
 /// waiting.
@@ -61,8 +61,8 @@ impl HeartbeatTransport {
             HeartbeatOutcome::Answered => self.misses = 0,
             HeartbeatOutcome::Unanswered => {
                 self.misses += 1;
-                if self.misses >= MISSES {
-                    (self.misses, self.not_before) = (0, now + rpc_interval * AGAIN);
+                if self.misses >= MISSES_BEFORE_FALLBACK {
+                    (self.misses, self.not_before) = (0, now + rpc_interval * DATAGRAM_RETRY_INTERVALS);
                 }
             }
             HeartbeatOutcome::Called => self.last_rpc_success = Some(now),
@@ -109,12 +109,12 @@ mod tests {
         }
         transport.on(HeartbeatOutcome::Unanswered, RPC_INTERVAL, start);
         transport.on(HeartbeatOutcome::Unanswered, RPC_INTERVAL, start);
-        for later in 0..AGAIN {
+        for later in 0..DATAGRAM_RETRY_INTERVALS {
             let now = start + RPC_INTERVAL * later;
             transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, now);
             assert!(!transport.takes_datagrams(RPC_INTERVAL, now));
         }
-        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, start + RPC_INTERVAL * AGAIN);
-        assert!(transport.takes_datagrams(RPC_INTERVAL, start + RPC_INTERVAL * AGAIN));
+        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, start + RPC_INTERVAL * DATAGRAM_RETRY_INTERVALS);
+        assert!(transport.takes_datagrams(RPC_INTERVAL, start + RPC_INTERVAL * DATAGRAM_RETRY_INTERVALS));
     }
 }

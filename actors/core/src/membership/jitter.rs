@@ -17,15 +17,15 @@ use crate::{
 };
 
 /// The number of late heartbeats in the window that triggers the warning.
-const TOO_MANY: usize = 3;
+const LATE_WARNING_THRESHOLD: usize = 3;
 /// The window, in path timeouts: one minute for a LAN with `detect = "1s"`.
-const WINDOW: u32 = 200;
+const WINDOW_TIMEOUTS: u32 = 200;
 /// A gap of this many timeouts is an outage of the peer or the link, not jitter.
-const AWAY: u32 = 2;
+const OUTAGE_TIMEOUTS: u32 = 2;
 /// Recommended values, in every power of ten; each is about 1.5 times the previous one.
-const VALUES: [u64; 6] = [10, 15, 22, 33, 50, 75];
+const RECOMMENDED_STEPS: [u64; 6] = [10, 15, 22, 33, 50, 75];
 /// Each gap has a weight of 1/16 in the mean deviation, as in RTP (RFC 3550).
-const WEIGHT: u32 = 16;
+const SMOOTHING_DIVISOR: u32 = 16;
 
 /// Heartbeats are too often late for the path's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,13 +84,13 @@ impl JitterTracker {
     pub fn heard(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) {
         let Some(last) = self.last_arrival.replace(now) else { return };
         let gap = now.since(last);
-        if gap >= pace.lost * AWAY {
+        if gap >= pace.lost * OUTAGE_TIMEOUTS {
             return;
         }
         let every = timing.beat * u32::try_from(pace.every).unwrap_or(u32::MAX);
-        self.jitter = (self.jitter * (WEIGHT - 1) + gap.abs_diff(every)) / WEIGHT;
+        self.jitter = (self.jitter * (SMOOTHING_DIVISOR - 1) + gap.abs_diff(every)) / SMOOTHING_DIVISOR;
         if gap >= pace.late {
-            if self.late.len() >= TOO_MANY * 2 {
+            if self.late.len() >= LATE_WARNING_THRESHOLD * 2 {
                 self.late.pop_front();
             }
             self.late.push_back((now, gap));
@@ -100,8 +100,8 @@ impl JitterTracker {
     /// Checks whether `detect` is too low for this path.
     pub fn judge(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) -> Option<JitterWarning> {
         // After a change of `detect`, keep only the gaps that are late by the new value.
-        self.late.retain(|(at, gap)| now.since(*at) < pace.lost * WINDOW && *gap >= pace.late);
-        let enough = if self.too_tight { 1 } else { TOO_MANY };
+        self.late.retain(|(at, gap)| now.since(*at) < pace.lost * WINDOW_TIMEOUTS && *gap >= pace.late);
+        let enough = if self.too_tight { 1 } else { LATE_WARNING_THRESHOLD };
         self.too_tight = self.late.len() >= enough;
         let worst = self.late.iter().map(|(_, gap)| *gap).max()?;
         self.too_tight.then(|| JitterWarning {
@@ -122,7 +122,8 @@ fn recommended_detect(timing: &Timing, pace: &HeartbeatRate, worst: Duration) ->
 /// The lowest recommended value of at least `needed` nanoseconds.
 pub(super) fn round_up_to_recommended(needed: u128) -> Option<Duration> {
     let decades = (0..7).map(|power| 10u64.pow(power));
-    let mut values = decades.flat_map(|ten| VALUES.map(|value| Duration::from_millis(value * ten)));
+    let mut values =
+        decades.flat_map(|scale| RECOMMENDED_STEPS.map(|value| Duration::from_millis(value * scale)));
     values.find(|value| value.as_nanos() >= needed)
 }
 

@@ -16,7 +16,7 @@ use super::{heartbeat_rate::HeartbeatRate, lease::BEATS_A_ROUND};
 use crate::{ids::NetworkName, registry::Level, time::Timestamp, timing::Timing};
 
 /// A path that carries no lease requests sends every nth heartbeat.
-const SPARE: u32 = 8;
+const SPARE_PATH_RATE_DIVISOR: u32 = 8;
 
 /// Whether grants count as heartbeats in this cluster. Not with a fixed `detect`, whose heartbeat interval is
 /// honoured, and not with two voters, which must break a tie within one lease and cannot spare a heartbeat.
@@ -51,13 +51,13 @@ impl LastGrant {
     /// Whether it is too old to affect any path's rate.
     #[must_use]
     pub fn is_forgotten(&self, timing: &Timing, now: Timestamp) -> bool {
-        now.since(self.at) >= HeartbeatRate::one_in(SPARE, timing).lost
+        now.since(self.at) >= HeartbeatRate::one_in(SPARE_PATH_RATE_DIVISOR, timing).lost
     }
 
     /// A path's heartbeat rate while grants arrive on time.
     #[must_use]
     pub fn steady(&self, path: &NetworkName, timing: &Timing) -> HeartbeatRate {
-        let spare = HeartbeatRate::one_in(SPARE, timing);
+        let spare = HeartbeatRate::one_in(SPARE_PATH_RATE_DIVISOR, timing);
         if *path == self.over { HeartbeatRate { every: BEATS_A_ROUND.into(), ..spare } } else { spare }
     }
 
@@ -71,14 +71,14 @@ impl LastGrant {
         timing: &Timing,
         now: Timestamp,
     ) -> HeartbeatRate {
-        let spare = HeartbeatRate::one_in(SPARE, timing);
+        let spare = HeartbeatRate::one_in(SPARE_PATH_RATE_DIVISOR, timing);
         if self.stands(timing, now) {
             return spare;
         }
-        let excused = (self.at + (overdue(timing) - timing.beat)).since(heard);
+        let grace = (self.at + (overdue(timing) - timing.beat)).since(heard);
         HeartbeatRate {
-            late: spare.late.min(quick.late + excused),
-            lost: spare.lost.min(quick.lost + excused),
+            late: spare.late.min(quick.late + grace),
+            lost: spare.lost.min(quick.lost + grace),
             ..quick
         }
     }
@@ -94,12 +94,12 @@ pub fn overdue(timing: &Timing) -> Duration {
 /// behind the leader's rounds. This keeps the lease fresh, and lets all requests wake the leader together.
 #[must_use]
 pub fn until_next_beat(ends: Timestamp, timing: &Timing, now: Timestamp) -> Duration {
-    let (beat, little) = (timing.beat, timing.beat / 8);
+    let (beat, offset) = (timing.beat, timing.beat / 8);
     let since_round = (now + timing.lease).since(ends);
     // A server that is in phase has half an interval here.
-    let phase = (since_round + beat / 2 - little).as_nanos() % beat.as_nanos().max(1);
+    let phase = (since_round + beat / 2 - offset).as_nanos() % beat.as_nanos().max(1);
     let wait = beat * 3 / 2 - Duration::from_nanos(u64::try_from(phase).unwrap_or(0));
-    wait.clamp(beat - little, beat + little)
+    wait.clamp(beat - offset, beat + offset)
 }
 
 // Former names.

@@ -9,9 +9,9 @@ use super::{
 use crate::time::Timestamp;
 
 /// The number of heartbeats over which loss is measured. Must fit the bits of `Link::window`.
-const WINDOW: u32 = 100;
+const LOSS_WINDOW: u32 = 100;
 /// After a warning that a path is late, further ones are suppressed for this many path timeouts.
-const QUIET: u32 = 100;
+const WARNING_SUPPRESSION_TIMEOUTS: u32 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
@@ -136,7 +136,9 @@ impl Link {
     ) -> bool {
         match to {
             PathState::Caution => {
-                let again = self.warned_at.is_some_and(|warned| now.since(warned) < pace.lost * QUIET);
+                let again = self
+                    .warned_at
+                    .is_some_and(|warned| now.since(warned) < pace.lost * WARNING_SUPPRESSION_TIMEOUTS);
                 if !again {
                     self.warned_at = Some(now);
                     self.reported_unhealthy = true;
@@ -179,8 +181,8 @@ impl Link {
         let newest = self.newest_seq.unwrap_or(seq);
         if seq > newest {
             let passed = u32::try_from(seq - newest).unwrap_or(u32::MAX);
-            self.window = self.window.checked_shl(passed).unwrap_or(0) & ((1 << WINDOW) - 1);
-        } else if newest - seq >= WINDOW.into() {
+            self.window = self.window.checked_shl(passed).unwrap_or(0) & ((1 << LOSS_WINDOW) - 1);
+        } else if newest - seq >= LOSS_WINDOW.into() {
             self.window = 0; // the peer restarted its sequence
         } else {
             self.window |= 1 << (newest - seq);

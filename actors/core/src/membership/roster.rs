@@ -171,8 +171,8 @@ fn with_record(
     }
     let settled = input.note.is_none_or(|note| record.number >= note.record.number);
     if due {
-        let three = input.configs.iter().any(|config| config.len() > 2) || input.wanted.len() > 2;
-        let mode = if three { Mode::Majority } else { Mode::Sole(input.me) };
+        let more_than_two = input.configs.iter().any(|config| config.len() > 2) || input.wanted.len() > 2;
+        let mode = if more_than_two { Mode::Majority } else { Mode::Sole(input.me) };
         if planted::is(Planted::ClaimInChange) {
             return Ok(Some(vote(input, input.wanted, Some(record))));
         }

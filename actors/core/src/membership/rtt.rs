@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of samples whose median is used.
-const KEPT: usize = 9;
+const MEDIAN_SAMPLES: usize = 9;
 
 /// A voter's RTT is too long for `detect`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl RttWindow {
     pub fn heard(&mut self, round_trip: Duration, timing: &Timing, now: Timestamp) {
         if self.samples.back().is_some_and(|(at, _)| now.since(*at) < timing.beat / 4) {
             self.samples.pop_back();
-        } else if self.samples.len() == KEPT {
+        } else if self.samples.len() == MEDIAN_SAMPLES {
             self.samples.pop_front();
         }
         self.samples.push_back((now, round_trip));
@@ -77,12 +77,13 @@ impl RttWindow {
     pub fn judge(&mut self, timing: &Timing) -> Option<RttWarning> {
         let mut all: Vec<Duration> = self.samples.iter().map(|(_, round_trip)| *round_trip).collect();
         all.sort_by(|one, other| other.cmp(one));
-        let (round_trip, patience) = (*all.get(KEPT / 2)?, timing.vote_patience());
-        self.too_far = if self.too_far { round_trip * 5 / 2 >= patience } else { round_trip * 2 >= patience };
-        let needed = timing.detect.as_nanos() * round_trip.as_nanos() * 3 / patience.as_nanos().max(1);
+        let (round_trip, vote_timeout) = (*all.get(MEDIAN_SAMPLES / 2)?, timing.vote_patience());
+        self.too_far =
+            if self.too_far { round_trip * 5 / 2 >= vote_timeout } else { round_trip * 2 >= vote_timeout };
+        let needed = timing.detect.as_nanos() * round_trip.as_nanos() * 3 / vote_timeout.as_nanos().max(1);
         self.too_far.then(|| RttWarning {
             round_trip,
-            patience,
+            patience: vote_timeout,
             fits: round_up_to_recommended(needed).unwrap_or(timing.detect),
         })
     }
@@ -123,7 +124,7 @@ mod tests {
         for mut distance in [RttWindow::default(), at(1)] {
             feed(&mut distance, 1, 1000, 3000);
             feed(&mut distance, 40, 900, 1);
-            for _ in 0..KEPT {
+            for _ in 0..MEDIAN_SAMPLES {
                 assert_eq!(warning(&mut distance, 1000), None);
                 feed(&mut distance, 1, 1, 50);
             }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{ids::RaftId, registry::state::ServerEntry, time::Timestamp};
 
-const MOST: usize = 5;
+const MAX_VOTERS: usize = 5;
 
 /// A Raft member that could be a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub fn choose(candidates: &[Candidate], voting: &BTreeSet<RaftId>) -> BTreeSet<R
     let down: Vec<&Candidate> = down.into_iter().filter(|one| voting.contains(&one.raft_id)).collect();
     let size = match live.len() + down.len() {
         few @ 0..=2 => few,
-        many if many >= MOST => MOST,
+        many if many >= MAX_VOTERS => MAX_VOTERS,
         some => some - (some + 1) % 2, // 3 of 3 and 3 of 4
     };
     let chosen = spread(&live, size);

@@ -106,7 +106,7 @@ pub enum SyncDecision {
     PeerIsNewer,
 }
 
-/// The secondary's decision on a `hello`. Returns the protocol version to use, from those that it `speaks`.
+/// The secondary's decision on a `hello`. Returns the protocol version to use, from those that it `versions`.
 /// `primary` is the epoch under which this server is itself primary, if any.
 ///
 /// # Errors
@@ -115,14 +115,14 @@ pub fn answer(
     own: &LocalCopy,
     lineage: &Lineage,
     primary: Option<Epoch>,
-    speaks: WireVersions,
+    versions: WireVersions,
     hello: &Hello,
 ) -> Result<u32, HandshakeRefusal> {
     if hello.lineage != *lineage {
         return Err(HandshakeRefusal::OtherLineage(lineage.clone()));
     }
-    let Some(wire) = speaks.common(hello.wire) else {
-        return Err(HandshakeRefusal::OtherWire(VersionMismatch { own: speaks, theirs: hello.wire }));
+    let Some(wire) = versions.common(hello.wire) else {
+        return Err(HandshakeRefusal::OtherWire(VersionMismatch { own: versions, theirs: hello.wire }));
     };
     if let Some(epoch) = primary.filter(|epoch| *epoch >= hello.epoch) {
         return Err(HandshakeRefusal::PrimaryHere(epoch));
@@ -155,8 +155,8 @@ pub struct CompletedHandshake<'a> {
 
 /// Decides whether a peer that has accepted this primary needs a resync.
 #[must_use]
-pub fn course(meeting: &CompletedHandshake<'_>) -> SyncDecision {
-    let CompletedHandshake { own, differing, good, compare, welcome } = *meeting;
+pub fn course(handshake: &CompletedHandshake<'_>) -> SyncDecision {
+    let CompletedHandshake { own, differing, good, compare, welcome } = *handshake;
     let peer = &welcome.copy;
     match own.history.compare(&peer.history) {
         HistoryRelation::Diverged => return SyncDecision::Diverged,

@@ -10,13 +10,13 @@ use std::time::Duration;
 pub const RUN: u64 = 1024 * 1024;
 
 /// The factor by which write latency may exceed its baseline.
-const SLOWDOWN: f64 = 2.0;
+const MAX_SLOWDOWN: f64 = 2.0;
 /// Write latency below this never counts as slow.
-const QUICK: Duration = Duration::from_micros(200);
+const MIN_SLOW_LATENCY: Duration = Duration::from_micros(200);
 /// The lowest initial rate, in bytes per second. The initial rate is four times the floor if that is more.
-const FIRST: u64 = 64 * 1024 * 1024;
+const MIN_INITIAL_RATE: u64 = 64 * 1024 * 1024;
 /// The highest weight of one sample in the moving averages.
-const WEIGHT: f64 = 0.2;
+const MAX_SAMPLE_WEIGHT: f64 = 0.2;
 
 /// The measurements of one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -52,7 +52,7 @@ impl Pace {
         let floor = floor.max(1);
         let usual = usual.map(|usual| usual.as_secs_f64());
         let mut pace = Self { floor, ceiling, limit: 0, baseline_latency: usual, rate: 0.0 };
-        pace.limit = pace.bounded(floor.saturating_mul(4).max(FIRST));
+        pace.limit = pace.bounded(floor.saturating_mul(4).max(MIN_INITIAL_RATE));
         pace
     }
 
@@ -81,7 +81,11 @@ impl Pace {
             return;
         }
         let now = sample.copied as f64 / span;
-        self.rate = if self.rate == 0.0 { now } else { self.rate * (1.0 - WEIGHT) + now * WEIGHT };
+        self.rate = if self.rate == 0.0 {
+            now
+        } else {
+            self.rate * (1.0 - MAX_SAMPLE_WEIGHT) + now * MAX_SAMPLE_WEIGHT
+        };
         if sample.writes == 0 {
             self.limit = if self.ceiling == 0 { u64::MAX } else { self.bounded(self.ceiling) };
             return;
@@ -89,9 +93,9 @@ impl Pace {
         let latency = sample.latency.as_secs_f64();
         let usual = *self.baseline_latency.get_or_insert(latency);
         // The baseline falls quickly and rises slowly.
-        let weight = if latency < usual { WEIGHT } else { WEIGHT / 20.0 };
+        let weight = if latency < usual { MAX_SAMPLE_WEIGHT } else { MAX_SAMPLE_WEIGHT / 20.0 };
         self.baseline_latency = Some(usual * (1.0 - weight) + latency * weight);
-        let slow = latency > (usual * SLOWDOWN).max(QUICK.as_secs_f64());
+        let slow = latency > (usual * MAX_SLOWDOWN).max(MIN_SLOW_LATENCY.as_secs_f64());
         let from = if self.limit == u64::MAX { now as u64 } else { self.limit };
         let next = if slow { from / 2 } else { from.saturating_add(from / 4) };
         self.limit = self.bounded(next.max(1));

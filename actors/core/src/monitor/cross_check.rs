@@ -65,11 +65,11 @@ pub fn asks(state: &State, monitor: &MonitorName, me: &ServerName) -> BTreeSet<S
     let bad = entry.reports.iter().filter(|(server, report)| {
         *server != me && report.value.state == MonitorState::Error && runs_on(entry, me)
     });
-    let asks = bad.filter(|(server, _)| {
+    let requesters = bad.filter(|(server, _)| {
         let concerned = concerns(state, &entry.config.value, server);
         concerned.iter().any(|(group, _)| takeover_candidates(state, group, server).any(|other| other == me))
     });
-    asks.map(|(server, _)| server.clone()).collect()
+    requesters.map(|(server, _)| server.clone()).collect()
 }
 
 /// Whether a monitor of an external target that affects a group is failing on a server.

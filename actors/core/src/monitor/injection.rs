@@ -10,11 +10,11 @@ use crate::{
 /// it is active.
 #[must_use]
 pub fn can_fail_on(state: &State, entry: &MonitorEntry) -> Vec<ServerName> {
-    let looking = || {
+    let probing_servers = || {
         let reports = entry.reports.iter().filter(|(_, report)| report.value.state.looks());
         reports.map(|(server, _)| server.clone())
     };
     let runs = |server: &ServerName| !concerns(state, &entry.config.value, server).is_empty();
-    let runs: Vec<ServerName> = looking().filter(runs).collect();
-    if runs.is_empty() { looking().collect() } else { runs }
+    let runs: Vec<ServerName> = probing_servers().filter(runs).collect();
+    if runs.is_empty() { probing_servers().collect() } else { runs }
 }

@@ -83,15 +83,15 @@ pub enum Action {
 }
 
 /// The longest delay after a probe that could not run.
-const SOON: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The shortest duration of an injected failure, which leaves time for the cross-check.
 const MIN_INJECTED_FAILURE: Duration = Duration::from_secs(5);
 
 /// The bounds of the window in which probes are coalesced; within them it is a twentieth of the interval.
-const TOGETHER: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
+const COALESCE_WINDOW_BOUNDS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
 /// Probes with a shorter interval are not coalesced.
-const OFTEN: Duration = Duration::from_secs(1);
+const MIN_COALESCED_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -240,8 +240,8 @@ impl Watch {
             Event::Answer(answer) if self.probing => {
                 // A probe that began before the request does not answer a cross-check.
                 let answers_cross_check = !self.probe_again;
-                let well = answer.is_ok();
-                if self.finish_probe(now, well) {
+                let healthy = answer.is_ok();
+                if self.finish_probe(now, healthy) {
                     self.on_probe_result(answer, answers_cross_check, now, &mut actions);
                 }
             }
@@ -257,7 +257,7 @@ impl Watch {
             Event::Late(why) if self.probing => {
                 let before = self.probe_could_not_run;
                 if self.finish_probe(now, false) {
-                    self.phase = Phase::Watching { next: now + self.interval.min(SOON) };
+                    self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
                     self.probe_could_not_run = true;
                     // Keep an Error: recovery may be acting on it.
                     if before && self.state != MonitorState::Error {
@@ -310,14 +310,14 @@ impl Watch {
     }
 
     /// Ends a probe. Returns whether its result counts.
-    fn finish_probe(&mut self, now: Timestamp, well: bool) -> bool {
+    fn finish_probe(&mut self, now: Timestamp, healthy: bool) -> bool {
         (self.probing, self.probe_could_not_run) = (false, false);
         let again = std::mem::take(&mut self.probe_again);
         let counts = !std::mem::take(&mut self.stale) && matches!(self.phase, Phase::Watching { .. });
         if counts {
             let next = match () {
                 () if again => now,
-                () if well => self.next_probe_time(now),
+                () if healthy => self.next_probe_time(now),
                 // An unhealthy target gets the full interval to recover.
                 () => now + self.interval,
             };
@@ -328,8 +328,8 @@ impl Watch {
 
     fn next_probe_time(&mut self, now: Timestamp) -> Timestamp {
         let next = now + self.first_interval.take().unwrap_or(self.interval);
-        let together = (self.interval / 20).clamp(TOGETHER.0, TOGETHER.1);
-        let next = if self.interval < OFTEN { next } else { next.rounded_down(together) };
+        let together = (self.interval / 20).clamp(COALESCE_WINDOW_BOUNDS.0, COALESCE_WINDOW_BOUNDS.1);
+        let next = if self.interval < MIN_COALESCED_INTERVAL { next } else { next.rounded_down(together) };
         if next > now { next } else { next + self.interval }
     }
 

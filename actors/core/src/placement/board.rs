@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The search budget of one round for related units ([`super::related`]), in steps; about 0.1 s.
-const STEPS: u32 = 200_000;
+const SEARCH_STEPS_PER_ROUND: u32 = 200_000;
 
 #[derive(Debug)]
 pub(super) struct Board<'a> {
@@ -43,7 +43,7 @@ pub(super) struct Board<'a> {
     siblings: BTreeMap<(&'a ResourceName, ServerId), u32>,
     /// The units that are normally or completely exclusive.
     pub(super) exclusive_units: Vec<UnitId>,
-    /// The remainder of [`STEPS`].
+    /// The remainder of [`SEARCH_STEPS_PER_ROUND`].
     pub(super) search_budget: Cell<u32>,
     /// How many units that avoid a target were placed on a server in this round.
     pub(super) avoiders: BTreeMap<(TargetId, ServerId), u32>,
@@ -70,7 +70,7 @@ impl<'a> Board<'a> {
             exclusive: vec![Vec::new(); servers],
             siblings: BTreeMap::new(),
             exclusive_units: Vec::new(),
-            search_budget: Cell::new(STEPS),
+            search_budget: Cell::new(SEARCH_STEPS_PER_ROUND),
             avoiders: BTreeMap::new(),
             snapshot,
         };

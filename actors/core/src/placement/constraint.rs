@@ -116,7 +116,7 @@ pub(super) fn join_names(servers: &BTreeSet<ServerName>) -> String {
 type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const LASTING: [Constraint; 11] = [
+const ELIGIBILITY_CONSTRAINTS: [Constraint; 11] = [
     joined,
     up,
     not_leaving,
@@ -133,7 +133,7 @@ const LASTING: [Constraint; 11] = [
 impl Board<'_> {
     /// Whether a server in the unit's list is eligible, ignoring dependencies.
     pub(super) fn check_eligible(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
-        LASTING.iter().try_for_each(|rule| rule(self, unit, server))
+        ELIGIBILITY_CONSTRAINTS.iter().try_for_each(|rule| rule(self, unit, server))
     }
 
     /// Whether a server is in the unit's list.
@@ -202,7 +202,7 @@ impl Board<'_> {
             let report = self.snapshot.units[unit].entry.report.as_ref();
             report.is_some_and(|report| report.value.failed.is_some())
         };
-        let coming = self.exclusive_units.iter().copied().filter(move |other| {
+        let incoming = self.exclusive_units.iter().copied().filter(move |other| {
             *other != unit
                 && self.start_event(unit) == StartEvent::Start
                 && !moves(unit)
@@ -211,7 +211,7 @@ impl Board<'_> {
                 && (self.is_leaving(*other) || self.dependencies_hold(*other, server).is_ok())
                 && self.check_eligible(*other, server).is_ok()
         });
-        there.chain(coming)
+        there.chain(incoming)
     }
 
     /// Whether a normally exclusive unit may share a server when it has no other.

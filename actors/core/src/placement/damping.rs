@@ -72,10 +72,10 @@ impl Board<'_> {
                     global || is_colocated(target) || self.has_or_may_get_any(target, unit, server)
                 })
         };
-        let hindered = |server: ServerId| {
+        let drawbacks = |server: ServerId| {
             (self.would_share(unit, server).is_some(), self.lacks_prerequisite(unit, server))
         };
-        let ((shares_best, lacks_best), (shares, lacks)) = (hindered(best), hindered(other));
+        let ((shares_best, lacks_best), (shares, lacks)) = (drawbacks(best), drawbacks(other));
         !could_run(best) || (could_run(other) && shares <= shares_best && lacks <= lacks_best)
     }
 }

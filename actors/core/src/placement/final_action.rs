@@ -56,13 +56,14 @@ impl Board<'_> {
         action: FinalAction,
         going: &[ServerId],
     ) -> Result<(), WithholdReason> {
-        let stays = |other: ServerId| {
+        let stays_up = |other: ServerId| {
             let presence = self.snapshot.servers[other].presence;
             let active = presence.is_some_and(|presence| presence.up && presence.mode == ServerMode::Active);
             other != server && !going.contains(&other) && active && self.is_lease_renewed(other)
         };
-        self.keeps_quorum(action, stays)?;
-        let others: Vec<ServerId> = (0..self.snapshot.servers.len()).filter(|other| stays(*other)).collect();
+        self.keeps_quorum(action, stays_up)?;
+        let others: Vec<ServerId> =
+            (0..self.snapshot.servers.len()).filter(|other| stays_up(*other)).collect();
         let takes = |unit: UnitId, other: ServerId| {
             self.check_listed(unit, other).is_ok() && self.check_eligible(unit, other).is_ok()
         };
@@ -83,7 +84,7 @@ impl Board<'_> {
     fn keeps_quorum(
         &self,
         action: FinalAction,
-        stays: impl Fn(ServerId) -> bool,
+        stays_up: impl Fn(ServerId) -> bool,
     ) -> Result<(), WithholdReason> {
         let state = self.snapshot.state;
         let joined: Vec<_> = state.servers.values().filter_map(voters::Candidate::of).collect();
@@ -91,7 +92,7 @@ impl Board<'_> {
         let left = state.servers.iter().filter(|(name, entry)| {
             let votes = entry.presence.as_ref().is_some_and(|item| chosen.contains(&item.value.raft_id));
             // The registry does not track whether a witness is up.
-            votes && self.snapshot.server(name).is_none_or(&stays)
+            votes && self.snapshot.server(name).is_none_or(&stays_up)
         });
         let (left, voters) = (left.count(), chosen.len());
         let settings = state.settings.as_ref().map(|settings| &settings.value);

@@ -61,7 +61,7 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
     let servers = up_servers(snapshot);
     let links = HeartbeatLinks::of(snapshot, &servers, broken);
     let down_links = idle_down_links(snapshot, broken);
-    let mut played = ForecastCache {
+    let mut cache = ForecastCache {
         snapshot,
         rows: BTreeMap::new(),
         down_now: down_now(snapshot, &down_links),
@@ -71,7 +71,7 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
     for server in &servers {
         let loss = Loss::Server { server: server.clone() };
         let lost = FailureSet { servers: BTreeSet::from([server.clone()]), links: BTreeSet::new() };
-        rows.push(played.row(loss, lost, Vec::new()));
+        rows.push(cache.row(loss, lost, Vec::new()));
     }
     let lost_links = links.connected.iter().map(|link| {
         let (server, network) = link.clone();
@@ -84,7 +84,7 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
     });
     for (loss, cut, cut_off) in lost_links.chain(lost_networks) {
         let alone = cut_off.iter().filter(|server| servers.contains(server)).cloned().collect();
-        rows.push(played.row(loss, FailureSet { servers: alone, links: cut }, cut_off));
+        rows.push(cache.row(loss, FailureSet { servers: alone, links: cut }, cut_off));
     }
     rows
 }
@@ -239,9 +239,9 @@ impl ForecastCache<'_> {
                 ended: ForecastOutcome::Settled,
             };
         }
-        let Self { snapshot: picture, rows, down_now, down_links: dark } = self;
+        let Self { snapshot, rows, down_now, down_links } = self;
         let (interruptions, down, ended) = rows.entry(lost).or_insert_with_key(|lost| {
-            match simulate(picture, &lost.changes_with(dark), "") {
+            match simulate(snapshot, &lost.changes_with(down_links), "") {
                 Ok(forecast) => {
                     let interrupts = forecast.interruptions.into_iter().filter(Interruption::interrupts);
                     let down = forecast.down.into_iter().filter(|group| !down_now.contains(group));

@@ -17,7 +17,7 @@ impl DependencyOrder {
         let mut seen = vec![UNSEEN; count];
         let mut low = vec![0; count];
         let mut cycle = vec![UNSEEN; count];
-        let (mut nodes, mut open, mut next, mut circles) = (Vec::with_capacity(count), Vec::new(), 0, 0);
+        let (mut nodes, mut open, mut next, mut components) = (Vec::with_capacity(count), Vec::new(), 0, 0);
         let mut path: Vec<(usize, usize)> = Vec::new();
         for root in 0..count {
             if seen[root] != UNSEEN {
@@ -42,12 +42,12 @@ impl DependencyOrder {
                 nodes.push(node);
                 if low[node] == seen[node] {
                     while let Some(member) = open.pop() {
-                        cycle[member] = circles;
+                        cycle[member] = components;
                         if member == node {
                             break;
                         }
                     }
-                    circles += 1;
+                    components += 1;
                 }
                 if let Some(&(parent, _)) = path.last() {
                     low[parent] = low[parent].min(low[node]);

@@ -86,11 +86,11 @@ fn fill_pools(state: &State) -> Option<Decision> {
     if state.pools.is_empty() && state.pool_members.is_none() {
         return None;
     }
-    let stays = |name: &&ServerName| {
+    let is_available = |name: &&ServerName| {
         state.presence(name).is_some_and(|presence| presence.up && presence.mode == ServerMode::Active)
             && state.standby(name).is_none()
     };
-    let available: BTreeSet<ServerName> = state.servers.keys().filter(stays).cloned().collect();
+    let available: BTreeSet<ServerName> = state.servers.keys().filter(is_available).cloned().collect();
     let members = pools::fill(state, &available);
     let known = state.pool_members.as_ref().map(|item| &item.value);
     if known.map_or(members.is_empty(), |known| *known == members) {

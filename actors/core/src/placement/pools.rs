@@ -133,7 +133,7 @@ impl<'a> Filling<'a> {
         self.minimum_index(self.pools.len()) + pool
     }
 
-    fn from_free_index(&self) -> usize {
+    fn free_pool_index(&self) -> usize {
         self.size_index(self.pools.len())
     }
 }
@@ -159,7 +159,7 @@ impl Problem for Filling<'_> {
             Some(pool) if pool == to => Cost::zero(),
             Some(_) => Cost::of(&[(self.taken_index(), 1)]),
             None if free => Cost::zero(),
-            None => Cost::of(&[(self.from_free_index(), 1)]),
+            None => Cost::of(&[(self.free_pool_index(), 1)]),
         })
     }
 

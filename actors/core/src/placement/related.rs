@@ -12,9 +12,9 @@ use super::{
 use crate::config::{Exclusive, StartKind};
 
 /// The most units in one search.
-const MOST: usize = 16;
+const MAX_UNITS: usize = 16;
 /// The step limit of one search.
-const STEPS: u32 = 20_000;
+const MAX_STEPS: u32 = 20_000;
 
 /// A set of related units that need a server.
 pub(super) struct RelatedUnits<'b, 'a> {
@@ -23,7 +23,7 @@ pub(super) struct RelatedUnits<'b, 'a> {
     units: Vec<UnitId>,
     /// Where each could run.
     servers: Vec<Vec<ServerId>>,
-    /// The set was not truncated at [`MOST`].
+    /// The set was not truncated at [`MAX_UNITS`].
     pub(super) complete: bool,
 }
 
@@ -39,7 +39,7 @@ impl<'b, 'a> RelatedUnits<'b, 'a> {
         if found.len() == 1 {
             return None;
         }
-        let whole = found.len() < MOST;
+        let whole = found.len() < MAX_UNITS;
         let units = board.dependency_order(&found);
         let servers = units.iter().map(|unit| board.eligible_servers(*unit)).collect();
         Some(Self { board, units, servers, complete: whole })
@@ -53,7 +53,7 @@ impl<'b, 'a> RelatedUnits<'b, 'a> {
     pub(super) fn max_runnable_with(&self, unit: UnitId, server: Option<ServerId>) -> usize {
         let most = self.units.len() - usize::from(server.is_none());
         let assignment = vec![None; self.units.len()];
-        let left = self.board.search_budget.get().min(STEPS);
+        let left = self.board.search_budget.get().min(MAX_STEPS);
         let mut search = Search {
             related: self,
             fixed: (unit, server),
@@ -67,7 +67,7 @@ impl<'b, 'a> RelatedUnits<'b, 'a> {
             self.board
                 .search_budget
                 .get()
-                .saturating_sub(self.board.search_budget.get().min(STEPS) - search.steps_left),
+                .saturating_sub(self.board.search_budget.get().min(MAX_STEPS) - search.steps_left),
         );
         search.best
     }
@@ -144,10 +144,10 @@ impl Board<'_> {
     fn neighbours(&self, unit: UnitId, found: &mut Vec<UnitId>) {
         let of = &self.snapshot.units[unit];
         let mut add = |other: UnitId| {
-            if found.len() < MOST && self.may_start(other) && !found.contains(&other) {
+            if found.len() < MAX_UNITS && self.may_start(other) && !found.contains(&other) {
                 found.push(other);
             }
-            found.len() < MOST
+            found.len() < MAX_UNITS
         };
         let followers = of.serves.iter().flat_map(|target| self.snapshot.targets[*target].needed_by.iter());
         let needed = self

@@ -178,12 +178,12 @@ impl<'b, 'a> Releases<'b, 'a> {
     fn affected_dependents(&self, unit: UnitId) -> Vec<(UnitId, LostDependency)> {
         let only_leaving = self.mode == ClusterMode::Suspended;
         let served = self.board.snapshot.units[unit].serves.iter();
-        let rely: BTreeSet<UnitId> = served
+        let dependents: BTreeSet<UnitId> = served
             .flat_map(|target| self.board.snapshot.targets[*target].stop_dependents.iter().copied())
             .collect();
-        let rely = rely.into_iter().filter(|id| *id != unit && self.owner(*id).is_some());
-        let rely = rely.filter(|id| !self.board.is_leaving(*id));
-        rely.filter_map(|id| Some((id, self.board.lost_dependency(id, only_leaving)?))).collect()
+        let dependents = dependents.into_iter().filter(|id| *id != unit && self.owner(*id).is_some());
+        let dependents = dependents.filter(|id| !self.board.is_leaving(*id));
+        dependents.filter_map(|id| Some((id, self.board.lost_dependency(id, only_leaving)?))).collect()
     }
 
     /// Handles a unit that may stay on its owner: a missing prerequisite, a failure, dispersion or failback.
@@ -239,9 +239,9 @@ impl<'b, 'a> Releases<'b, 'a> {
             return;
         };
         let presence = of.owner.and_then(|owner| self.board.snapshot.servers[owner].presence);
-        let stays = presence.is_some_and(|presence| presence.mode == ServerMode::Active);
+        let owner_active = presence.is_some_and(|presence| presence.mode == ServerMode::Active);
         let current = *epoch == of.entry.ownership.value.epoch;
-        if failed.kind == FailureKind::Stop && current && stays {
+        if failed.kind == FailureKind::Stop && current && owner_active {
             self.escalate_failure(unit, failed);
         }
     }

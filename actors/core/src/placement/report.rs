@@ -137,7 +137,7 @@ pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
     let id = board.snapshot.unit(unit)?;
     let reach = Reach::new(&board);
     let ownership = &board.snapshot.units[id].entry.ownership.value;
-    let place = match &ownership.owner {
+    let location = match &ownership.owner {
         Some(server) => match board.release_of(id) {
             Some((_, because)) => UnitLocation::Leaves { server: server.clone(), because: because.clone() },
             None => {
@@ -155,7 +155,7 @@ pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
     };
     let servers = board.candidate_statuses(id);
     let withheld = withheld.into_iter().find(|withheld| withheld.group == *unit);
-    Some(Report { unit: unit.clone(), place, servers, withheld })
+    Some(Report { unit: unit.clone(), place: location, servers, withheld })
 }
 
 fn unowned_location(
@@ -227,11 +227,11 @@ impl Board<'_> {
             let listed = config.into_iter().flat_map(|config| &config.servers);
             listed.into_iter().position(|listed| listed == self.snapshot.servers[server].name)
         };
-        let could = all.iter().filter(|server| owner == Some(**server) || !rejected.contains_key(server));
-        let could: Vec<(ServerId, usize)> =
-            could.map(|server| (*server, position(*server).unwrap_or(usize::MAX))).collect();
+        let eligible = all.iter().filter(|server| owner == Some(**server) || !rejected.contains_key(server));
+        let eligible: Vec<(ServerId, usize)> =
+            eligible.map(|server| (*server, position(*server).unwrap_or(usize::MAX))).collect();
         let chosen = of.entry.ownership.value.vacated.as_ref().and_then(|vacated| vacated.to.as_ref());
-        let ranked = self.rank(unit, &could, chosen);
+        let ranked = self.rank(unit, &eligible, chosen);
         let rank_of =
             |server: ServerId| ranked.iter().find(|(_, ranked)| *ranked == server).map(|(rank, _)| rank);
         let status = |server: ServerId| {

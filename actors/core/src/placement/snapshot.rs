@@ -23,7 +23,7 @@ pub(super) type UnitId = usize;
 pub(super) type TargetId = usize;
 
 /// The depth limit for type inheritance. Type validation refuses deeper trees and cycles.
-const DEEPEST_TYPE: usize = 64;
+const MAX_TYPE_DEPTH: usize = 64;
 
 /// The registry, indexed.
 #[derive(Debug)]
@@ -147,8 +147,8 @@ impl Target<'_> {
         on: Option<ServerId>,
         intermediate: bool,
     ) -> Option<(Revision, UnitId)> {
-        let falls = self.last_down.get(&on)?;
-        if intermediate { falls.fell.except(unit) } else { falls.left_online.except(unit) }
+        let last_down = self.last_down.get(&on)?;
+        if intermediate { last_down.fell.except(unit) } else { last_down.left_online.except(unit) }
     }
 }
 
@@ -270,8 +270,8 @@ impl<'a> Snapshot<'a> {
     fn add_member(&mut self, target: TargetId, id: UnitId, resource: &ResourceName) {
         let unit = &mut self.units[id];
         let facts = unit.entry.facts.get(resource).map(|item| &item.value);
-        let rose = facts.map_or(Revision(0), |facts| facts.rose);
-        let member = Member { unit: id, state: member_state(unit.entry, resource), online_at: rose };
+        let online_at = facts.map_or(Revision(0), |facts| facts.rose);
+        let member = Member { unit: id, state: member_state(unit.entry, resource), online_at };
         if !unit.serves.contains(&target) {
             unit.serves.push(target);
         }
@@ -322,7 +322,7 @@ fn type_of<'a>(state: &'a State, instance: Option<&InstanceOf>, resource: &'a Re
 fn ancestry<'a>(state: &'a State, type_name: &'a str) -> Vec<&'a str> {
     let mut line = vec![type_name];
     while let Some(base) = line.last().and_then(|last| base_of(state, last)) {
-        if line.len() >= DEEPEST_TYPE || line.contains(&base) {
+        if line.len() >= MAX_TYPE_DEPTH || line.contains(&base) {
             break;
         }
         line.push(base);

@@ -12,18 +12,18 @@ use std::time::Duration;
 use crate::time::Timestamp;
 
 /// The pause before each retry after the first.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Between two recoveries in place.
 const IN_PLACE_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest pause between two rounds.
-const SHORTEST_ROUND: Duration = Duration::from_secs(5);
+const MIN_ROUND_DELAY: Duration = Duration::from_secs(5);
 /// The longest.
-const LONGEST_ROUND: Duration = Duration::from_secs(300);
+const MAX_ROUND_DELAY: Duration = Duration::from_secs(300);
 
 /// The pause before a local retry, after `used` retries.
 #[must_use]
 pub fn before_retry(used: u32) -> Duration {
-    if used == 0 { Duration::ZERO } else { RETRY }
+    if used == 0 { Duration::ZERO } else { RETRY_DELAY }
 }
 
 /// Whether an agent may recover its instance in place, given its `last` such recovery.
@@ -36,7 +36,7 @@ pub fn in_place(last: Option<Timestamp>, now: Timestamp) -> bool {
 #[must_use]
 pub fn before_round(times: u32) -> Duration {
     let doubled = 1_u32.checked_shl(times.saturating_sub(1)).unwrap_or(u32::MAX);
-    SHORTEST_ROUND.saturating_mul(doubled).min(LONGEST_ROUND)
+    MIN_ROUND_DELAY.saturating_mul(doubled).min(MAX_ROUND_DELAY)
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
         let rounds: Vec<u64> = (0..10).map(|times| before_round(times).as_secs()).collect();
         assert_eq!(rounds, [5, 5, 10, 20, 40, 80, 160, 300, 300, 300]);
         for times in [31, 32, 33, 1000, u32::MAX] {
-            assert_eq!((before_retry(times), before_round(times)), (RETRY, LONGEST_ROUND));
+            assert_eq!((before_retry(times), before_round(times)), (RETRY_DELAY, MAX_ROUND_DELAY));
         }
         assert_eq!(before_retry(0), Duration::ZERO);
     }

@@ -37,16 +37,17 @@ impl State {
     ///
     /// # Errors
     /// Why the request is refused.
-    pub fn lets_in(&self, knock: &JoinCredentials<'_>, at: WallTime) -> Result<JoinOutcome, Refusal> {
-        let JoinCredentials { token, digest, server, by } = *knock;
+    pub fn lets_in(&self, credentials: &JoinCredentials<'_>, at: WallTime) -> Result<JoinOutcome, Refusal> {
+        let JoinCredentials { token, digest, server, by } = *credentials;
         let refused = |why| Err(Refusal::Token(why));
         let known = self.tokens.get(token).map(|token| &token.value);
         let Some(known) = known.filter(|known| known.digest == digest) else {
             return refused(TokenRefusal::Unknown);
         };
-        let gave = known.gave.as_ref().filter(|_| known.used_by.as_ref() == Some(server));
-        let before =
-            gave.and_then(|gave| Some((gave, by.filter(|by| by.began.is_some() && by.key == gave.to.key)?)));
+        let granted = known.gave.as_ref().filter(|_| known.used_by.as_ref() == Some(server));
+        let before = granted.and_then(|granted| {
+            Some((granted, by.filter(|by| by.began.is_some() && by.key == granted.to.key)?))
+        });
         if known.used_by.is_some() && before.is_none() {
             return refused(TokenRefusal::Used);
         }
@@ -67,12 +68,12 @@ impl State {
         if witnesses && presence.is_some() && known.server.is_none() && before.is_none() {
             return refused(TokenRefusal::OpenForWitness);
         }
-        let Some((gave, by)) = before else { return Ok(JoinOutcome::Anew) };
-        match by.began.cmp(&gave.to.began) {
+        let Some((granted, by)) = before else { return Ok(JoinOutcome::Anew) };
+        match by.began.cmp(&granted.to.began) {
             // The store with its earlier Raft id may have run, and then been lost.
             Ordering::Greater => Ok(JoinOutcome::Anew),
-            Ordering::Equal if presence.is_some_and(|presence| presence.raft_id == gave.raft_id) => {
-                Ok(JoinOutcome::Again(gave.raft_id))
+            Ordering::Equal if presence.is_some_and(|presence| presence.raft_id == granted.raft_id) => {
+                Ok(JoinOutcome::Again(granted.raft_id))
             }
             Ordering::Equal | Ordering::Less => refused(TokenRefusal::Used),
         }

@@ -10,10 +10,10 @@ use crate::time::WallTime;
 /// The interval, in milliseconds.
 pub const EVERY: u64 = 4 * 60 * 60 * 1000;
 
-const DAY: u64 = 24 * 60 * 60 * 1000;
-const LAST: usize = 3;
-const DAYS: usize = 2;
-const WEEKS: usize = 2;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+const KEEP_LAST: usize = 3;
+const KEEP_DAILY: usize = 2;
+const KEEP_WEEKLY: usize = 2;
 
 /// When the next backup is due, which may be in the past. A backup dated in the future comes from a wrong
 /// clock, and is ignored.
@@ -28,10 +28,10 @@ pub fn superfluous(made: &BTreeSet<WallTime>, now: WallTime) -> BTreeSet<WallTim
     let newest = |times: &mut dyn DoubleEndedIterator<Item = &WallTime>, count| -> Vec<WallTime> {
         times.rev().take(count).copied().collect()
     };
-    let mut kept = newest(&mut made.range(..=now), LAST);
-    kept.extend(newest(&mut made.iter().filter(|at| **at > now), LAST));
-    kept.extend(newest(&mut last_of_each(made, now, day).values(), DAYS));
-    kept.extend(newest(&mut last_of_each(made, now, week).values(), WEEKS));
+    let mut kept = newest(&mut made.range(..=now), KEEP_LAST);
+    kept.extend(newest(&mut made.iter().filter(|at| **at > now), KEEP_LAST));
+    kept.extend(newest(&mut last_of_each(made, now, day).values(), KEEP_DAILY));
+    kept.extend(newest(&mut last_of_each(made, now, week).values(), KEEP_WEEKLY));
     made.iter().filter(|at| !kept.contains(at)).copied().collect()
 }
 
@@ -45,7 +45,7 @@ fn last_of_each(
 }
 
 fn day(at: WallTime) -> u64 {
-    at.0 / DAY
+    at.0 / DAY_MS
 }
 
 /// 1970 began on a Thursday.
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn a_month_leaves_three_two_days_and_two_weeks() {
         assert_eq!(WallTime(MONDAY).to_string(), "2026-12-21T00:00:00.000Z");
-        let hours = (MONDAY - 30 * DAY..=MONDAY + 2 * DAY + 9 * HOUR).step_by(HOUR as usize);
+        let hours = (MONDAY - 30 * DAY_MS..=MONDAY + 2 * DAY_MS + 9 * HOUR).step_by(HOUR as usize);
         let (there, _) = run_schedule(hours);
         let shown: Vec<String> = there.iter().map(|at| at.to_string()[..13].to_owned()).collect();
         assert_eq!(
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_ahead_keeps_no_backup_away() {
-        let ahead = WallTime(MONDAY + 365 * DAY);
+        let ahead = WallTime(MONDAY + 365 * DAY_MS);
         let made = BTreeSet::from([ahead]);
         assert_eq!(next(&made, WallTime(MONDAY)), WallTime(MONDAY));
         let made = BTreeSet::from([WallTime(MONDAY), ahead]);
@@ -114,25 +114,25 @@ mod tests {
         /// downtime.
         #[test]
         fn nothing_is_deleted_that_would_be_kept_later(gaps in prop::collection::vec(
-            prop_oneof![9 => 1..HOUR * 5, 1 => 1..DAY * 20], 1..400,
+            prop_oneof![9 => 1..HOUR * 5, 1 => 1..DAY_MS * 20], 1..400,
         )) {
             let times = gaps.iter().scan(MONDAY, |now, gap| { *now += gap; Some(*now) });
             let (there, ever) = run_schedule(times);
             let last = *ever.last().unwrap();
             let gone = superfluous(&ever, last);
             prop_assert_eq!(&there, &ever.difference(&gone).copied().collect());
-            prop_assert!(there.len() <= LAST + DAYS + WEEKS);
+            prop_assert!(there.len() <= KEEP_LAST + KEEP_DAILY + KEEP_WEEKLY);
             prop_assert!(there.contains(&last));
         }
 
         #[test]
         fn few_are_left_whatever_the_clock_did(
-            made in prop::collection::btree_set(0..DAY * 60, 0..300),
-            now in 0..DAY * 60,
+            made in prop::collection::btree_set(0..DAY_MS * 60, 0..300),
+            now in 0..DAY_MS * 60,
         ) {
             let (made, now): (BTreeSet<_>, _) = (made.into_iter().map(WallTime).collect(), WallTime(now));
             let left = made.len() - superfluous(&made, now).len();
-            prop_assert!(left <= 2 * LAST + DAYS + WEEKS);
+            prop_assert!(left <= 2 * KEEP_LAST + KEEP_DAILY + KEEP_WEEKLY);
             prop_assert!(next(&made, now).0 <= now.0 + EVERY);
         }
     }

@@ -148,14 +148,14 @@ pub enum ClaimStatus {
 
 impl ClaimPosition {
     /// The status for the client, given its server's lease: without a lease the registry's copy cannot be
-    /// trusted. A claim that was held (`had`) is lost once the lease expires, even if the lease is later
+    /// trusted. A claim that was held (`was_held`) is lost once the lease expires, even if the lease is later
     /// renewed.
     #[must_use]
-    pub fn word(self, had: bool, lease: Option<Timestamp>, now: Timestamp) -> ClaimStatus {
+    pub fn word(self, was_held: bool, lease: Option<Timestamp>, now: Timestamp) -> ClaimStatus {
         let span = lease.map_or(Duration::ZERO, |end| end.since(now));
         let token = match self {
             Self::Nowhere => return ClaimStatus::Lost,
-            _ if had && span.is_zero() => return ClaimStatus::Lost,
+            _ if was_held && span.is_zero() => return ClaimStatus::Lost,
             Self::Waits(ahead) => return ClaimStatus::Waits(ahead),
             _ if span.is_zero() => return ClaimStatus::Waits(0),
             Self::Holds(token) => Some(token),
@@ -247,10 +247,10 @@ impl Claims {
         now: Timestamp,
     ) -> Vec<(ClaimTarget, ClaimId)> {
         let own = |claim: &Claim| claim.server == *server && claim.incarnation == incarnation;
-        let stays =
+        let is_live =
             |claim: &Claim| here.get(&claim.id).is_some_and(|until| until.is_none_or(|until| now < until));
         self.all()
-            .filter(|(_, claim)| own(claim) && !stays(claim))
+            .filter(|(_, claim)| own(claim) && !is_live(claim))
             .map(|(target, claim)| (target, claim.id))
             .collect()
     }
@@ -328,10 +328,10 @@ impl Claims {
         }
     }
 
-    fn retain(&mut self, above: Epoch, stays: impl Fn(&Claim) -> bool) {
+    fn retain(&mut self, above: Epoch, keep: impl Fn(&Claim) -> bool) {
         for queues in [&mut self.locks, &mut self.crews] {
             Arc::make_mut(queues).retain(|_, all| {
-                all.retain(&stays);
+                all.retain(&keep);
                 !all.is_empty()
             });
         }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Epochs jump by this much: more changes of owner than the others can have made without this server.
-const LEAP: u64 = 1_000_000;
+const EPOCH_JUMP: u64 = 1_000_000;
 
 /// The state of the survivor's replica of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,7 +184,7 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
         versions: old.versions.clone(),
         history: old.history.clone(),
         last_raft_id: old.last_raft_id,
-        retired_epoch: Epoch(old.last_epoch(&survivor.disks).0 + LEAP)
+        retired_epoch: Epoch(old.last_epoch(&survivor.disks).0 + EPOCH_JUMP)
             .max(floor::at(survivor.at).unwrap_or_default()),
         ..State::default()
     };

@@ -11,13 +11,13 @@ use crate::ids::{GroupName, ResourceName, ServerName};
 pub type Leftovers = BTreeMap<GroupName, BTreeMap<ResourceName, String>>;
 
 /// A description names this many resources and counts the rest.
-const MOST_NAMED: usize = 3;
+const MAX_LISTED: usize = 3;
 
 /// One line for logs, alerts and the status: `db/data: its stop failed (exit code 1)`.
 #[must_use]
 pub fn describe(leftovers: &Leftovers) -> String {
     let all = leftovers.iter().flat_map(|(group, left)| left.iter().map(move |left| (group, left)));
-    let named = all.clone().take(MOST_NAMED);
+    let named = all.clone().take(MAX_LISTED);
     let mut parts: Vec<String> = named.map(|(group, (name, why))| format!("{group}/{name}: {why}")).collect();
     match all.count() - parts.len() {
         0 => {}

@@ -274,7 +274,10 @@ impl State {
     /// The members that do not support `level`, or have not announced that they do.
     #[must_use]
     pub fn below(&self, level: Level) -> BTreeSet<ServerName> {
-        self.supported_levels().filter(|(_, speaks)| *speaks < level).map(|(name, _)| name.clone()).collect()
+        self.supported_levels()
+            .filter(|(_, supported)| *supported < level)
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// The refusal for a command that needs a higher level.

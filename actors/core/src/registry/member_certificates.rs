@@ -16,7 +16,7 @@ use crate::{
 pub const GOOD_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How long other members wait for one member's key change.
-const CHANGES_WITHIN: Duration = Duration::from_secs(120);
+const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The newest certificate of a member. Needs level 9 of the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,13 +42,13 @@ pub enum CertificateStep {
 }
 
 /// The tolerated clock skew.
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(24 * 3600);
 
 /// Whether a certificate's remaining lifetime is neither short nor implausibly long. A wrong local clock may
 /// say no, so the issuer's clock must agree.
 fn is_fresh(until: WallTime, now: WallTime) -> bool {
     let (good_for, left) = (ms(GOOD_FOR), until.0.saturating_sub(now.0));
-    (good_for / 3..=good_for + ms(DAY)).contains(&left)
+    (good_for / 3..=good_for + ms(MAX_CLOCK_SKEW)).contains(&left)
 }
 
 fn ms(span: Duration) -> u64 {
@@ -102,7 +102,8 @@ impl State {
             return CertificateStep::Say;
         }
         // A machine without a battery-backed clock boots in the past.
-        let is_behind = self.certified(member).is_some_and(|certified| now.0 + ms(DAY) < certified.since.0);
+        let is_behind =
+            self.certified(member).is_some_and(|certified| now.0 + ms(MAX_CLOCK_SKEW) < certified.since.0);
         let waits = is_behind || is_fresh(until, now) || self.another_is_rotating(member, now);
         if waits { CertificateStep::Nothing } else { CertificateStep::Renew }
     }
@@ -123,7 +124,7 @@ impl State {
         let others = self.servers.keys().filter(|name| *name != member);
         others.filter_map(|name| Some((self.certified(name)?, self.registered_key(name)?))).any(
             |(certified, shown)| {
-                certified.key != *shown && certified.since.0.abs_diff(now.0) < ms(CHANGES_WITHIN)
+                certified.key != *shown && certified.since.0.abs_diff(now.0) < ms(KEY_CHANGE_TIMEOUT)
             },
         )
     }

@@ -15,7 +15,7 @@ use crate::ids::ProposalId;
 pub const PART: usize = 128 * 1024;
 
 /// The most incomplete commands. A further one evicts the oldest, whose proposer has probably gone.
-const LIMIT: usize = 4;
+const MAX_INCOMPLETE_COMMANDS: usize = 4;
 
 /// The parts received so far, oldest command first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl Parts {
         if number > 0 {
             return false;
         }
-        if self.0.len() >= LIMIT {
+        if self.0.len() >= MAX_INCOMPLETE_COMMANDS {
             self.0.pop_front();
         }
         self.0.push_back((of, vec![text.into()]));
@@ -137,7 +137,7 @@ mod tests {
     fn a_part_without_those_before_it_is_refused_and_few_are_on_their_way_at_once() {
         let mut parts = Parts::default();
         assert!(!parts.add(OF, 1, "b"));
-        for of in 0..=LIMIT as u128 {
+        for of in 0..=MAX_INCOMPLETE_COMMANDS as u128 {
             assert!(parts.add(ProposalId(of), 0, "a"));
         }
         assert_eq!(parts.take(ProposalId(0)), None, "the oldest has made room");

@@ -119,9 +119,9 @@ pub(super) const BOOLEAN: AttributeKind = AttributeKind::Value(ValueKind::Boolea
 pub(super) const DURATION: AttributeKind = AttributeKind::Value(ValueKind::Duration);
 
 /// A day in milliseconds: the limit of timeouts and intervals.
-pub(super) const DAY: i64 = 24 * 3600 * 1000;
+pub(super) const DAY_MS: i64 = 24 * 3600 * 1000;
 /// A year, in milliseconds.
-pub(super) const YEAR: i64 = 365 * DAY;
+pub(super) const YEAR_MS: i64 = 365 * DAY_MS;
 
 /// One row of a type's table.
 pub(super) const fn attribute(name: &'static str, kind: AttributeKind, doc: &'static str) -> BuiltIn {

@@ -2,7 +2,7 @@
 
 use super::{
     Rank, ResourceType, RunsAs, TypeProperties,
-    attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, STRING, YEAR, attribute},
+    attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, STRING, YEAR_MS, attribute},
     unchecked,
 };
 use crate::config::dependency_syntax::Side;
@@ -20,7 +20,7 @@ pub const CLUSTER: &str = "cluster_resource";
 /// A program or a pair of scripts.
 pub const EXEC: &str = "exec";
 
-const PROGRAM: TypeProperties = TypeProperties {
+const PROGRAM_PROPERTIES: TypeProperties = TypeProperties {
     rank: Rank::Program,
     runs_as: RunsAs::User,
     only_in_groups: false,
@@ -29,19 +29,19 @@ const PROGRAM: TypeProperties = TypeProperties {
 };
 
 pub(super) const fn program(name: &'static str, base: &'static str, doc: &'static str) -> ResourceType {
-    ResourceType { name, base: Some(base), doc, facts: PROGRAM, attributes: &[], check: unchecked }
+    ResourceType { name, base: Some(base), doc, facts: PROGRAM_PROPERTIES, attributes: &[], check: unchecked }
 }
 
-pub(super) const ON_EVERY_SERVER: ResourceType = program(LOCAL, ROOT, "one instance on every server");
-pub(super) const APPLICATION: ResourceType =
+pub(super) const LOCAL_TYPE: ResourceType = program(LOCAL, ROOT, "one instance on every server");
+pub(super) const APPLICATION_TYPE: ResourceType =
     program("application", CLUSTER, "the same as cluster_resource, for compatibility with old scripts");
-pub(super) const EXECUTED: ResourceType = program(EXEC, CLUSTER, "a program or a pair of scripts");
+pub(super) const EXEC_TYPE: ResourceType = program(EXEC, CLUSTER, "a program or a pair of scripts");
 
-pub(super) const RESOURCE: ResourceType = ResourceType {
+pub(super) const ROOT_TYPE: ResourceType = ResourceType {
     name: ROOT,
     base: None,
     doc: "the root of all types",
-    facts: PROGRAM,
+    facts: PROGRAM_PROPERTIES,
     check: unchecked,
     attributes: &[
         attribute("name", STRING, "The name, unique in the cluster.").required(),
@@ -60,7 +60,7 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
             .range(0, 1000),
         attribute("uptime_threshold", DURATION, "Uptime after which its failure counters are reset.")
             .default(Preset::Seconds(60))
-            .range(1000, YEAR),
+            .range(1000, YEAR_MS),
         attribute(
             "failure_threshold",
             INTEGER,
@@ -74,7 +74,7 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
             "The time window for FAILURE_THRESHOLD; 0 disables the threshold.",
         )
         .default(Preset::Seconds(0))
-        .range(0, YEAR),
+        .range(0, YEAR_MS),
         attribute("load", INTEGER, "The weight of one instance in balanced placement.")
             .default(Preset::Number(1))
             .range(0, 1_000_000),
@@ -111,26 +111,26 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
         .of_programs(),
         attribute("check_interval", DURATION, "The interval between health checks.")
             .default(Preset::Seconds(60))
-            .range(1000, DAY)
+            .range(1000, DAY_MS)
             .of_programs(),
         attribute(
             "script_timeout",
             DURATION,
             "The timeout for each of its programs that has none of its own.",
         )
-        .range(100, DAY)
+        .range(100, DAY_MS)
         .of_programs(),
         attribute("start_timeout", DURATION, "The timeout for its start.")
             .default(Preset::Seconds(1800))
-            .range(100, DAY)
+            .range(100, DAY_MS)
             .of_programs(),
         attribute("stop_timeout", DURATION, "The timeout for its stop.")
             .default(Preset::Seconds(1800))
-            .range(100, DAY)
+            .range(100, DAY_MS)
             .of_programs(),
         attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(60))
-            .range(100, DAY)
+            .range(100, DAY_MS)
             .of_programs(),
         attribute(
             "wait",
@@ -149,11 +149,11 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
     ],
 };
 
-pub(super) const PLACED: ResourceType = ResourceType {
+pub(super) const CLUSTER_TYPE: ResourceType = ResourceType {
     name: CLUSTER,
     base: Some(ROOT),
     doc: "CARDINALITY instances, on servers that the cluster chooses",
-    facts: PROGRAM,
+    facts: PROGRAM_PROPERTIES,
     check: unchecked,
     attributes: &[
         attribute(

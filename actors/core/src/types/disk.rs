@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
-    attribute::{AttributeKind, BOOLEAN, DAY, DURATION, Preset, attribute},
+    attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, Preset, attribute},
 };
 use crate::{
     config::{FenceKind, HeartbeatPath, QuorumLoss, TypedConfig},
@@ -52,10 +52,10 @@ pub(super) const TYPE: ResourceType = ResourceType {
         .default(Preset::Text("end")),
         attribute("start_timeout", DURATION, "The timeout for fsck and mount together.")
             .default(Preset::Seconds(300))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("stop_timeout", DURATION, "The timeout for unmounting.")
             .default(Preset::Seconds(60))
-            .range(100, DAY),
+            .range(100, DAY_MS),
     ],
 };
 

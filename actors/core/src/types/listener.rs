@@ -91,9 +91,9 @@ const fn of(base: ResourceType) -> ResourceType {
     }
 }
 
-pub(super) const ON_EVERY_SERVER: ResourceType =
+pub(super) const LISTENER_TYPE: ResourceType =
     of(program(LISTENER, LOCAL, "a program that listens on every server, at the address of that server"));
-pub(super) const OF_THE_CLUSTER: ResourceType =
+pub(super) const SCAN_LISTENER_TYPE: ResourceType =
     of(program(SCAN_LISTENER, CLUSTER, "a program that listens at the address of its group"));
 
 impl ResourceType {

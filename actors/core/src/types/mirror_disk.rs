@@ -2,7 +2,7 @@
 
 use super::{
     CLUSTER, Rank, ResourceType, RunsAs, TypeProperties,
-    attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, STRING, attribute},
+    attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, STRING, attribute},
     unchecked,
 };
 
@@ -84,7 +84,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
              connected.",
         )
         .default(Preset::Seconds(10))
-        .range(0, DAY),
+        .range(0, DAY_MS),
         attribute(
             "resync",
             AttributeKind::Table,
@@ -116,9 +116,9 @@ pub(super) const TYPE: ResourceType = ResourceType {
         ),
         attribute("start_timeout", DURATION, "The timeout for opening, fsck and mount together.")
             .default(Preset::Seconds(300))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("stop_timeout", DURATION, "The timeout for unmounting and closing.")
             .default(Preset::Seconds(60))
-            .range(100, DAY),
+            .range(100, DAY_MS),
     ],
 };

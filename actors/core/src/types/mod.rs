@@ -68,11 +68,11 @@ use crate::{
 
 /// Every built-in type, each after its base.
 pub const TYPES: [&ResourceType; 18] = [
-    &common::RESOURCE,
-    &common::ON_EVERY_SERVER,
-    &common::PLACED,
-    &common::APPLICATION,
-    &common::EXECUTED,
+    &common::ROOT_TYPE,
+    &common::LOCAL_TYPE,
+    &common::CLUSTER_TYPE,
+    &common::APPLICATION_TYPE,
+    &common::EXEC_TYPE,
     &floating_ip::TYPE,
     &mirror_disk::TYPE,
     &disk::TYPE,
@@ -80,12 +80,12 @@ pub const TYPES: [&ResourceType; 18] = [
     &script::TYPE,
     &ocf::TYPE,
     &promoted::TYPE,
-    &vip::OF_A_SERVER,
-    &vip::OF_THE_CLUSTER,
+    &vip::VIP_TYPE,
+    &vip::SCAN_VIP_TYPE,
     &network::TYPE,
     &route::TYPE,
-    &listener::ON_EVERY_SERVER,
-    &listener::OF_THE_CLUSTER,
+    &listener::LISTENER_TYPE,
+    &listener::SCAN_LISTENER_TYPE,
 ];
 
 /// The definition of a built-in type.

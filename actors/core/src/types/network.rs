@@ -3,7 +3,7 @@
 
 use super::{
     Fault, LOCAL, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
-    attribute::{DAY, DURATION, Preset, STRING, attribute},
+    attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
 };
 
 pub const NETWORK: &str = "network";
@@ -28,7 +28,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "The grace period: a link that returns within this time does not count as lost.",
         )
         .default(Preset::Seconds(1))
-        .range(0, DAY),
+        .range(0, DAY_MS),
     ],
 };
 

@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
-    attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, attribute},
+    attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, attribute},
     disk,
     program::Call,
 };
@@ -23,7 +23,7 @@ use crate::{
 /// The base type of all OCF agents.
 pub const OCF: &str = "ocf";
 /// `OCF_ROOT`, as the OCF specification defines it.
-const ROOT: &str = "/usr/lib/ocf";
+const OCF_ROOT: &str = "/usr/lib/ocf";
 /// The agents' `PATH`. Many of their tools are in `sbin`.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The prefix of an agent parameter among a resource's values.
@@ -54,10 +54,10 @@ pub(super) const TYPE: ResourceType = ResourceType {
         ),
         attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
-            .range(1000, DAY),
+            .range(1000, DAY_MS),
         attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(30))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute(
             "check_level",
             INTEGER,
@@ -67,10 +67,10 @@ pub(super) const TYPE: ResourceType = ResourceType {
         .range(0, 1000),
         attribute("start_timeout", DURATION, "The timeout for its start.")
             .default(Preset::Seconds(120))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("stop_timeout", DURATION, "The timeout for its stop.")
             .default(Preset::Seconds(120))
-            .range(100, DAY),
+            .range(100, DAY_MS),
     ],
 };
 
@@ -111,7 +111,7 @@ impl<'a> OcfAgent<'a> {
     /// The path of its executable.
     #[must_use]
     pub fn program(self) -> String {
-        format!("{ROOT}/resource.d/{}/{}", self.provider, self.name)
+        format!("{OCF_ROOT}/resource.d/{}/{}", self.provider, self.name)
     }
 
     /// Its default start order, matching the built-in types: addresses, then storage, then programs.
@@ -187,7 +187,7 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
         parameters(typed).map(|(name, value)| (format!("OCF_RESKEY_{name}"), value)).collect();
     let mut set = |name: &str, value: String| environment.insert(name.to_owned(), value);
     set("PATH", PATH.to_owned());
-    set("OCF_ROOT", ROOT.to_owned());
+    set("OCF_ROOT", OCF_ROOT.to_owned());
     set("OCF_RA_VERSION_MAJOR", "1".to_owned());
     set("OCF_RA_VERSION_MINOR", "1".to_owned());
     set("OCF_RESOURCE_INSTANCE", resource.to_string());

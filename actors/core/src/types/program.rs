@@ -27,8 +27,8 @@ pub enum Call {
 }
 
 /// The exit codes of an `exec` resource's check.
-const ENDED: i32 = 1;
-const WELL: i32 = 0;
+const EXIT_NOT_RUNNING: i32 = 1;
+const EXIT_RUNNING: i32 = 0;
 
 impl ResourceKind {
     /// Its programs for a call; `None` if it runs none.
@@ -52,11 +52,11 @@ impl ResourceKind {
             return code;
         }
         match OcfCode::of(code) {
-            OcfCode::Promoted => WELL,
+            OcfCode::Promoted => EXIT_RUNNING,
             // The instance is running, but no longer promoted.
-            OcfCode::Ok if self.promotes().is_some() => ENDED,
-            OcfCode::Ok => WELL,
-            OcfCode::NotRunning => ENDED,
+            OcfCode::Ok if self.promotes().is_some() => EXIT_NOT_RUNNING,
+            OcfCode::Ok => EXIT_RUNNING,
+            OcfCode::NotRunning => EXIT_NOT_RUNNING,
             // Above every code that has another meaning for `exec`.
             OcfCode::Unfit | OcfCode::Misconfigured | OcfCode::Failed => 100_i32.saturating_add(code.max(0)),
         }
@@ -66,8 +66,8 @@ impl ResourceKind {
     /// check, not by that of its promoted role.
     #[must_use]
     pub fn is_silent_about(&self, code: Option<i32>) -> bool {
-        let speaks = |code| matches!(OcfCode::of(code), OcfCode::Ok | OcfCode::Promoted);
-        self.promotes().is_some() && !code.is_some_and(speaks)
+        let is_running = |code| matches!(OcfCode::of(code), OcfCode::Ok | OcfCode::Promoted);
+        self.promotes().is_some() && !code.is_some_and(is_running)
     }
 
     /// Whether a check result means that a promotable instance has failed, and that its agent may recover it

@@ -9,7 +9,7 @@
 
 use super::{
     CLUSTER, Fault, PARAMETER, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
-    attribute::{DAY, DURATION, Preset, STRING, attribute},
+    attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
     ocf::{self, PROMOTABLE},
     program::Call,
 };
@@ -41,20 +41,20 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute("of", STRING, "The `[[resource]]` to promote: an OCF agent with `promotable`.").required(),
         attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
-            .range(1000, DAY),
+            .range(1000, DAY_MS),
         attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(30))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("start_timeout", DURATION, "The timeout for the agent's `promote`.")
             .default(Preset::Seconds(120))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute(
             "stop_timeout",
             DURATION,
             "The timeout for its `demote`, after which the instance is killed.",
         )
         .default(Preset::Seconds(120))
-        .range(100, DAY),
+        .range(100, DAY_MS),
     ],
 };
 

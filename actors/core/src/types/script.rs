@@ -3,7 +3,7 @@
 
 use super::{
     CLUSTER, Rank, ResourceType, RunsAs, TypeProperties,
-    attribute::{AttributeKind, BOOLEAN, DAY, DURATION, Preset, STRING, attribute},
+    attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, Preset, STRING, attribute},
     unchecked,
 };
 use crate::config::{CheckConfig, ExecConfig, TypedConfig};
@@ -27,19 +27,19 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute("user", STRING, "The user that runs it; by default Tasuki's own."),
         attribute("check_interval", DURATION, "The interval between health checks.")
             .default(Preset::Seconds(60))
-            .range(1000, DAY),
+            .range(1000, DAY_MS),
         attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(60))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("start_timeout", DURATION, "The timeout for `start`, after which `abort` is called.")
             .default(Preset::Seconds(1800))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("stop_timeout", DURATION, "The timeout for `stop`, after which `abort` is called.")
             .default(Preset::Seconds(1800))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute("clean_timeout", DURATION, "The timeout for `clean`, and for `abort`.")
             .default(Preset::Seconds(60))
-            .range(100, DAY),
+            .range(100, DAY_MS),
         attribute(
             "only_configures",
             BOOLEAN,

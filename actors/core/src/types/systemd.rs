@@ -3,7 +3,7 @@
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
-    attribute::{DAY, DURATION, Preset, STRING, attribute},
+    attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
 };
 use crate::config::{QuorumLoss, ResourceKind};
 
@@ -13,7 +13,7 @@ pub const OWN_UNIT: &str = "tasuki.service";
 
 const SUFFIX: &str = ".service";
 /// systemd's limit for the length of a unit name.
-const LONGEST: usize = 255;
+const MAX_UNIT_NAME_LEN: usize = 255;
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: SYSTEMD,
@@ -37,7 +37,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "The timeout for its start: at least the unit's TimeoutStartSec.",
         )
         .default(Preset::Seconds(1800))
-        .range(100, DAY),
+        .range(100, DAY_MS),
         attribute(
             "stop_timeout",
             DURATION,
@@ -45,7 +45,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
              TimeoutStopSec.",
         )
         .default(Preset::Seconds(1800))
-        .range(100, DAY),
+        .range(100, DAY_MS),
     ],
 };
 
@@ -71,7 +71,7 @@ fn check_unit_name(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
     let listed = "`systemctl list-unit-files --type=service` lists a server's services";
     let letters = |letter: char| letter.is_ascii_alphanumeric() || ":-_.\\@".contains(letter);
     let Some(name) = unit.strip_suffix(SUFFIX).filter(|name| !name.is_empty()) else {
-        let other_kind = unit.rsplit_once('.').is_some_and(|(_, kind)| OTHER_KINDS.contains(&kind));
+        let other_kind = unit.rsplit_once('.').is_some_and(|(_, kind)| OTHER_UNIT_TYPES.contains(&kind));
         let remedy =
             match unit.chars().all(letters) && !unit.is_empty() && !unit.starts_with('.') && !other_kind {
                 true => format!("write `unit = \"{unit}{SUFFIX}\"`"),
@@ -79,7 +79,7 @@ fn check_unit_name(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
             };
         return fault("the name of a service, which ends in `.service`", remedy);
     };
-    if !name.chars().all(letters) || unit.len() > LONGEST {
+    if !name.chars().all(letters) || unit.len() > MAX_UNIT_NAME_LEN {
         return fault("letters, digits and `:-_.\\@`, at most 255 of them", listed.to_owned());
     }
     if name.ends_with('@') {
@@ -93,7 +93,7 @@ fn check_unit_name(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
 }
 
 /// The other unit types.
-const OTHER_KINDS: &[&str] =
+const OTHER_UNIT_TYPES: &[&str] =
     &["automount", "device", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// Refuses a unit that another resource manages on the same server. Reported once, on the later name.

@@ -21,7 +21,7 @@ pub const VIP: &str = "vip";
 /// A cluster-wide address.
 pub const SCAN_VIP: &str = "scan_vip";
 
-const FACTS: TypeProperties = TypeProperties {
+const PROPERTIES: TypeProperties = TypeProperties {
     rank: Rank::Address,
     runs_as: RunsAs::Root,
     only_in_groups: false,
@@ -29,11 +29,11 @@ const FACTS: TypeProperties = TypeProperties {
     by_table: false,
 };
 
-pub(super) const OF_A_SERVER: ResourceType = ResourceType {
+pub(super) const VIP_TYPE: ResourceType = ResourceType {
     name: VIP,
     base: Some(FLOATING_IP),
     doc: "one server's address, which another server holds while its home cannot",
-    facts: FACTS,
+    facts: PROPERTIES,
     check: unchecked,
     attributes: &[
         attribute("home", STRING, "The server whose address it is.").required(),
@@ -41,11 +41,11 @@ pub(super) const OF_A_SERVER: ResourceType = ResourceType {
     ],
 };
 
-pub(super) const OF_THE_CLUSTER: ResourceType = ResourceType {
+pub(super) const SCAN_VIP_TYPE: ResourceType = ResourceType {
     name: SCAN_VIP,
     base: Some(FLOATING_IP),
     doc: "a cluster-wide address, placed apart from the others of its type",
-    facts: FACTS,
+    facts: PROPERTIES,
     check: unchecked,
     attributes: &[attribute(NETWORK, STRING, "The resource of type `network` that it needs.").required()],
 };

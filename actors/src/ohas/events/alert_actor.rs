@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Queue limit; the oldest alerts are dropped beyond it.
 const MAX_QUEUED: usize = 200;
 /// A lost path is held back for this many leases, until it is known whether the peer itself is down.
-const LEASES: u32 = 3;
+const PATH_ALERT_DELAY_LEASES: u32 = 3;
 
 #[derive(Debug)]
 pub enum AlertMsg {
@@ -128,12 +128,12 @@ impl State {
                 return;
             }
             if let (Some(other), false) = (other, alert.over) {
-                let (me, pause) = (me.clone(), self.context.timing().lease * LEASES);
-                let ripens = TaskGuard::task(async move {
+                let (me, pause) = (me.clone(), self.context.timing().lease * PATH_ALERT_DELAY_LEASES);
+                let timer = TaskGuard::task(async move {
                     tokio::time::sleep(pause).await;
                     let _ = me.cast(AlertMsg::Ripe(alert, other)); // it ends with the actor
                 });
-                self.delayed.insert(lasting, ripens);
+                self.delayed.insert(lasting, timer);
                 return;
             }
         }
@@ -257,7 +257,7 @@ mod tests {
         mock::found(&context).await;
         all_read_everything(&context).await;
         mock::start(AlertActor, context.clone()).await;
-        let delay = context.timing().lease * (LEASES + 1) + RETRY_INTERVAL;
+        let delay = context.timing().lease * (PATH_ALERT_DELAY_LEASES + 1) + RETRY_INTERVAL;
         context.tell("path-lost", "path/lala/inter", "a moment");
         mock::settle().await;
         context.tell("path-normal", "path/lala/inter", "back");

@@ -67,13 +67,13 @@ impl Actor for NoticeActor {
         match message {
             NoticeMsg::Look => {
                 let (registry, leads) = (state.context.state(), state.context.leading.borrow().is_some());
-                for outlet in NotifyChannel::ALL {
-                    let waits = leads && next(&registry, outlet).is_some();
-                    state.on_queue_event(&me, outlet, Event::Looked { waits });
+                for channel in NotifyChannel::ALL {
+                    let waits = leads && next(&registry, channel).is_some();
+                    state.on_queue_event(&me, channel, Event::Looked { waits });
                 }
             }
-            NoticeMsg::Told(outlet, outcome) => {
-                state.on_queue_event(&me, outlet, outcome.map_or_else(Event::Failed, |()| Event::Sent));
+            NoticeMsg::Told(channel, outcome) => {
+                state.on_queue_event(&me, channel, outcome.map_or_else(Event::Failed, |()| Event::Sent));
                 let _ = me.cast(NoticeMsg::Look); // the next one may wait already
             }
         }
@@ -82,53 +82,53 @@ impl Actor for NoticeActor {
 }
 
 impl State {
-    fn on_queue_event(&mut self, me: &ActorRef<NoticeMsg>, outlet: NotifyChannel, event: Event) {
+    fn on_queue_event(&mut self, me: &ActorRef<NoticeMsg>, channel: NotifyChannel, event: Event) {
         // Programs get each alert separately and immediately.
-        let gather = if outlet == NotifyChannel::Programs { Duration::ZERO } else { GATHER };
+        let gather = if channel == NotifyChannel::Programs { Duration::ZERO } else { GATHER };
         let now = self.context.ports.clock.now();
-        match self.queues.entry(outlet).or_default().on(event, gather, now) {
+        match self.queues.entry(channel).or_default().on(event, gather, now) {
             None => {}
             Some(Action::Send) => {
                 let (context, me) = (self.context.clone(), me.clone());
                 task::spawn(async move {
-                    let result = deliver(&context, outlet).await;
-                    let _ = me.cast(NoticeMsg::Told(outlet, result)); // it may have ended
+                    let result = deliver(&context, channel).await;
+                    let _ = me.cast(NoticeMsg::Told(channel, result)); // it may have ended
                 });
             }
-            Some(Action::SayTrouble(why)) => emit_failure(&self.context, outlet, &why),
+            Some(Action::SayTrouble(why)) => emit_failure(&self.context, channel, &why),
         }
     }
 }
 
-fn emit_failure(context: &Context, outlet: NotifyChannel, why: &str) {
-    context.tell("not-told", format!("notify/{outlet}"), format!("notification by {outlet} failed: {why}"));
+fn emit_failure(context: &Context, channel: NotifyChannel, why: &str) {
+    context.tell("not-told", format!("notify/{channel}"), format!("notification by {channel} failed: {why}"));
 }
 
 /// Delivers the pending notification, based on a linearizable read, and records the delivery.
-async fn deliver(context: &Arc<Context>, outlet: NotifyChannel) -> Result<(), String> {
+async fn deliver(context: &Arc<Context>, channel: NotifyChannel) -> Result<(), String> {
     // The previous leader may have delivered it already.
     let registry = read(context).await.map_err(|error| error.to_string())?;
-    let (Some(message), Some(settings)) = (next(&registry, outlet), &registry.settings) else {
+    let (Some(message), Some(settings)) = (next(&registry, channel), &registry.settings) else {
         return Ok(());
     };
     if context.leading.borrow().is_none() {
         return Ok(());
     }
-    let object = format!("notify/{outlet}");
-    match send(context, &message, &settings.value, outlet).await {
+    let object = format!("notify/{channel}");
+    match send(context, &message, &settings.value, channel).await {
         Ok(_) => {
             let is_trouble = registry.alerts.lasting.iter().any(|one| one.object == object);
             if is_trouble {
-                context.tell("told-again", object, format!("notification by {outlet} works again"));
+                context.tell("told-again", object, format!("notification by {channel} works again"));
             }
         }
         // A program that failed may still have done its work, so it is not retried.
-        Err(why) if outlet == NotifyChannel::Programs => emit_failure(context, outlet, &why),
+        Err(why) if channel == NotifyChannel::Programs => emit_failure(context, channel, &why),
         Err(why) => return Err(why),
     }
     let mut noted = Ok(());
     for _ in 0..RECORD_ATTEMPTS {
-        let command = Command::Alerts { command: AlertCommand::Told { outlet, to: message.to() } };
+        let command = Command::Alerts { command: AlertCommand::Told { outlet: channel, to: message.to() } };
         let author = Author::Leader(context.me().clone());
         noted = propose(context, author, command, None, Vec::new()).await.map(drop);
         if noted.is_ok() {
@@ -143,11 +143,11 @@ async fn send(
     context: &Context,
     message: &Message,
     settings: &ClusterSettings,
-    outlet: NotifyChannel,
+    channel: NotifyChannel,
 ) -> Result<String, String> {
     let json = serde_json::to_string(message).map_err(|error| error.to_string())?;
     let mut response = Ok(String::new());
-    for request in message.orders(settings, outlet, &json) {
+    for request in message.orders(settings, channel, &json) {
         let one = perform(context, &request).await;
         // Keep the first error.
         response = response.and(one);
@@ -172,9 +172,9 @@ pub async fn try_all(context: &Context) -> Vec<(NotifyChannel, Result<String, St
     let settings = context.config().settings;
     let trial = Message::trial(&settings.name, context.me(), context.ports.clock.wall());
     let mut tried = Vec::new();
-    for outlet in NotifyChannel::ALL {
-        if settings.notify.wanted(outlet).is_some() {
-            tried.push((outlet, send(context, &trial, &settings, outlet).await));
+    for channel in NotifyChannel::ALL {
+        if settings.notify.wanted(channel).is_some() {
+            tried.push((channel, send(context, &trial, &settings, channel).await));
         }
     }
     tried

@@ -63,22 +63,22 @@ fn child(
 /// it is no longer in use.
 pub fn follow(context: &Arc<Context>, mirrors: &Mirrors) {
     let wanted = configured(&context.state(), context.me());
-    let mut desks = mirrors.slots();
-    desks.retain(|name, volume_slot| {
-        let stays = wanted.contains_key(name) || volume_slot.is_in_use();
-        if stays {
+    let mut slots = mirrors.slots();
+    slots.retain(|name, volume_slot| {
+        let keep = wanted.contains_key(name) || volume_slot.is_in_use();
+        if keep {
             volume_slot.slot.cast(MirrorMsg::Registry);
         } else {
             mirrors.supervisor.cast(SupervisorMsg::Remove(name_of(name)));
             volume_slot.close();
         }
-        stays
+        keep
     });
     for name in wanted.keys() {
-        if !desks.contains_key(name) {
+        if !slots.contains_key(name) {
             let volume_slot = Arc::new(VolumeSlot::default());
             let child = child(context, mirrors, name, &volume_slot);
-            desks.insert(name.clone(), volume_slot);
+            slots.insert(name.clone(), volume_slot);
             mirrors.supervisor.cast(SupervisorMsg::Add(child));
         }
     }

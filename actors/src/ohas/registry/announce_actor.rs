@@ -87,11 +87,11 @@ impl State {
 
 /// Fails if the cluster's feature level is above what this binary supports.
 pub(super) fn check_level_supported(context: &Context, registry: &Registry) -> Result<(), String> {
-    let (speaks, level) = (context.options.speaks.level, registry.level());
-    if speaks >= level {
+    let (supported, level) = (context.options.speaks.level, registry.level());
+    if supported >= level {
         return Ok(());
     }
-    Err(format!("TSK-1841: this version supports feature level {speaks}, but the cluster is at {level}"))
+    Err(format!("TSK-1841: this version supports feature level {supported}, but the cluster is at {level}"))
 }
 
 /// The announcement that is due, if any, for the registered incarnation (R5).
@@ -103,9 +103,13 @@ fn announcement(context: &Context, registry: &Registry) -> Option<Command> {
     if presence.raft_id != context.options.raft_id || (context.options.role.runs_groups() && !presented) {
         return None;
     }
-    let speaks = &context.options.speaks;
-    if presence.speaks.as_ref() != Some(speaks) {
-        return Some(Command::Announce { server, incarnation: presence.incarnation, speaks: speaks.clone() });
+    let supported = &context.options.speaks;
+    if presence.speaks.as_ref() != Some(supported) {
+        return Some(Command::Announce {
+            server,
+            incarnation: presence.incarnation,
+            speaks: supported.clone(),
+        });
     }
     let key = context.ports.peers.key().filter(|key| registry.awaits_key(&server, key))?;
     Some(Command::ShowKey { server, raft_id: presence.raft_id, key })

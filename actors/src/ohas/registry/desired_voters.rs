@@ -15,7 +15,7 @@ use crate::context::Context;
 
 /// Maximum lag, in entries, for promoting a learner. One further behind would delay every commit until it
 /// caught up.
-const CAUGHT_UP: u64 = 2;
+const MAX_PROMOTION_LAG: u64 = 2;
 
 /// The servers that have a Raft id.
 pub fn joined(registry: &Registry) -> BTreeMap<RaftId, &ServerName> {
@@ -58,7 +58,7 @@ pub fn wanted(
     let candidate = |one: Candidate| {
         let id = one.raft_id;
         let votes = voters.contains(&id);
-        let caught_up = votes || raft.lag(id).is_some_and(|lag| lag <= CAUGHT_UP);
+        let caught_up = votes || raft.lag(id).is_some_and(|lag| lag <= MAX_PROMOTION_LAG);
         // A voter keeps its vote through a short absence. A learner that is down or silent gets none, because
         // it would delay every commit.
         let gone =

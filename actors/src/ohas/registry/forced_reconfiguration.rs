@@ -30,12 +30,12 @@ use super::{
 };
 
 /// The synthetic leader's id. Real Raft ids start at 1.
-const VIRTUAL: u64 = 0;
+const SYNTHETIC_LEADER_ID: u64 = 0;
 /// The last entry of a log, and the last membership in it.
 pub type LogEnd = (Option<LogId>, Arc<StoredMembership>);
 
 /// Another leader may appear between the freeze and the append, though rarely.
-const TRIES: u32 = 10;
+const MAX_ATTEMPTS: u32 = 10;
 
 impl RaftNode {
     /// The last voters in this server's log.
@@ -99,7 +99,7 @@ impl RaftNode {
     /// Injects a heartbeat of the synthetic leader in a new term. Returns its vote if it was accepted.
     async fn freeze(&self) -> Result<Option<Vote>, String> {
         let term = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
-        let vote = Vote::new_committed(term.map_err(|error| error.to_string())? + 1, VIRTUAL);
+        let vote = Vote::new_committed(term.map_err(|error| error.to_string())? + 1, SYNTHETIC_LEADER_ID);
         if planted::is(Planted::NoFreeze) {
             return Ok(Some(vote));
         }
@@ -112,7 +112,7 @@ impl RaftNode {
     pub(super) async fn break_term_tie(&self, caller: &Vote, mine: &Vote) {
         let (caller, mine) = (caller.leader_id(), mine.leader_id());
         if caller.term == mine.term
-            && mine.voted_for == VIRTUAL
+            && mine.voted_for == SYNTHETIC_LEADER_ID
             && let Err(error) = self.freeze().await
         {
             tracing::debug!(error, "cannot advance the term; retrying at the next call");
@@ -156,7 +156,7 @@ impl RaftNode {
         too_early: Option<LogEnd>,
     ) -> Result<u64, String> {
         let me = self.id;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let Some(vote) = self.freeze().await? else { continue };
             if !has_record && !self.on_hold() {
                 return Err("the other server is reachable again".into());

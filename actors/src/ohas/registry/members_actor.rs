@@ -64,7 +64,7 @@ impl Drop for State {
 }
 
 /// Interval between reads of a healthy record, in multiples of `detect`.
-const READ_AGAIN: u32 = 10;
+const REREAD_INTERVAL_DETECTS: u32 = 10;
 
 impl Actor for MembersActor {
     type Msg = MembersMsg;
@@ -145,7 +145,7 @@ impl State {
         let detect = self.context.timing().detect;
         let known = self.reading.as_ref().filter(|(reading, at)| {
             let unknown = matches!(reading.found, RecordReading::Unknown(_));
-            let max_age = if unknown { detect } else { detect * READ_AGAIN };
+            let max_age = if unknown { detect } else { detect * REREAD_INTERVAL_DETECTS };
             Some(reading.place.as_str()) == location && reading.term == term && now.since(*at) < max_age
         });
         known.map_or(RecordReading::NotRead, |(reading, _)| reading.found.clone())

@@ -46,11 +46,11 @@ pub struct Network {
 }
 
 /// A snapshot over a slow link takes minutes. The transport aborts a stalled transfer much earlier.
-const SNAPSHOT: Duration = Duration::from_secs(600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Assumed minimum throughput in bytes per second, which extends the timeout of large appends. Otherwise a
 /// big batch or configuration would be resent for ever and never arrive.
-const SLOWEST: u32 = 32 << 10;
+const MIN_BYTES_PER_SEC: u32 = 32 << 10;
 
 /// Timeout of a leader's call. openraft allows each append one heartbeat interval, which a slowly syncing
 /// disk would never meet: the entries would be resent for ever and never acknowledged.
@@ -112,7 +112,7 @@ impl Connection {
         let envelope = Envelope { to: RaftId(self.target), from, body: request };
         let body = serde_json::to_vec(&envelope).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         let ttl = match kind {
-            RPCTypes::AppendEntries => ttl + Duration::from_secs(body.len() as u64) / SLOWEST,
+            RPCTypes::AppendEntries => ttl + Duration::from_secs(body.len() as u64) / MIN_BYTES_PER_SEC,
             _ => ttl,
         };
         let answer = self.peers.call(&self.to, method, Bytes::from(body), ttl).await;
@@ -191,7 +191,7 @@ impl RaftNetworkV2<Registry> for Connection {
             .map_err(|held| StreamingError::Unreachable(Unreachable::new(&held)))?;
         let body = encode_snapshot(RaftId(self.target), from, &vote, &snapshot)
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        let call = self.peers.call(&self.to, PeerMethod::Snapshot, body, SNAPSHOT);
+        let call = self.peers.call(&self.to, PeerMethod::Snapshot, body, SNAPSHOT_TIMEOUT);
         let answer = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),

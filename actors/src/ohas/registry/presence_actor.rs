@@ -73,7 +73,7 @@ pub struct State {
 }
 
 /// How long a leaving server waits for the others to report that they have stopped.
-const LAST_TO_LEAVE: Duration = Duration::from_secs(30);
+const PEER_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a stopping server waits for a lease or for the removal of its vote, in multiples of `detect`.
 const LEAVE_WAIT_DETECTS: u32 = 3;
 
@@ -210,10 +210,10 @@ impl State {
                 self.no_lease_since = None;
                 self.report_watchdog(me, &presence);
             }
-            Leave::Waits(farewell) => {
-                self.set_after_stop(Some(farewell));
+            Leave::Waits(action) => {
+                self.set_after_stop(Some(action));
                 if self.is_without_lease() {
-                    self.leave(farewell); // nothing runs here, and there is no quorum to preserve
+                    self.leave(action); // nothing runs here, and there is no quorum to preserve
                 }
             }
             // The others see this server as lost; it returns as a new incarnation.
@@ -224,16 +224,16 @@ impl State {
                     self.context.ports.guard.reset("requested by a recovery's final action");
                 }
             }
-            Leave::Goes(farewell) => {
-                self.set_after_stop(Some(farewell));
-                self.leave(farewell);
+            Leave::Goes(action) => {
+                self.set_after_stop(Some(action));
+                self.leave(action);
             }
         }
     }
 
     /// Gives the guard the after-stop action in advance, in case the node dies first.
-    fn set_after_stop(&mut self, farewell: Option<ExitAction>) {
-        let after = match farewell {
+    fn set_after_stop(&mut self, action: Option<ExitAction>) {
+        let after = match action {
             Some(ExitAction::Away(after)) => Some(after),
             Some(ExitAction::Back | ExitAction::Reset) | None => None,
         };
@@ -360,19 +360,19 @@ impl State {
         self.context.tell("clock-warning", format!("server/{server}"), text);
     }
 
-    fn leave(&mut self, farewell: ExitAction) {
+    fn leave(&mut self, action: ExitAction) {
         if !self.leaving {
             self.leaving = true;
             let (context, lease) = (self.context.clone(), self.lease.clone());
             let server = format!("server/{}", context.me());
-            let what = match farewell {
+            let what = match action {
                 ExitAction::Back => "is stopping because of a failure, and will restart",
                 ExitAction::Away(_) | ExitAction::Reset => "is stopping",
             };
             context.tell("server-leaving", server, what);
             task::spawn(async move {
                 leave(&context, &lease).await;
-                if let ExitAction::Away(after) = farewell {
+                if let ExitAction::Away(after) = action {
                     context.ports.guard.leave(after);
                     context.left.send_replace(true);
                 } else {
@@ -454,7 +454,7 @@ async fn wait_until_down(context: &Context, servers: &BTreeSet<ServerName>) {
             }
         }
     };
-    let _ = tokio::time::timeout(LAST_TO_LEAVE, all_gone).await;
+    let _ = tokio::time::timeout(PEER_STOP_TIMEOUT, all_gone).await;
 }
 
 /// R22: in a two-node cluster, waits until the leader is the only voter, so that it continues without the
@@ -478,15 +478,15 @@ async fn transfer_leadership(context: &Arc<Context>) {
     let up = |server: &ServerName| {
         context.state().presence(server).is_some_and(|p| p.up && p.mode == ServerMode::Active)
     };
-    let mut heirs: Vec<_> = raft
+    let mut successors: Vec<_> = raft
         .members()
         .into_iter()
         .filter(|(id, member, votes)| *votes && *id != context.options.raft_id && up(&member.server))
         .map(|(id, ..)| (raft.lag(id).unwrap_or(u64::MAX), id))
         .collect();
-    heirs.sort();
-    let Some((_, heir)) = heirs.first() else { return };
-    if let Err(error) = raft.transfer_leadership(*heir).await {
+    successors.sort();
+    let Some((_, successor)) = successors.first() else { return };
+    if let Err(error) = raft.transfer_leadership(*successor).await {
         tracing::warn!(%error, "cannot transfer leadership; the others will hold an election");
         return;
     }

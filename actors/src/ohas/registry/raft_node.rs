@@ -201,8 +201,8 @@ impl RaftNode {
 
     /// Enables or disables the leader's heartbeats. A leader that hears too few voters goes quiet: over a
     /// one-way link, its heartbeats would prevent an election until their leases expire.
-    pub fn speak(&self, speak: bool) {
-        self.raft.runtime_config().heartbeat(speak);
+    pub fn speak(&self, enabled: bool) {
+        self.raft.runtime_config().heartbeat(enabled);
     }
 
     /// R2a: the time since this server may last have acknowledged a leader of an earlier term. `None` unless

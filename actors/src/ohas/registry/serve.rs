@@ -19,7 +19,7 @@ use super::{
 use crate::ports::{PeerError, PeerMethod};
 
 /// How long a forwarded proposal may take.
-const LIMIT: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     serde_json::from_slice(body).map_err(|error| PeerError::Refused(error.to_string()))
@@ -91,7 +91,7 @@ impl RaftNode {
                 self.gate.on_leadership_transfer();
                 self.admit(RaftCallKind::Vote, from, raft.handle_transfer_leader(body)).await
             }
-            PeerMethod::Propose => encode(&self.serve(decode(body)?, LIMIT).await),
+            PeerMethod::Propose => encode(&self.serve(decode(body)?, PROPOSAL_TIMEOUT).await),
         }
     }
 

@@ -63,9 +63,9 @@ impl Actor for ArbiterActor {
         let renewed = renewed_lately(lease_end, now, &context.present_timing());
         let input =
             Input { me: context.me(), voters: &voters, view: &view, lease_end, renewed, now, tie_break };
-        let (verdict, deaf) = (decide(&input), is_deaf(&input));
-        if std::mem::replace(&mut state.heartbeats_blocked, deaf) != deaf {
-            report_heartbeats_blocked(context, deaf);
+        let (verdict, heartbeats_blocked) = (decide(&input), is_deaf(&input));
+        if std::mem::replace(&mut state.heartbeats_blocked, heartbeats_blocked) != heartbeats_blocked {
+            report_heartbeats_blocked(context, heartbeats_blocked);
         }
         let still = keeps_still(&input);
         context.still.store(still, Ordering::Relaxed);
@@ -96,9 +96,9 @@ impl Actor for ArbiterActor {
 }
 
 /// Reports that heartbeats are blocked while RPCs still renew the lease, and the end of that.
-fn report_heartbeats_blocked(context: &Context, deaf: bool) {
+fn report_heartbeats_blocked(context: &Context, blocked: bool) {
     let (me, port) = (context.me(), context.config().settings.heartbeat_port);
-    let (kind, text) = if deaf {
+    let (kind, text) = if blocked {
         let text = format!(
             "TSK-1791: {me} receives RPCs but no heartbeats: check whether a firewall blocks UDP port {port} here or on all other servers. The lease is renewed by RPC"
         );

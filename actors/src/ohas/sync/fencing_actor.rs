@@ -85,7 +85,7 @@ impl Drop for Task {
 }
 
 /// Grace period beyond a device's timeout, so that it can report the timeout itself.
-const SLACK: Duration = Duration::from_secs(1);
+const DEVICE_TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 /// Delay before a proposal with an unknown outcome is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Retry interval for unfencing.
@@ -383,7 +383,7 @@ async fn run_action(
         (FenceKind::Watchdog, FenceAction::Monitor) => check_watchdog_armed(context, target),
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
         _ => {
-            let limit = config.timeout + SLACK;
+            let limit = config.timeout + DEVICE_TIMEOUT_GRACE;
             let attempt = FenceAttempt { device: device.clone(), config, action, target: target.clone() };
             let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&attempt)).await;
             outcome.unwrap_or_else(|_| Err(format!("{device} did not answer within {limit:?}")))
@@ -468,8 +468,8 @@ pub async fn fence_now(
     if levels.is_empty() {
         return Err(FenceTieBreakError::NoProof.to_string());
     }
-    let lighter = gives_way(&registry, context.me(), server);
-    let mut attempt = FencingAttempt::new(&settings.value, &levels, lighter);
+    let applies_delay = gives_way(&registry, context.me(), server);
+    let mut attempt = FencingAttempt::new(&settings.value, &levels, applies_delay);
     let mut errors = Vec::new();
     loop {
         match attempt.step() {

@@ -79,8 +79,8 @@ impl Actor for GossipActor {
         let mut config = Config::new_lan(NonZeroU32::new(servers).unwrap_or(NonZeroU32::MIN));
         config.probe_period = timing.detect.max(Duration::from_millis(200));
         config.probe_rtt = config.probe_period / 3;
-        if let Some(rumours) = &mut config.periodic_gossip {
-            rumours.frequency = config.probe_period / 2;
+        if let Some(gossip) = &mut config.periodic_gossip {
+            gossip.frequency = config.probe_period / 2;
         }
         config.suspect_to_down_after = timing.detect * 2;
         config.remove_down_after = Some(Duration::from_secs(60));

@@ -127,9 +127,9 @@ pub struct State {
 }
 
 /// Maximum rounds in flight, so that a slow one does not block the next.
-const ROUNDS: usize = 4;
+const MAX_ROUNDS_IN_FLIGHT: usize = 4;
 /// Maximum lease RPCs in flight to one leader.
-const CALLS: usize = 4;
+const MAX_CALLS_IN_FLIGHT: usize = 4;
 
 impl Actor for LeaseActor {
     type Msg = LeaseMsg;
@@ -149,7 +149,7 @@ impl Actor for LeaseActor {
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || LeaseMsg::Registry),
             TaskGuard::changes(context.applied.subscribe(), me.clone(), || LeaseMsg::Applied),
         ];
-        let rounds = Arc::new(tokio::sync::Semaphore::new(ROUNDS));
+        let rounds = Arc::new(tokio::sync::Semaphore::new(MAX_ROUNDS_IN_FLIGHT));
         let grantor = Grantor::new(timing.clone());
         let detect_controller = DetectController::new(context.ports.clock.now());
         let mut state = State {
@@ -421,7 +421,7 @@ impl State {
             return;
         }
         if self.rpc_permits.0 != leader {
-            self.rpc_permits = (leader, Arc::new(tokio::sync::Semaphore::new(CALLS)));
+            self.rpc_permits = (leader, Arc::new(tokio::sync::Semaphore::new(MAX_CALLS_IN_FLIGHT)));
         }
         let Ok(permit) = self.rpc_permits.1.clone().try_acquire_owned() else { return };
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);

@@ -111,7 +111,7 @@ async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<
 }
 
 /// Timeout for the lease actor's reply.
-const LIMIT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Decodes a lease RPC; `None` for anything else, such as a proposal.
 pub fn read(method: PeerMethod, body: &[u8]) -> Option<LeaseRpc> {
@@ -135,7 +135,7 @@ pub async fn answer(
 ) -> Result<Bytes, PeerError> {
     let refused = |why: &str| PeerError::Refused(why.to_owned());
     let actor = lease.get().ok_or_else(|| refused("this server grants no leases"))?;
-    let asked = actor.call(|reply| LeaseMsg::Call(server, request, reply), Some(LIMIT)).await;
+    let asked = actor.call(|reply| LeaseMsg::Call(server, request, reply), Some(REPLY_TIMEOUT)).await;
     let grant = match asked {
         Ok(CallResult::Success(grant)) => grant,
         _ => None,

@@ -180,8 +180,8 @@ impl State {
                 Some(grant) => LinkMessage::Renewed { seq, echo, standing: log_position, grant },
                 None => {
                     // On a one-way path the request would be granted and the grant lost.
-                    let asks = self.carries_grants.unwrap_or(self.link.is_heard());
-                    let ask = self.links.request_for(&self.key.0).filter(|_| asks);
+                    let may_request = self.carries_grants.unwrap_or(self.link.is_heard());
+                    let ask = self.links.request_for(&self.key.0).filter(|_| may_request);
                     LinkMessage::Beat { seq, echo, ask, standing: log_position }
                 }
             }

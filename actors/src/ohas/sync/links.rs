@@ -260,11 +260,11 @@ impl Links {
 
     /// Ticks every path that is due. `ask` is the lease request for the leader.
     pub fn beat_all(&self, ask: Option<(ServerName, Request)>) {
-        let carries = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.last_grant(to)?.over)));
+        let lease_path = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.last_grant(to)?.over)));
         *self.pending_request.lock().unwrap_or_else(PoisonError::into_inner) = ask;
         let now = self.ticks.fetch_add(1, Ordering::Relaxed) + 1;
         for (key, path) in &*self.slots() {
-            if path.idle_until <= now || carries.as_ref() == Some(key) {
+            if path.idle_until <= now || lease_path.as_ref() == Some(key) {
                 path.slot.cast(LinkMsg::Tick(now));
             }
         }

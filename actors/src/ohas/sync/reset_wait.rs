@@ -15,7 +15,7 @@ use crate::{context::Context, supervise::Slot};
 /// Polling interval while the lease actor has not yet seen the fencing request.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The lease actor answers at once unless it is restarting.
-const ANSWER: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns once nothing can still run on `target`. Call it while the registry withholds the target's lease.
 ///
@@ -53,7 +53,7 @@ pub(super) fn check_watchdog_armed(context: &Context, target: &ServerName) -> Re
 async fn withheld_until(lease: &Slot<LeaseMsg>, target: &ServerName) -> Option<Timestamp> {
     let lease = lease.get()?;
     let ask = |answer| LeaseMsg::Withheld(target.clone(), answer);
-    match lease.call(ask, Some(ANSWER)).await {
+    match lease.call(ask, Some(REPLY_TIMEOUT)).await {
         Ok(ractor::rpc::CallResult::Success(until)) => until,
         _ => None,
     }

@@ -16,7 +16,7 @@ use super::vote_actor::VoteMsg;
 use crate::{context::Context, ohas::registry::register, ports::RegisterError, task};
 
 /// Maximum retry delay.
-const LONGEST: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Retries until there is an answer, then caches it: only this server could later make the record name it.
 pub struct StartupRecord {
@@ -64,7 +64,8 @@ impl StartupRecord {
             _ if self.answer.is_some() => {} // superseded
             Ok(record) => self.answer = Some(record),
             Err(_) => {
-                self.backoff = (self.backoff * 2).clamp(context.timing().beat.min(LONGEST), LONGEST);
+                self.backoff =
+                    (self.backoff * 2).clamp(context.timing().beat.min(MAX_RETRY_DELAY), MAX_RETRY_DELAY);
                 self.retry_at = context.ports.clock.now() + self.backoff;
             }
         }

@@ -31,7 +31,7 @@ pub struct State {
 }
 
 /// Consecutive failures before a warning; a single one may be transient.
-const FAILURES: u32 = 2;
+const FAILURES_BEFORE_WARNING: u32 = 2;
 
 impl Actor for TieBreakWatchActor {
     type Msg = WatchMsg;
@@ -97,7 +97,7 @@ impl State {
             }
             Err(error) => {
                 self.failures += 1;
-                if self.failures < FAILURES {
+                if self.failures < FAILURES_BEFORE_WARNING {
                     return;
                 }
                 let problem = error.to_string();

@@ -31,7 +31,7 @@ pub struct State {
 }
 
 /// Attempts per candidate before the next one is tried.
-const TRIES: usize = 3;
+const ATTEMPTS_PER_CANDIDATE: usize = 3;
 
 impl Actor for HandoverActor {
     type Msg = CheckLeadership;
@@ -62,8 +62,12 @@ impl Actor for HandoverActor {
             state.tries = 0;
             return Ok(());
         };
-        let heirs = successors(&state.context, &raft);
-        let Some((heir, name)) = heirs.get(state.tries / TRIES % heirs.len().max(1)) else { return Ok(()) };
+        let candidates = successors(&state.context, &raft);
+        let Some((successor, name)) =
+            candidates.get(state.tries / ATTEMPTS_PER_CANDIDATE % candidates.len().max(1))
+        else {
+            return Ok(());
+        };
         if state.tries == 0 {
             let object = format!("server/{}", state.context.me());
             state.context.tell(
@@ -73,7 +77,7 @@ impl Actor for HandoverActor {
             );
         }
         state.tries += 1;
-        if let Err(error) = raft.transfer_leadership(*heir).await {
+        if let Err(error) = raft.transfer_leadership(*successor).await {
             tracing::debug!(%error, "leadership transfer failed; retrying");
         }
         Ok(())

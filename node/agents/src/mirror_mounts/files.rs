@@ -19,18 +19,18 @@ use tasuki_volume::device::isolated::run_isolated;
 use tokio::{process::Command, task::spawn_blocking, time::timeout};
 
 /// Overall timeout.
-const LIMIT: Duration = Duration::from_secs(60);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for syncing a mounted file system, which may wait for the other replica.
-const SYNC: Duration = Duration::from_secs(5);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum blocks looked up; more are sampled at equal intervals.
-const BLOCKS: u64 = 2000;
+const MAX_BLOCKS: u64 = 2000;
 /// Maximum bytes read to skip empty blocks.
-const READ: u64 = 1 << 30;
+const MAX_READ_BYTES: u64 = 1 << 30;
 /// Maximum files listed.
-const FILES: usize = 1000;
+const MAX_FILES: usize = 1000;
 /// The journal's inode, and the first inode that is not reserved.
-const JOURNAL: u64 = 8;
-const FIRST: u64 = 11;
+const JOURNAL_INODE: u64 = 8;
+const FIRST_UNRESERVED_INODE: u64 = 11;
 /// Numbers the metadata images, one per lookup.
 static LOOKS: AtomicU64 = AtomicU64::new(0);
 
@@ -44,10 +44,13 @@ impl FileFinder for ExtFiles {
             let note = format!("files can be listed on ext2, ext3 and ext4, not on {}", search.filesystem);
             return FilesFound { note, ..FilesFound::default() };
         }
-        let result = timeout(LIMIT, find_files(&search, scratch)).await;
-        result.unwrap_or_else(|_| Err(format!("the files were not found within {LIMIT:?}"))).unwrap_or_else(
-            |note| FilesFound { note: format!("the files are not known: {note}"), ..FilesFound::default() },
-        )
+        let result = timeout(SEARCH_TIMEOUT, find_files(&search, scratch)).await;
+        result
+            .unwrap_or_else(|_| Err(format!("the files were not found within {SEARCH_TIMEOUT:?}")))
+            .unwrap_or_else(|note| FilesFound {
+                note: format!("the files are not known: {note}"),
+                ..FilesFound::default()
+            })
     }
 }
 
@@ -69,7 +72,7 @@ async fn find_files(search: &FileSearch, scratch: &Path) -> Result<FilesFound, S
             })
         });
         // If the sync fails, only the newest files are missing.
-        let _or_not = timeout(SYNC, synced).await;
+        let _or_not = timeout(SYNC_TIMEOUT, synced).await;
     }
     let number = LOOKS.fetch_add(1, Ordering::Relaxed);
     let tables = Tables(scratch.join(format!("looking-{}-{number}.img", std::process::id())));
@@ -94,8 +97,8 @@ async fn find_files(search: &FileSearch, scratch: &Path) -> Result<FilesFound, S
     let answer = debugfs(&tables.0, &format!("icheck {}", block_numbers.join(" "))).await?;
     let inodes = parse_inodes(&answer);
     let files: BTreeSet<u64> =
-        inodes.iter().copied().filter(|inode| *inode == 2 || *inode >= FIRST).collect();
-    let block_numbers: Vec<String> = files.iter().take(FILES).map(u64::to_string).collect();
+        inodes.iter().copied().filter(|inode| *inode == 2 || *inode >= FIRST_UNRESERVED_INODE).collect();
+    let block_numbers: Vec<String> = files.iter().take(MAX_FILES).map(u64::to_string).collect();
     let names = if block_numbers.is_empty() {
         String::new()
     } else {
@@ -105,10 +108,10 @@ async fn find_files(search: &FileSearch, scratch: &Path) -> Result<FilesFound, S
     if every > 1 {
         notes.push(format!("one block in {every} was sampled"));
     }
-    if files.len() > FILES {
+    if files.len() > MAX_FILES {
         notes.push(format!("{} files in all", files.len()));
     }
-    if inodes.contains(&JOURNAL) {
+    if inodes.contains(&JOURNAL_INODE) {
         notes.push("the journal of the file system too".to_owned());
     }
     Ok(FilesFound { files: parse_names(&names), note: notes.join("; ") })
@@ -121,10 +124,10 @@ fn blocks_of(ranges: &[(u64, u64)], size: u64, is_filled: impl FnMut(&u64) -> bo
     let all = runs.clone().map(|(first, end)| end - first).sum::<u64>();
     let blocks = runs.flat_map(|(first, end)| first..end);
     let thinned = |blocks: &mut dyn Iterator<Item = u64>, all: u64| {
-        let every = all.div_ceil(BLOCKS).max(1);
+        let every = all.div_ceil(MAX_BLOCKS).max(1);
         (blocks.step_by(usize::try_from(every).unwrap_or(usize::MAX)).collect(), every)
     };
-    if all <= BLOCKS || all.saturating_mul(size) > READ {
+    if all <= MAX_BLOCKS || all.saturating_mul(size) > MAX_READ_BYTES {
         return thinned(&mut { blocks }, all);
     }
     let filled: Vec<u64> = blocks.filter(is_filled).collect();
@@ -186,7 +189,7 @@ mod tests {
         assert_eq!(blocks_of(&[(0, 8192), (40960, 1)], 4096, all), (vec![0, 1, 10], 1));
         for length in [1 << 28, 1 << 31] {
             let (blocks, every) = blocks_of(&[(0, length)], 4096, all);
-            assert!(blocks.len() as u64 <= BLOCKS && every > 1 && blocks[1] == every, "{every}");
+            assert!(blocks.len() as u64 <= MAX_BLOCKS && every > 1 && blocks[1] == every, "{every}");
         }
         let few = |block: &u64| block % 1000 == 7;
         assert_eq!(blocks_of(&[(0, 10_000 * 4096)], 4096, few), ((7..10_000).step_by(1000).collect(), 1));

@@ -14,7 +14,7 @@ use tasuki_storage::volume::{Area, Content};
 use tokio::process::Command;
 
 /// Maximum characters of a program's output that are shown.
-const SHOWN: usize = 600;
+const MAX_OUTPUT_CHARS: usize = 600;
 
 /// The recognised content of a device or file; `None` also for a missing file. It only reads, even if another
 /// process has the device open.
@@ -146,6 +146,6 @@ async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, S
     text.push_str(&String::from_utf8_lossy(&output.stderr));
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let text = lines.join("; ");
-    let from = text.char_indices().rev().nth(SHOWN).map_or(0, |(at, _)| at);
+    let from = text.char_indices().rev().nth(MAX_OUTPUT_CHARS).map_or(0, |(at, _)| at);
     Ok((output.status.code().unwrap_or(-1), text[from..].to_owned()))
 }

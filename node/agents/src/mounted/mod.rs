@@ -26,9 +26,9 @@ use tokio::{
 use self::{mounts::UnmountResult, users::User};
 
 /// Retry interval for a busy unmount.
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+const UNMOUNT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A signalled process is killed after this, or after half of the timeout if that is shorter.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+const KILL_GRACE: Duration = Duration::from_secs(5);
 /// An attempt to unmount that had less time than this says nothing about the disk.
 const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 
@@ -97,7 +97,7 @@ impl Mounts {
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let limit = until.saturating_duration_since(Instant::now());
-        let grace_period = (limit / 2).min(LEAVE_WITHIN);
+        let grace_period = (limit / 2).min(KILL_GRACE);
         let mut signalled_at: Option<Instant> = None;
         loop {
             let (from, at) = (device.to_owned(), mount.to_owned());
@@ -114,7 +114,7 @@ impl Mounts {
             };
             match tried.map_err(|error| failed("TSK-1814", error.to_string()))? {
                 UnmountResult::No => return Ok(()),
-                UnmountResult::InUse if Instant::now() + TRY_AGAIN < until => {
+                UnmountResult::InUse if Instant::now() + UNMOUNT_RETRY_INTERVAL < until => {
                     let kill =
                         signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
                     if signalled_at.is_none() || kill {
@@ -126,7 +126,7 @@ impl Mounts {
                         those.iter().for_each(|user| if kill { user.kill() } else { user.terminate(mount) });
                     }
                     signalled_at.get_or_insert_with(Instant::now);
-                    tokio::time::sleep(TRY_AGAIN).await;
+                    tokio::time::sleep(UNMOUNT_RETRY_INTERVAL).await;
                 }
                 UnmountResult::InUse => {
                     let users: Vec<String> = mount_users(mount).await.iter().map(User::to_string).collect();

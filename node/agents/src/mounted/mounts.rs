@@ -39,7 +39,8 @@ const FLAGS: [(&str, MsFlags); 12] = [
 ];
 
 /// Options that are the default.
-const USUAL: [&str; 9] = ["defaults", "rw", "suid", "dev", "exec", "async", "atime", "diratime", "nomand"];
+const DEFAULT_OPTIONS: [&str; 9] =
+    ["defaults", "rw", "suid", "dev", "exec", "async", "atime", "diratime", "nomand"];
 
 fn parse_options(options: &[String]) -> (MsFlags, String) {
     let mut flags = MsFlags::empty();
@@ -47,7 +48,7 @@ fn parse_options(options: &[String]) -> (MsFlags, String) {
     for option in options {
         match FLAGS.iter().find(|(name, _)| name == option) {
             Some((_, flag)) => flags |= *flag,
-            None if USUAL.contains(&option.as_str()) => {}
+            None if DEFAULT_OPTIONS.contains(&option.as_str()) => {}
             None => data.push(option.as_str()),
         }
     }

@@ -131,7 +131,7 @@ fn attribute(mut attributes: &str, wanted: &str) -> Option<String> {
 
 fn unescape(text: &str) -> String {
     let signs = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-    signs.iter().fold(text.to_owned(), |text, (written, meant)| text.replace(written, meant))
+    signs.iter().fold(text.to_owned(), |text, (written, decoded)| text.replace(written, decoded))
 }
 
 #[cfg(test)]

@@ -31,13 +31,13 @@ use self::metadata::{Metadata, Parameter};
 
 /// Size limit of an agent's output, and the timeout of a query.
 pub(super) const MAX_OUTPUT: usize = 1 << 20;
-const WITHIN: Duration = Duration::from_secs(4);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// The variable that names the agents' state directory.
-const NOTES: &str = "HA_RSCTMP";
+const STATE_DIR_VARIABLE: &str = "HA_RSCTMP";
 /// The world-accessible state directory of the `resource-agents` package.
-const OPEN: &str = "/run/resource-agents";
+const SHARED_STATE_DIR: &str = "/run/resource-agents";
 /// The file that records the boot id of a state directory.
-const MARK: &str = ".boot";
+const BOOT_ID_FILE: &str = ".boot";
 
 /// The agents' state directory, and the directory of the cluster command shims.
 #[derive(Clone, Debug)]
@@ -52,16 +52,21 @@ impl AgentDirs {
         let (own, commands) = (layout.run_dir().join("agents"), layout.run_dir().join("agents-commands"));
         // Some agents leave files there for programs of other users. An existing directory stays in use,
         // because running resources know it.
-        let stays =
-            own.join(MARK).exists() || is_world_traversable(layout.run_dir()) || !Path::new(OPEN).is_dir();
-        let dir = if stays { own } else { Path::new(OPEN).join(format!("tasuki-{}", layout.instance())) };
+        let use_own = own.join(BOOT_ID_FILE).exists()
+            || is_world_traversable(layout.run_dir())
+            || !Path::new(SHARED_STATE_DIR).is_dir();
+        let dir = if use_own {
+            own
+        } else {
+            Path::new(SHARED_STATE_DIR).join(format!("tasuki-{}", layout.instance()))
+        };
         Self { dir, shim_dir: commands, data: layout.data_dir().to_owned() }
     }
 
     /// Creates the state directory, clearing any state of an earlier boot.
     pub(super) fn init(&self, boot: &BootId) -> io::Result<()> {
         self.link_shims()?;
-        let mark = self.dir.join(MARK);
+        let mark = self.dir.join(BOOT_ID_FILE);
         if fs::read_to_string(&mark).is_ok_and(|of| of == boot.as_str()) {
             return Ok(());
         }
@@ -95,7 +100,7 @@ impl AgentDirs {
         if !environment.contains_key("OCF_ROOT") {
             return;
         }
-        environment.insert(NOTES.to_owned(), self.dir.display().to_string());
+        environment.insert(STATE_DIR_VARIABLE.to_owned(), self.dir.display().to_string());
         if environment.contains_key("OCF_RESKEY_CRM_meta_promotable") {
             let (commands, path) =
                 (self.shim_dir.display(), environment.get("PATH").cloned().unwrap_or_default());
@@ -117,7 +122,7 @@ fn is_world_traversable(dir: &Path) -> bool {
 /// Runs the agent action in `programs`: its check command, or else its start command.
 pub(super) async fn run_action(programs: &ExecConfig, base: &Path) -> Result<CheckOutput, ExecError> {
     let command = programs.check.as_ref().map(|check| (&check.command, check.timeout));
-    let (command, limit) = command.unwrap_or((&programs.start, WITHIN));
+    let (command, limit) = command.unwrap_or((&programs.start, QUERY_TIMEOUT));
     run_check(check_program(command, limit, &programs.environment), base, ()).await
 }
 
@@ -157,17 +162,18 @@ impl OcfAgents {
         let mut environment = programs.map(|programs| programs.environment.clone()).unwrap_or_default();
         self.dirs.add_to_environment(&mut environment);
         let command = [agent.program(), "meta-data".to_owned()];
-        let (code, output) = read_all(check_program(&command, WITHIN, &environment), &self.base, MAX_OUTPUT)
-            .await
-            .map_err(|error| match error {
-                ExecError::Missing { path } => silence(format!(
-                    "there is no agent {} on this server; install the package that has it, such as \
+        let (code, output) =
+            read_all(check_program(&command, QUERY_TIMEOUT, &environment), &self.base, MAX_OUTPUT)
+                .await
+                .map_err(|error| match error {
+                    ExecError::Missing { path } => silence(format!(
+                        "there is no agent {} on this server; install the package that has it, such as \
                      resource-agents",
-                    path.display()
-                )),
-                ExecError::Timeout { .. } => MetadataError { why: error.to_string(), timed_out: true },
-                other => silence(other.to_string()),
-            })?;
+                        path.display()
+                    )),
+                    ExecError::Timeout { .. } => MetadataError { why: error.to_string(), timed_out: true },
+                    other => silence(other.to_string()),
+                })?;
         let program = agent.program();
         let nothing = || silence(format!("{program} printed no valid metadata (exit code {code})"));
         metadata::read(&output).ok_or_else(nothing)
@@ -178,7 +184,7 @@ impl OcfAgents {
         let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
         self.dirs.add_to_environment(&mut programs.environment);
         let check = programs.check?;
-        let program = check_program(&check.command, check.timeout.min(WITHIN), &programs.environment);
+        let program = check_program(&check.command, check.timeout.min(QUERY_TIMEOUT), &programs.environment);
         match read_all(program, &self.base, MAX_OUTPUT).await {
             // A busy machine is no reason to refuse a configuration.
             Err(ExecError::Timeout { .. }) => None,

@@ -33,13 +33,13 @@ const SIGNALS: [&str; 2] = [
 
 /// How long to retry while systemd does not respond, as during a re-exec.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Polling interval, in case a signal is lost.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of units searched for one that starts the given unit.
-const MOST_STARTERS: usize = 200;
+const MAX_UNITS_SEARCHED: usize = 200;
 /// The properties that list the units that start a unit.
-const STARTERS: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+const STARTED_BY_PROPERTIES: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
 
 /// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,12 +148,13 @@ impl Bus {
         let mut found = Vec::new();
         while let Some(name) = next.pop_front() {
             let mut common = self.properties(&self.path(&name).await?, UNIT).await?;
-            let by: Vec<String> = STARTERS.iter().flat_map(|of| common.get::<Vec<_>>(of)).collect();
+            let by: Vec<String> =
+                STARTED_BY_PROPERTIES.iter().flat_map(|of| common.get::<Vec<_>>(of)).collect();
             if by.iter().any(|one| one.ends_with(".target")) {
                 found.push(name);
             }
             for one in by.into_iter().filter(|one| !one.ends_with(".target")) {
-                if seen.len() < MOST_STARTERS && seen.insert(one.clone()) {
+                if seen.len() < MAX_UNITS_SEARCHED && seen.insert(one.clone()) {
                     next.push_back(one);
                 }
             }
@@ -212,7 +213,7 @@ impl Bus {
                 return result;
             }
             if !self.has_job(unit).await? {
-                return Ok(UNSEEN.to_owned());
+                return Ok(RESULT_UNSEEN.to_owned());
             }
         }
     }
@@ -230,7 +231,7 @@ impl Bus {
             if let Ok(how) = self.wait_for_exit_once(unit).await {
                 return how;
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -254,7 +255,7 @@ impl Bus {
 }
 
 /// The result of a job whose completion signal was missed.
-const UNSEEN: &str = "unseen";
+const RESULT_UNSEEN: &str = "unseen";
 
 fn manager_method(member: &str) -> Method<'_> {
     Method { destination: SYSTEMD, path: ROOT, interface: MANAGER, member }
@@ -279,7 +280,7 @@ impl Retrier {
         if now >= ends {
             return Some(outcome);
         }
-        sleep(AGAIN_AFTER).await;
+        sleep(RETRY_INTERVAL).await;
         self.last_attempt = Some(Instant::now());
         None
     }

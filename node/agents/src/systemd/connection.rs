@@ -11,7 +11,7 @@ use zbus::{
 };
 
 /// Signal backlog per subscriber; a slower one misses the oldest.
-const KEPT: usize = 256;
+const SIGNAL_BACKLOG: usize = 256;
 
 /// Why a call to systemd failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +79,7 @@ impl Connection {
         let at_socket = |error| BusError::NoAnswer(format!("{}: {error}", socket.display()));
         let bus = timeout(answers_within, opening).await.map_err(late)?.map_err(at_socket)?;
         let mut arriving = MessageStream::from(&bus);
-        let (tx, _) = broadcast::channel(KEPT);
+        let (tx, _) = broadcast::channel(SIGNAL_BACKLOG);
         let signals = tx.downgrade();
         // A full zbus queue blocks all reading, replies included. So only this task has a queue, and it waits
         // for nothing else.

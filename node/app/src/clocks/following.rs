@@ -19,19 +19,19 @@ use super::{
 };
 
 /// Enables slewing. Set in `/etc/default/tasuki`, for example.
-const VARIABLE: &str = "TASUKI_CLOCK";
+const ENABLE_VARIABLE: &str = "TASUKI_CLOCK";
 /// The interval between measurements.
-const EVERY: Duration = Duration::from_secs(16);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(16);
 
 /// Whether slewing is enabled for this process. It is off by default.
 ///
 /// # Errors
 /// When the variable has an invalid value.
 pub fn is_asked_for() -> Result<bool, String> {
-    match env::var(VARIABLE) {
+    match env::var(ENABLE_VARIABLE) {
         Ok(text) => parse(&text),
         Err(env::VarError::NotPresent) => Ok(false),
-        Err(error) => Err(format!("{VARIABLE}: {error}")),
+        Err(error) => Err(format!("{ENABLE_VARIABLE}: {error}")),
     }
 }
 
@@ -40,7 +40,7 @@ fn parse(text: &str) -> Result<bool, String> {
         "" | "off" => Ok(false),
         "follow" => Ok(true),
         other => Err(format!(
-            "{VARIABLE}: invalid value {other:?}; write `follow` to slew this server's clock towards another server's while no time service runs, or `off`"
+            "{ENABLE_VARIABLE}: invalid value {other:?}; write `follow` to slew this server's clock towards another server's while no time service runs, or `off`"
         )),
     }
 }
@@ -83,7 +83,7 @@ impl ClockSyncTask {
             }
             self.log_status(&state);
             self.state_tx.send_replace(state);
-            sleep(EVERY).await;
+            sleep(SAMPLE_INTERVAL).await;
         }
     }
 

@@ -14,9 +14,9 @@ use tasuki_core::{
 use crate::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::diff_configs};
 
 /// The number of diff lines in an error; `tasuki config diff` shows all.
-const MOST_LINES: usize = 40;
+const MAX_DIFF_LINES: usize = 40;
 /// The same limit in bytes, because errors are sent in gRPC headers.
-const MOST_BYTES: usize = 2000;
+const MAX_DIFF_BYTES: usize = 2000;
 
 const REGENERATED_HEADER: &str =
     "# Written anew by Tasuki: a command has changed more than it could change in the file that was here.";
@@ -43,8 +43,8 @@ impl ConfigSource<'_> {
         // Members below this feature level would drop the setting.
         config.settings.timing.automatic &= state.level() >= Level::KNOB || state.is_soon_at(Level::KNOB);
         match (self, text) {
-            (Self::Again(_, wishes), text) => {
-                Command::Restore { config, text: text.unwrap_or_default(), wishes: wishes.clone() }
+            (Self::Again(_, desired_state), text) => {
+                Command::Restore { config, text: text.unwrap_or_default(), wishes: desired_state.clone() }
             }
             (Self::Without(server), text) => Command::RemoveServer { server: server.clone(), config, text },
             (_, Some(text)) => Command::PushConfig { config, text },
@@ -173,7 +173,7 @@ fn drops_comment(base: &str, now: &str, mine: &str) -> bool {
 fn truncate_diff(diff: &str) -> String {
     let mut shown = String::new();
     for (number, line) in diff.lines().enumerate() {
-        if number == MOST_LINES || shown.len() + line.len() > MOST_BYTES {
+        if number == MAX_DIFF_LINES || shown.len() + line.len() > MAX_DIFF_BYTES {
             return shown + "… (`tasuki config diff` shows the rest)";
         }
         shown += line;

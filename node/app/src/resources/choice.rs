@@ -87,11 +87,11 @@ pub fn to_start(
         let idle: Vec<&Unit> = units.iter().filter(|unit| unit.startable()).collect();
         // An instance that is stopping cannot start yet. Select it, so that the registry gives the reason.
         let busy = units.iter().find(|unit| unit.releasing);
-        let meant: Vec<&Unit> = if idle.is_empty() { busy.into_iter().collect() } else { idle };
-        if meant.is_empty() {
+        let selected: Vec<&Unit> = if idle.is_empty() { busy.into_iter().collect() } else { idle };
+        if selected.is_empty() {
             return Err(ResourceError::NothingToStart(resource.clone()).into());
         }
-        return Ok(meant.into_iter().map(|unit| unit.to_chosen(None)).collect());
+        return Ok(selected.into_iter().map(|unit| unit.to_chosen(None)).collect());
     };
     refuse_second_instance(units, None, on)?;
     let belongs = units.iter().find(|unit| unit.is_on(on));
@@ -119,12 +119,12 @@ pub fn to_stop(
         return Err(ResourceError::NotOn { resource: resource.clone(), server: server.clone() }.into());
     }
     let wanted = |unit: &&Unit| unit.target == Target::Online || unit.owner.is_some();
-    let meant: Vec<ChosenInstance> =
+    let selected: Vec<ChosenInstance> =
         there.into_iter().filter(wanted).map(|unit| unit.to_chosen(None)).collect();
-    if meant.is_empty() {
+    if selected.is_empty() {
         return Err(ResourceError::NothingToStop(resource.clone()).into());
     }
-    Ok(meant)
+    Ok(selected)
 }
 
 /// The running instance, or the one that runs on `from`.

@@ -15,7 +15,7 @@ use crate::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Sec
 /// The default number of lines.
 pub const LINES_SHOWN: usize = 100;
 /// Keeps a reply within the gRPC message size limit.
-const MOST_BYTES: usize = 2 << 20;
+const MAX_REPLY_BYTES: usize = 2 << 20;
 
 /// A resource's output, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +152,7 @@ impl ResourceOutput {
         let mut bytes = 0;
         let fitting = self.lines.iter().rev().take_while(|line| {
             bytes += line.text.len() + line.server.as_str().len() + line.unit.as_str().len() + 32;
-            bytes <= MOST_BYTES
+            bytes <= MAX_REPLY_BYTES
         });
         let cut = self.lines.len() - fitting.count();
         if cut > 0 {
@@ -180,7 +180,7 @@ mod tests {
         let all = ResourceOutput { lines: (0..10).map(|at| line(at, "x")).collect(), notes: Vec::new() };
         let last = all.clone().truncated(3);
         assert_eq!((last.lines[0].at, last.lines.len(), last.notes.len()), (WallTime(7), 3, 0));
-        let long = "x".repeat(MOST_BYTES / 2);
+        let long = "x".repeat(MAX_REPLY_BYTES / 2);
         let all = ResourceOutput { lines: (0..5).map(|at| line(at, &long)).collect(), notes: Vec::new() };
         let last = all.truncated(5);
         assert_eq!((last.lines[0].at, last.lines.len()), (WallTime(4), 1));

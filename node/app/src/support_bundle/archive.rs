@@ -8,12 +8,12 @@ use flate2::{Compression, write::GzEncoder};
 use tasuki_core::time::WallTime;
 
 /// A file with more compressed content is split: `system.log`, `system.log.2`.
-const MOST_KEPT: usize = 16 << 20;
+const MAX_COMPRESSED_BYTES: usize = 16 << 20;
 /// Keeps a file's length within the header's size field.
-const MOST: u64 = 4 << 30;
-const BLOCK: usize = 512;
+const MAX_FILE_BYTES: u64 = 4 << 30;
+const BLOCK_SIZE: usize = 512;
 /// The size of the header's name field. A longer name goes in an entry before the header.
-const NAME: usize = 100;
+const NAME_FIELD_LEN: usize = 100;
 
 /// The file name of a support bundle.
 #[must_use]
@@ -54,7 +54,7 @@ fn new_encoder() -> GzEncoder<Vec<u8>> {
 impl<W: Write> Archive<W> {
     /// `at` is the modification time of all files.
     pub fn new(to: W, at: WallTime) -> Self {
-        Self { writer: to, mtime: at.0 / 1000, max_buffered: MOST_KEPT, open: None }
+        Self { writer: to, mtime: at.0 / 1000, max_buffered: MAX_COMPRESSED_BYTES, open: None }
     }
 
     pub fn writer(&mut self) -> &mut W {
@@ -74,7 +74,7 @@ impl<W: Write> Archive<W> {
                 OpenFile::new(name, 1)
             }
         };
-        if open.content.get_ref().len() > self.max_buffered || open.length > MOST {
+        if open.content.get_ref().len() > self.max_buffered || open.length > MAX_FILE_BYTES {
             let (name, next) = (open.name.clone(), open.part + 1);
             self.close(Some(open))?;
             open = OpenFile::new(name, next);
@@ -93,7 +93,7 @@ impl<W: Write> Archive<W> {
         let last = self.open.take();
         self.close(last)?;
         let mut end = new_encoder();
-        end.write_all(&[0; 2 * BLOCK])?;
+        end.write_all(&[0; 2 * BLOCK_SIZE])?;
         self.writer.write_all(&end.finish()?)?;
         self.writer.flush()?;
         Ok(self.writer)
@@ -105,7 +105,7 @@ impl<W: Write> Archive<W> {
             name = format!("{name}.{part}");
         }
         let mut head = new_encoder();
-        if name.len() > NAME {
+        if name.len() > NAME_FIELD_LEN {
             // The GNU long name extension, which is widely supported.
             head.write_all(&header("././@LongLink", b'L', name.len() as u64 + 1, self.mtime))?;
             head.write_all(name.as_bytes())?;
@@ -121,14 +121,14 @@ impl<W: Write> Archive<W> {
 
 /// Padding to the next block boundary.
 fn padding(length: u64) -> Vec<u8> {
-    let over = usize::try_from(length % BLOCK as u64).unwrap_or_default();
-    vec![0; (BLOCK - over) % BLOCK]
+    let over = usize::try_from(length % BLOCK_SIZE as u64).unwrap_or_default();
+    vec![0; (BLOCK_SIZE - over) % BLOCK_SIZE]
 }
 
-fn header(name: &str, kind: u8, length: u64, at: u64) -> [u8; BLOCK] {
-    let mut block = [0; BLOCK];
+fn header(name: &str, kind: u8, length: u64, at: u64) -> [u8; BLOCK_SIZE] {
+    let mut block = [0; BLOCK_SIZE];
     let mut put = |from: usize, text: &[u8]| block[from..from + text.len()].copy_from_slice(text);
-    put(0, &name.as_bytes()[..name.len().min(NAME)]);
+    put(0, &name.as_bytes()[..name.len().min(NAME_FIELD_LEN)]);
     put(100, b"0000600\0");
     put(108, b"0000000\0");
     put(116, b"0000000\0");

@@ -19,9 +19,9 @@ use super::FileChunk;
 use crate::{App, AppError, Caller, registry, replay, secrets, stale_reads::answered};
 
 /// The number of recent decision rounds to include.
-const DECISIONS: usize = 200;
+const MAX_DECISIONS: usize = 200;
 /// The number of recent output lines to include for each resource.
-const LINES: usize = 100_000;
+const MAX_OUTPUT_LINES: usize = 100_000;
 
 fn text_file(file: impl Into<String>, text: impl Into<Vec<u8>>) -> FileChunk {
     FileChunk { file: file.into(), data: text.into() }
@@ -77,7 +77,7 @@ impl App {
     async fn last_decisions(&self) -> Result<Vec<replay::Round>, AppError> {
         let dir: Option<PathBuf> = self.node.journal();
         match dir {
-            Some(dir) => replay::read_blocking(dir, move |dir| replay::list(dir, DECISIONS)).await,
+            Some(dir) => replay::read_blocking(dir, move |dir| replay::list(dir, MAX_DECISIONS)).await,
             None => Ok(Vec::new()),
         }
     }
@@ -95,7 +95,7 @@ impl App {
             let resources = resources.clone();
             async move {
                 let file = format!("resources/{unit}/{name}.log");
-                match resources.printed(&unit, &name, LINES, since).await {
+                match resources.printed(&unit, &name, MAX_OUTPUT_LINES, since).await {
                     Ok(lines) if lines.is_empty() => None,
                     Ok(lines) => {
                         let text: String = lines.iter().map(|(at, line)| format!("{at}  {line}\n")).collect();

@@ -27,9 +27,9 @@ impl Masking {
         if let Some(FileChunk { file, data: more }) = next {
             let mut data = held.map_or_else(Vec::new, |held| held.data);
             data.extend(more);
-            let sure = self.secrets.drain_redacted(&mut data, false);
-            if !sure.is_empty() {
-                out.push(FileChunk { file: file.clone(), data: sure });
+            let redacted = self.secrets.drain_redacted(&mut data, false);
+            if !redacted.is_empty() {
+                out.push(FileChunk { file: file.clone(), data: redacted });
             }
             self.pending = Some(FileChunk { file, data });
         }

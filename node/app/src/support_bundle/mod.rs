@@ -17,11 +17,11 @@ use super::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Sec
 /// The file that explains why a server's data is missing.
 pub const MISSING: &str = "missing.txt";
 /// The number of chunks buffered for the reader.
-const AHEAD: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 /// The maximum chunk size.
-const PIECE: usize = 64 << 10;
+const MAX_CHUNK_BYTES: usize = 64 << 10;
 /// The idle timeout for a server; longer than the slowest report takes.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A chunk of a file. A name that differs from the previous chunk's begins a new file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl App {
         if let Some(name) = wanted.servers.iter().find(|name| !state.servers.contains_key(*name)) {
             return Err(AppError::NotFound { kind: Kind::Server, name: name.to_string() });
         }
-        let (to, pieces) = mpsc::channel(AHEAD);
+        let (to, pieces) = mpsc::channel(BUFFERED_CHUNKS);
         let (app, by, reader) = (self.clone(), by.clone(), Reader(to.clone()));
         tokio::spawn(async move {
             tokio::select! {
@@ -139,7 +139,7 @@ impl App {
                 Err(why) => return Ok(Err(why)),
             };
         loop {
-            match timeout(SILENCE, pieces.next()).await {
+            match timeout(IDLE_TIMEOUT, pieces.next()).await {
                 // Ignore the name that the peer sent: a server may write only to its own directory.
                 Ok(Some(Ok(piece))) => {
                     reader.send_chunk(BundleChunk { server: server.clone(), ..piece }).await?
@@ -147,7 +147,7 @@ impl App {
                 Ok(Some(Err(why))) => return Ok(Err(why)),
                 Ok(None) => return Ok(Ok(())),
                 Err(_) => {
-                    let why = format!("{server} sent nothing for {SILENCE:?}");
+                    let why = format!("{server} sent nothing for {IDLE_TIMEOUT:?}");
                     return Ok(Err(AppError::Unreachable(why)));
                 }
             }
@@ -168,7 +168,8 @@ impl App {
             let is_last = found.is_none();
             for FileChunk { file, data } in masking.feed(found) {
                 // An empty file still needs one chunk.
-                let pieces = data.chunks(PIECE).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
+                let pieces =
+                    data.chunks(MAX_CHUNK_BYTES).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
                 for data in pieces {
                     reader.send_chunk(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
                 }

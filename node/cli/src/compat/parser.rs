@@ -129,14 +129,14 @@ impl ParsedArgs {
 mod tests {
     use super::*;
 
-    const KNOWN: CommandSpec = CommandSpec {
+    const SPEC: CommandSpec = CommandSpec {
         command: "clpgrp",
         flags: &["-s?", "-t?", "-h=", "-f|--force", "-all", "-a"],
         instead: &[("--sync", "leave it out")],
     };
 
     fn read(line: &str) -> Result<ParsedArgs, AppError> {
-        KNOWN.read(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+        SPEC.read(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]

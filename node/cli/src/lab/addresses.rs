@@ -16,10 +16,10 @@ use super::{
 };
 
 /// Candidates for the second octet.
-const OCTETS: std::ops::RangeInclusive<u8> = 77..=126;
+const SECOND_OCTETS: std::ops::RangeInclusive<u8> = 77..=126;
 /// How many port sets to try when the usual ports are in use on every address.
-const PORT_STEPS: u16 = 10;
-const PORT: u16 = 29001;
+const MAX_PORT_SETS: u16 = 10;
+const BASE_PORT: u16 = 29001;
 const SERVICE_PORT: u16 = 8080;
 /// Distance between two port sets.
 const PORT_STEP: u16 = 10;
@@ -37,8 +37,8 @@ pub(super) struct Reservation {
 /// Finds unused addresses and ports.
 pub(super) fn reserve() -> Result<Reservation, LabError> {
     let mut last = String::new();
-    for step in 0..PORT_STEPS {
-        for octet in OCTETS {
+    for step in 0..MAX_PORT_SETS {
+        for octet in SECOND_OCTETS {
             let reservation = SocketAddr::from((Ipv4Addr::new(127, octet, 0, 1), RESERVATION_PORT));
             let held = match TcpListener::bind(reservation) {
                 Ok(held) => held,
@@ -48,7 +48,7 @@ pub(super) fn reserve() -> Result<Reservation, LabError> {
                 }
             };
             let addresses =
-                LabAddresses { octet, port: PORT + step * PORT_STEP, service_port: SERVICE_PORT + step };
+                LabAddresses { octet, port: BASE_PORT + step * PORT_STEP, service_port: SERVICE_PORT + step };
             match ensure_all_free(addresses) {
                 Ok(()) => return Ok(Reservation { addresses, _listener: held }),
                 Err(why) => last = why,

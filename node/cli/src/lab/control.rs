@@ -28,8 +28,8 @@ use super::{
 /// Timeout for the main process's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading a request and for writing the response.
-const REQUEST_WITHIN: Duration = Duration::from_secs(1);
-const LONGEST_REQUEST: u64 = 4096;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_REQUEST_BYTES: u64 = 4096;
 
 /// A request to the main process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,8 +130,8 @@ pub(super) fn perform(
 /// Main process: reads a request.
 pub(super) async fn read_request(stream: &mut UnixStream) -> Option<Request> {
     let mut line = String::new();
-    let mut reader = AsyncReader::new(stream.take(LONGEST_REQUEST));
-    tokio::time::timeout(REQUEST_WITHIN, reader.read_line(&mut line)).await.ok()?.ok()?;
+    let mut reader = AsyncReader::new(stream.take(MAX_REQUEST_BYTES));
+    tokio::time::timeout(REQUEST_TIMEOUT, reader.read_line(&mut line)).await.ok()?.ok()?;
     serde_json::from_str(&line).ok()
 }
 
@@ -139,7 +139,7 @@ pub(super) async fn read_request(stream: &mut UnixStream) -> Option<Request> {
 pub(super) async fn write_response(stream: &mut UnixStream, response: &Response) {
     let mut line = serde_json::to_vec(response).unwrap_or_default();
     line.push(b'\n');
-    let _the_verb_was_interrupted = tokio::time::timeout(REQUEST_WITHIN, stream.write_all(&line)).await;
+    let _the_verb_was_interrupted = tokio::time::timeout(REQUEST_TIMEOUT, stream.write_all(&line)).await;
 }
 
 impl From<LabError> for Response {
@@ -180,7 +180,7 @@ pub(super) fn fetch_service(lab: &Lab) -> Option<Service> {
 fn send_request(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     let pid = lab.state.process.pid;
     let silent = |why: String| LabError::Silent { pid, why };
-    let talk = || -> std::io::Result<String> {
+    let exchange = || -> std::io::Result<String> {
         let mut stream = StdStream::connect(lab.socket_path())?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -191,7 +191,7 @@ fn send_request(lab: &Lab, request: &Request) -> Result<Response, LabError> {
         BufReader::new(stream).read_line(&mut answer)?;
         Ok(answer)
     };
-    let answer = talk().map_err(|error| match error.kind() {
+    let answer = exchange().map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => silent("it is still starting the servers".to_owned()),
         std::io::ErrorKind::WouldBlock => {
             silent(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()))

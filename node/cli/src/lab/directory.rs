@@ -17,8 +17,8 @@ use rustix::fs::{FlockOperation, flock};
 use super::{error::LabError, state::SERVERS};
 
 /// The maximum length of a Unix socket path.
-const LONGEST_SOCKET: usize = 107;
-const LOCK: &str = "lab.lock";
+const MAX_SOCKET_PATH_LEN: usize = 107;
+const LOCK_FILE: &str = "lab.lock";
 
 /// The given directory, or a per-user default in the runtime or temporary directory.
 pub(super) fn choose(given: Option<&Path>) -> Result<PathBuf, LabError> {
@@ -37,15 +37,15 @@ fn is_own_dir(dir: &Path) -> bool {
     fs::metadata(dir).is_ok_and(|meta| meta.is_dir() && meta.uid() == nix::unistd::getuid().as_raw())
 }
 
-fn unusable(place: &Path, why: impl Into<String>) -> LabError {
-    LabError::Folder { place: place.to_owned(), why: why.into() }
+fn unusable(path: &Path, why: impl Into<String>) -> LabError {
+    LabError::Folder { place: path.to_owned(), why: why.into() }
 }
 
 /// Creates the directory, or accepts an existing one of this user that holds only lab files.
 pub(super) fn prepare(dir: &Path) -> Result<(), LabError> {
     let longest = dir.join("kiki").join("tasuki.sock").as_os_str().len();
-    if longest > LONGEST_SOCKET {
-        return Err(unusable(dir, format!("its path is {} bytes too long", longest - LONGEST_SOCKET)));
+    if longest > MAX_SOCKET_PATH_LEN {
+        return Err(unusable(dir, format!("its path is {} bytes too long", longest - MAX_SOCKET_PATH_LEN)));
     }
     match DirBuilder::new().mode(0o700).create(dir) {
         Ok(()) => return Ok(()),
@@ -73,7 +73,7 @@ pub(super) fn prepare(dir: &Path) -> Result<(), LabError> {
 /// Whether a lab creates a file of this name.
 fn is_ours(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    let file = ["lab.json", "lab.json.new", LOCK, "lab.sock", "cluster.toml"];
+    let file = ["lab.json", "lab.json.new", LOCK_FILE, "lab.sock", "cluster.toml"];
     let of_server = |server: &str| {
         name.strip_prefix(server).is_some_and(|rest| ["", ".log", ".cuts", ".cuts.new"].contains(&rest))
     };
@@ -93,7 +93,7 @@ pub(super) fn remove(dir: &Path) -> Result<(), LabError> {
         .collect::<io::Result<Vec<PathBuf>>>()
         .map_err(failed)?;
     // Remove the lock last, so that others see the lab as busy until then.
-    paths.sort_by_key(|path| path.ends_with(LOCK));
+    paths.sort_by_key(|path| path.ends_with(LOCK_FILE));
     for path in paths {
         let is_dir = fs::symlink_metadata(&path).is_ok_and(|meta| meta.is_dir());
         let removed = if is_dir { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
@@ -125,7 +125,7 @@ impl Lock {
     }
 
     fn open(dir: &Path, create: bool) -> Result<Option<Self>, LabError> {
-        let path = dir.join(LOCK);
+        let path = dir.join(LOCK_FILE);
         let failed = |error| LabError::io(format!("locking {}", path.display()))(error);
         let file = OpenOptions::new().write(true).create(create).truncate(false).mode(0o600).open(&path);
         let file = file.map_err(failed)?;

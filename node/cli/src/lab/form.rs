@@ -118,10 +118,10 @@ async fn poll_until<F: Future<Output = bool>>(
     lab: &Lab,
     server: &str,
     otherwise: &str,
-    so: impl Fn() -> F,
+    condition: impl Fn() -> F,
 ) -> Result<(), LabError> {
     let end = Instant::now() + STEP_TIMEOUT;
-    while !so().await {
+    while !condition().await {
         if Instant::now() >= end {
             return Err(step_error(
                 lab,
@@ -138,7 +138,7 @@ async fn poll_until<F: Future<Output = bool>>(
 /// Runs this program on a server's data directory, and returns its JSON output.
 async fn run_tasuki(lab: &Lab, server: &str, arguments: &[&OsStr]) -> Result<Value, LabError> {
     let mut command = Command::new(power::executable()?);
-    for variable in power::FOREIGN {
+    for variable in power::CLEARED_ENV_VARS {
         command.env_remove(variable);
     }
     command.arg("--json").arg("--data").arg(lab.data_dir(server)).args(arguments);

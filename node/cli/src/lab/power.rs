@@ -32,7 +32,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two process scans.
 const SCAN_INTERVAL_MS: u16 = 1;
 /// Variables that may refer to another cluster, and are removed from the lab's environment.
-pub(super) const FOREIGN: [&str; 5] =
+pub(super) const CLEARED_ENV_VARS: [&str; 5] =
     ["TASUKI_DATA", "TASUKI_ADDRESS", "TASUKI_IDENTITY", "TASUKI_RUN", "TASUKI_TOKEN"];
 
 /// The path of this executable, or of its replacement if it has been rebuilt.
@@ -50,7 +50,7 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
     let failed = |error| LabError::io(format!("starting {server}"))(error);
     let log = OpenOptions::new().create(true).append(true).open(lab.log_path(server)).map_err(failed)?;
     let mut command = Command::new(executable()?);
-    for variable in FOREIGN {
+    for variable in CLEARED_ENV_VARS {
         command.env_remove(variable);
     }
     command.arg("guard").arg("--data").arg(lab.data_dir(server)).arg("--no-power");
@@ -69,15 +69,15 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
 /// Kills all processes of a server at once. Idempotent.
 pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
     let deadline = clock::now() + KILL_TIMEOUT;
-    let mut doomed = KillSet::default();
+    let mut kill_set = KillSet::default();
     let guard = lab.state.servers.get(server).and_then(|power| power.guard);
     let marker = marker(&lab.cuts_path(server));
     // Require two scans without new processes: one may fork between a scan and the kill.
     let mut quiet_scans = 0;
     while quiet_scans < 2 {
-        let new = doomed.scan(guard, &marker).map_err(LabError::io("looking for processes"))?;
+        let new = kill_set.scan(guard, &marker).map_err(LabError::io("looking for processes"))?;
         quiet_scans = if new { 0 } else { quiet_scans + 1 };
-        doomed.kill();
+        kill_set.kill();
         // A process in the middle of an exec briefly has no environment, and so no marker.
         process::wait_for_an_end(&[], SCAN_INTERVAL_MS);
     }
@@ -96,7 +96,7 @@ pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
         }
         drop_addresses(&layout).map_err(failed)?;
     }
-    let left = doomed.wait(deadline);
+    let left = kill_set.wait(deadline);
     if !left.is_empty() {
         return Err(LabError::StillThere { server: server.to_owned(), pids: left });
     }

@@ -17,11 +17,11 @@ use tasuki_core::time::WallTime;
 use tokio::sync::{mpsc, watch};
 
 /// Polling interval.
-const EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout of one request.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum size of a response, in bytes.
-const LONGEST_ANSWER: u64 = 4096;
+const MAX_RESPONSE_BYTES: u64 = 4096;
 
 /// The instance that responded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,7 +133,7 @@ pub(super) fn watch(at: SocketAddr) -> io::Result<ServiceFeed> {
                 let _nobody_listens = changes_tx.send((wall, change));
                 view.send_replace(tracker.service.clone());
             }
-            std::thread::sleep(EVERY.saturating_sub(asked.elapsed()));
+            std::thread::sleep(POLL_INTERVAL.saturating_sub(asked.elapsed()));
         }
     })?;
     Ok((seen, changes))
@@ -146,7 +146,7 @@ pub(super) fn probe(at: SocketAddr) -> io::Result<Answer> {
     connection.set_write_timeout(Some(PROBE_TIMEOUT))?;
     write!(connection, "GET / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
-    (&connection).take(LONGEST_ANSWER).read_to_string(&mut text)?;
+    (&connection).take(MAX_RESPONSE_BYTES).read_to_string(&mut text)?;
     // Close with a reset: a hundred connections per second would otherwise pile up in TIME_WAIT.
     SockRef::from(&connection).set_linger(Some(Duration::ZERO))?;
     let (head, body) = text.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;

@@ -18,7 +18,7 @@ pub(super) const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 /// The networks, with the third octet of their addresses.
 pub(super) const NETWORKS: [(&str, u8); 2] = [("interconnect", 1), ("public", 2)];
 /// The last octet of the floating IP address.
-const FLOATING: u8 = 100;
+const FLOATING_IP_OCTET: u8 = 100;
 
 /// Addresses and ports of a lab: 127.OCTET.NETWORK.SERVER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl LabAddresses {
 
     /// The demo service's floating address and port.
     pub(super) fn service_address(self) -> SocketAddr {
-        (Ipv4Addr::new(127, self.octet, 2, FLOATING), self.service_port).into()
+        (Ipv4Addr::new(127, self.octet, 2, FLOATING_IP_OCTET), self.service_port).into()
     }
 }
 

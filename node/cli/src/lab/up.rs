@@ -32,9 +32,9 @@ use super::{
 use crate::output::Style;
 
 /// Refresh interval of the status line.
-const REDRAW: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the demo service may take to respond once the cluster has formed.
-const SERVES_WITHIN: Duration = Duration::from_secs(30);
+const SERVICE_READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a lab until it is stopped.
 pub(super) fn run(dir: &Path, keep: bool, screen: &mut Screen, hints: &Hints) -> Result<(), LabError> {
@@ -89,12 +89,12 @@ fn open(dir: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError> {
     let process =
         process.ok_or_else(|| LabError::io("reading /proc")(io::Error::from(io::ErrorKind::NotFound)))?;
     let prepared = addresses::reserve().and_then(|reservation| {
-        let place = reservation.addresses;
+        let lab_addresses = reservation.addresses;
         let servers = Default::default();
-        let state = LabState { process, began: wall_now(), place, keep, kept: false, servers };
+        let state = LabState { process, began: wall_now(), place: lab_addresses, keep, kept: false, servers };
         let lab = Lab { dir: dir.to_owned(), state };
         lab.save()?;
-        let config = addresses::configuration(place, &power::executable()?);
+        let config = addresses::configuration(lab_addresses, &power::executable()?);
         std::fs::write(dir.join("cluster.toml"), config)
             .map_err(LabError::io("writing the configuration"))?;
         Ok((reservation, lab))
@@ -145,12 +145,12 @@ async fn form_and_serve(
         service::watch(lab.state.place.service_address()).map_err(LabError::io("starting a thread"))?;
     let first = tokio::select! {
         why = signals.next() => return Ok(why),
-        first = tokio::time::timeout(SERVES_WITHIN, changes.recv()) => first,
+        first = tokio::time::timeout(SERVICE_READY_TIMEOUT, changes.recv()) => first,
     };
     let Ok(Some((_, service::Change::Up { server }))) = first else {
         return Err(LabError::Step {
             step: "the demonstration service".to_owned(),
-            why: format!("no answer within {} s", SERVES_WITHIN.as_secs()),
+            why: format!("no answer within {} s", SERVICE_READY_TIMEOUT.as_secs()),
             log: lab.log_path(SERVERS[0]),
         });
     };
@@ -163,7 +163,7 @@ async fn form_and_serve(
     let requests = UnixListener::bind(lab.socket_path()).map_err(LabError::io("the lab's socket"))?;
     print_hints(lab, screen, hints, &server);
 
-    let mut redraw = tokio::time::interval(REDRAW);
+    let mut redraw = tokio::time::interval(REDRAW_INTERVAL);
     loop {
         tokio::select! {
             why = signals.next() => return Ok(why),

@@ -21,7 +21,7 @@ use super::{
 use crate::output::{Output, Style};
 
 /// How long the main process may take to exit before it is killed.
-const ENDS_WITHIN: Duration = Duration::from_secs(8);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Loads the running lab in a directory.
 fn find(dir: &Path) -> Result<Lab, LabError> {
@@ -101,7 +101,7 @@ fn describe_fault(lab: &Lab, server: &str) -> Option<String> {
 /// `tasuki cluster status` as one server sees it.
 fn cluster_status(lab: &Lab, server: &str, out: Output) -> Option<String> {
     let mut command = Command::new(power::executable().ok()?);
-    for variable in power::FOREIGN {
+    for variable in power::CLEARED_ENV_VARS {
         command.env_remove(variable);
     }
     command.args(["--color", if out.color { "always" } else { "never" }]);
@@ -125,10 +125,10 @@ pub(super) fn down(dir: &Path, out: Output) -> Result<(), AppError> {
         // A suspended process would not handle the signal.
         lab.state.process.signal(Signal::CONT);
     }
-    let mut lock = Lock::acquire_within(dir, ENDS_WITHIN)?;
+    let mut lock = Lock::acquire_within(dir, EXIT_TIMEOUT)?;
     if lock.is_none() && Lab::load(dir)?.is_some() {
         lab.state.process.signal(Signal::KILL);
-        lock = Lock::acquire_within(dir, ENDS_WITHIN)?;
+        lock = Lock::acquire_within(dir, EXIT_TIMEOUT)?;
     }
     // Clean up after a lab that was killed or kept.
     let left = match lock {

@@ -4,7 +4,7 @@ use tasuki_app::mirrors::Difference;
 use tasuki_render::mirror::bytes;
 
 /// Maximum number of files listed; `--json` has the rest.
-const FILES: usize = 100;
+const MAX_LISTED_FILES: usize = 100;
 
 /// Renders one paragraph per replica.
 pub(super) fn render(parts: &[Difference]) -> String {
@@ -27,11 +27,11 @@ fn render_difference(part: &Difference) -> String {
         let count = part.files.len();
         let files = if count == 1 { "file" } else { "files" };
         text += &format!("\n  {count} {files} ({})", part.filesystem);
-        for file in part.files.iter().take(FILES) {
+        for file in part.files.iter().take(MAX_LISTED_FILES) {
             text += &format!("\n    {file}");
         }
-        if count > FILES {
-            text += &format!("\n    and {} more: --json lists them", count - FILES);
+        if count > MAX_LISTED_FILES {
+            text += &format!("\n    and {} more: --json lists them", count - MAX_LISTED_FILES);
         }
     }
     if !part.note.is_empty() {

@@ -25,7 +25,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// A request takes effect within this time: a resync that is not seen by then has already finished, or never
 /// started.
-const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of one poll.
 enum Step {
@@ -120,7 +120,7 @@ pub(super) async fn wait_until_started(
     before: &VolumeBaseline,
 ) -> Result<(), AppError> {
     let ordered = Instant::now();
-    while ordered.elapsed() < BEGINS_WITHIN {
+    while ordered.elapsed() < START_TIMEOUT {
         let found = client.mirror_status(Some(volume.clone())).await?;
         let has_begun = found.iter().any(|status| {
             status.copies.iter().any(|copy| {
@@ -214,7 +214,7 @@ async fn watch(
         loop {
             let found = match client.mirror_status(Some(volume.clone())).await {
                 // The queried node may be restarting.
-                Err(error) if error.exit() == Exit::Unreachable && idle_since.elapsed() < BEGINS_WITHIN => {
+                Err(error) if error.exit() == Exit::Unreachable && idle_since.elapsed() < START_TIMEOUT => {
                     Vec::new()
                 }
                 found => found?,
@@ -227,7 +227,7 @@ async fn watch(
                         idle_since = Instant::now();
                         line.show(&text);
                     }
-                    Step::Idle if idle_since.elapsed() >= BEGINS_WITHIN => {
+                    Step::Idle if idle_since.elapsed() >= START_TIMEOUT => {
                         return Err(AppError::Failed(format!(
                             "{volume} shows no progress; see `tasuki mirror status {volume}`"
                         )));

@@ -19,7 +19,7 @@ use crate::{
 /// The wire format, dirty maps and data path allow four replicas. But with three, the two that survive a
 /// primary may each hold different unacknowledged writes, which no map records: a block could change its
 /// content at the next failure.
-const COPIES: usize = 2;
+const REPLICA_COUNT: usize = 2;
 /// The web manager's default port.
 const WEB_PORT: u16 = 29003;
 
@@ -47,7 +47,7 @@ fn disks(draft: &Draft) -> impl Iterator<Item = (&GroupDraft, &str, &MirrorDraft
 
 fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let servers = group.servers.len();
-    if servers == 0 || servers == COPIES {
+    if servers == 0 || servers == REPLICA_COUNT {
         return; // without servers at all: that has been reported
     }
     let found = if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") };

@@ -12,7 +12,7 @@ use toml::Spanned;
 
 use super::references::DefinedNames;
 use crate::{
-    assemble::CLUSTER,
+    assemble::CLUSTER_TARGET,
     draft::{Draft, KindDraft, MonitorDraft, MonitorKindDraft, Name, RecoveryDraft, ResourceDraft, label},
     problem::Code,
     source::{Reading, Span},
@@ -138,8 +138,8 @@ pub(crate) fn check_multi(reading: &Reading, spans: &BTreeMap<String, Span>, con
     let counts = |name: &MonitorName| {
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())
     };
-    let looking = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
-    let known = DefinedNames::new_complete("monitor with its own health check", looking);
+    let probing_monitors = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
+    let known = DefinedNames::new_complete("monitor with its own health check", probing_monitors);
     for (name, monitor) in &config.monitors {
         let span = spans.get(name.as_str()).cloned().unwrap_or(0..0);
         for other in counted(&monitor.kind) {
@@ -181,7 +181,7 @@ fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recove
     let is = |name: Option<&Name>| name.is_some_and(|name| name.get_ref() == target_name);
     let group = draft.groups.iter().any(|group| is(group.name.as_ref()));
     let resource = draft.resources().any(|(_, resource)| is(resource.name.as_ref()));
-    let meanings = usize::from(group) + usize::from(resource) + usize::from(target_name == CLUSTER);
+    let meanings = usize::from(group) + usize::from(resource) + usize::from(target_name == CLUSTER_TARGET);
     if meanings > 1 {
         let problem = reading
             .problem(
@@ -198,7 +198,7 @@ fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recove
     if meanings == 0 {
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
-        let known = DefinedNames::new("resource or group", groups.chain(resources)).with(CLUSTER);
+        let known = DefinedNames::new("resource or group", groups.chain(resources)).with(CLUSTER_TARGET);
         known.check_defined(reading, &recovery.target, &format!("monitor {monitor} recovers"));
     }
 }

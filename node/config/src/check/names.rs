@@ -9,7 +9,7 @@ use crate::{
     source::Reading,
 };
 
-const LONGEST_NAME: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 
 /// Servers, networks and the cluster appear in certificates and in DNS. Groups and resources
 /// appear in paths and in the scripts' environment only, so they keep the names people know
@@ -165,7 +165,7 @@ fn check_names_with_rules<'a>(
         }
         seen.insert(lower, name);
         let ends = text.starts_with(['-', '.']) || text.ends_with(['-', '.']);
-        if text.is_empty() || text.len() > LONGEST_NAME || ends || !text.chars().all(|c| rule.allows(c)) {
+        if text.is_empty() || text.len() > MAX_NAME_LEN || ends || !text.chars().all(|c| rule.allows(c)) {
             let problem = reading
                 .problem(Code::BadName, &name.span(), format!("invalid name for a {kind}"))
                 .found(describe_invalid(text, rule))
@@ -180,7 +180,7 @@ fn describe_invalid(name: &str, rule: Rule) -> String {
     match name.chars().find(|c| !rule.allows(*c)) {
         _ if name.is_empty() => "nothing".to_owned(),
         Some(c) => format!("`{name}`, which contains {c:?}"),
-        None if name.len() > LONGEST_NAME => format!("{} characters", name.len()),
+        None if name.len() > MAX_NAME_LEN => format!("{} characters", name.len()),
         None => format!("`{name}`"),
     }
 }
@@ -190,7 +190,7 @@ fn suggestion(name: &str, rule: Rule) -> String {
     let host = name.split('.').next().unwrap_or_default();
     let name = if rule == Rule::HostName { host.to_lowercase() } else { name.to_owned() };
     let plain: String =
-        name.chars().map(|c| if rule.allows(c) { c } else { '-' }).take(LONGEST_NAME).collect();
+        name.chars().map(|c| if rule.allows(c) { c } else { '-' }).take(MAX_NAME_LEN).collect();
     let plain = plain.trim_matches(['-', '.']);
     if plain.is_empty() { "give it a name".to_owned() } else { format!("use \"{plain}\"") }
 }

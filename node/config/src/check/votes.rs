@@ -11,9 +11,9 @@ use crate::{
 };
 
 /// The same limit as in Oracle Clusterware.
-const MOST_FILES: usize = 15;
+const MAX_VOTING_FILES: usize = 15;
 /// In bytes. Every block of the register holds the paths of all files, twice.
-const LONGEST_NAMES: usize = 1400;
+const MAX_TOTAL_PATH_BYTES: usize = 1400;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     check_single_form(reading, draft);
@@ -57,7 +57,7 @@ fn check_files(reading: &Reading, draft: &Draft) {
     }
     let Some(last) = files.last() else { return };
     let names: usize = files.iter().map(|file| file.get_ref().as_os_str().len()).sum();
-    if files.len() > MOST_FILES || names > LONGEST_NAMES {
+    if files.len() > MAX_VOTING_FILES || names > MAX_TOTAL_PATH_BYTES {
         let problem = reading
             .problem(
                 Code::BadVotingFile,
@@ -65,7 +65,7 @@ fn check_files(reading: &Reading, draft: &Draft) {
                 "there are too many voting files, or their paths are too long",
             )
             .found(format!("{} files with {names} bytes of paths", files.len()))
-            .expected(format!("at most {MOST_FILES} files and {LONGEST_NAMES} bytes of paths"))
+            .expected(format!("at most {MAX_VOTING_FILES} files and {MAX_TOTAL_PATH_BYTES} bytes of paths"))
             .remedy("three files tolerate the loss of one; remove the others, or use shorter paths");
         reading.add(problem);
     } else if files.len().is_multiple_of(2) {

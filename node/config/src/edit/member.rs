@@ -2,7 +2,7 @@
 
 use tasuki_core::config::ClusterConfig;
 
-use super::{Kind, MEMBER, apply_changes, ensure_no_other_changes};
+use super::{Kind, MEMBER_HEADER, apply_changes, ensure_no_other_changes};
 use crate::{
     parse_unnumbered,
     problem::{Code, ConfigErrors, Problem},
@@ -22,7 +22,8 @@ pub fn edit_member_add(
     source: &str,
 ) -> Result<ClusterConfig, ConfigErrors> {
     let mut all = to_sections(config);
-    let Some(at) = all.iter().position(|sheet| sheet.header == "[[group]]" && sheet.name == group) else {
+    let Some(at) = all.iter().position(|section| section.header == "[[group]]" && section.name == group)
+    else {
         let names = || config.groups.keys().map(|name| name.as_str());
         let problem =
             Problem::without_location(Code::UnknownName, source, format!("there is no group `{group}`"))
@@ -31,10 +32,10 @@ pub fn edit_member_add(
                 .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));
         return Err(ConfigErrors::one(problem));
     };
-    let mut sheet = TomlSection::named(MEMBER, name);
-    apply_changes(config, Kind::Resource, &mut sheet, attributes, source)?;
-    let members = all.iter().skip(at + 1).take_while(|sheet| sheet.header == MEMBER).count();
-    all.insert(at + 1 + members, sheet);
+    let mut section = TomlSection::named(MEMBER_HEADER, name);
+    apply_changes(config, Kind::Resource, &mut section, attributes, source)?;
+    let members = all.iter().skip(at + 1).take_while(|section| section.header == MEMBER_HEADER).count();
+    all.insert(at + 1 + members, section);
     let edited = parse_unnumbered(&render(&all), source, config)?.config;
     ensure_no_other_changes(config, Kind::Resource, edited, source)
 }

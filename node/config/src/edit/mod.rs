@@ -64,12 +64,12 @@ impl Kind {
         }
     }
 
-    fn matches(self, sheet: &TomlSection) -> bool {
-        sheet.header == self.header() || (self == Self::Resource && sheet.header == MEMBER)
+    fn matches(self, section: &TomlSection) -> bool {
+        section.header == self.header() || (self == Self::Resource && section.header == MEMBER_HEADER)
     }
 }
 
-pub(crate) const MEMBER: &str = "[[group.resource]]";
+pub(crate) const MEMBER_HEADER: &str = "[[group.resource]]";
 
 /// Adds a definition from TOML: the keys of one section, with or without its header.
 ///
@@ -96,9 +96,9 @@ pub fn edit_define(
 ) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} add", kind.word());
     let mut all = to_sections(config);
-    let mut sheet = TomlSection::named(kind.header(), name);
-    apply_changes(config, kind, &mut sheet, attributes, &source)?;
-    all.push(sheet);
+    let mut section = TomlSection::named(kind.header(), name);
+    apply_changes(config, kind, &mut section, attributes, &source)?;
+    all.push(section);
     let edited = parse_unnumbered(&render(&all), &source, config)?.config;
     ensure_no_other_changes(config, kind, edited, &source)
 }
@@ -166,10 +166,10 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
 }
 
 fn find(all: &[TomlSection], kind: Kind, name: &str, source: &str) -> Result<usize, ConfigErrors> {
-    if let Some(at) = all.iter().position(|sheet| kind.matches(sheet) && sheet.name == name) {
+    if let Some(at) = all.iter().position(|section| kind.matches(section) && section.name == name) {
         return Ok(at);
     }
-    let names = || all.iter().filter(|sheet| kind.matches(sheet)).map(|sheet| sheet.name.as_str());
+    let names = || all.iter().filter(|section| kind.matches(section)).map(|section| section.name.as_str());
     let problem =
         Problem::without_location(Code::UnknownName, source, format!("there is no {} `{name}`", kind.word()))
             .found(format!("`{name}`"))
@@ -182,7 +182,7 @@ fn find(all: &[TomlSection], kind: Kind, name: &str, source: &str) -> Result<usi
 fn apply_changes(
     config: &ClusterConfig,
     kind: Kind,
-    sheet: &mut TomlSection,
+    section: &mut TomlSection,
     changes: &[(String, String)],
     source: &str,
 ) -> Result<(), ConfigErrors> {
@@ -190,7 +190,7 @@ fn apply_changes(
     // The type decides how values are parsed, wherever it is in the list of changes.
     let type_name =
         changes.iter().find(|(key, _)| typed::toml_key(key) == "type").map(|(_, text)| text.clone());
-    let type_name = type_name.or_else(|| sheet.text_of("type")).unwrap_or_default();
+    let type_name = type_name.or_else(|| section.text_of("type")).unwrap_or_default();
     for (given, text) in changes {
         let key = typed::toml_key(given);
         if !typed::is_key(&key) {
@@ -203,10 +203,10 @@ fn apply_changes(
         if key == "script_timeout" {
             // `script_timeout` replaces the timeouts that the same change does not set.
             for other in ["start_timeout", "stop_timeout", "check_timeout"] {
-                sheet.lines.retain(|(line, _)| line != other);
+                section.lines.retain(|(line, _)| line != other);
             }
         }
-        sheet.set(&key, typed::toml_value(kind, &tree, &type_name, &key, text));
+        section.set(&key, typed::toml_value(kind, &tree, &type_name, &key, text));
     }
     Ok(())
 }

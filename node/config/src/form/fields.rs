@@ -54,7 +54,7 @@ pub struct Field {
 }
 
 /// Optional keys that are always visible.
-const FRONT: [&str; 14] = [
+const ALWAYS_VISIBLE_KEYS: [&str; 14] = [
     "stop",
     "wait",
     "user",
@@ -71,7 +71,8 @@ const FRONT: [&str; 14] = [
     "contains",
 ];
 /// The attributes that belong to failure handling.
-const FAILURE: [&str; 4] = ["restart_attempts", "uptime_threshold", "failure_threshold", "failure_interval"];
+const FAILURE_KEYS: [&str; 4] =
+    ["restart_attempts", "uptime_threshold", "failure_threshold", "failure_interval"];
 
 impl FormDocument<'_> {
     /// The fields of a section, in the order in which they are filled in.
@@ -242,7 +243,7 @@ impl FormDocument<'_> {
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
         let mut attributes = tree.attributes(&of_type);
         attributes.retain(|one| !["name", "type", "comment", "on_stop_failure"].contains(&one.name.as_str()));
-        attributes.retain(|one| !member || !resource::OF_THE_GROUP.contains(&one.name.as_str()));
+        attributes.retain(|one| !member || !resource::GROUP_LEVEL_KEYS.contains(&one.name.as_str()));
         // The type's own attributes come before the common ones, each in table order.
         attributes.sort_by_key(|one| rank(root, one));
         for attribute in &attributes {
@@ -328,8 +329,8 @@ impl FormDocument<'_> {
         let own = attribute.defined_by.as_str() == root.name && root.name != ROOT;
         let name = attribute.name.as_str();
         let field_group = match name {
-            name if FAILURE.contains(&name) => FieldGroup::Failure,
-            _ if attribute.required || FRONT.contains(&name) => FieldGroup::Front,
+            name if FAILURE_KEYS.contains(&name) => FieldGroup::Failure,
+            _ if attribute.required || ALWAYS_VISIBLE_KEYS.contains(&name) => FieldGroup::Front,
             "prefix" | "mount_options" | "promotable" if own => FieldGroup::Front,
             _ => FieldGroup::More,
         };
@@ -457,8 +458,8 @@ impl Field {
         Self { needed: true, ..self }
     }
 
-    fn in_group(self, shelf: FieldGroup) -> Self {
-        Self { shelf, ..self }
+    fn in_group(self, group: FieldGroup) -> Self {
+        Self { shelf: group, ..self }
     }
 }
 
@@ -523,8 +524,11 @@ fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
 }
 
 fn row_field(row: &BuiltIn, input: Input) -> Field {
-    let field_group =
-        if row.required || FRONT.contains(&row.name) { FieldGroup::Front } else { FieldGroup::More };
+    let field_group = if row.required || ALWAYS_VISIBLE_KEYS.contains(&row.name) {
+        FieldGroup::Front
+    } else {
+        FieldGroup::More
+    };
     let default = row.default.value().as_ref().map(format_default).unwrap_or_default();
     Field { default, needed: row.required, ..field(row.name, input, row.doc).in_group(field_group) }
 }

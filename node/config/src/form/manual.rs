@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-const PAGE: &str = include_str!("../../../../docs/configuration.md");
+const CONFIG_REFERENCE: &str = include_str!("../../../../docs/configuration.md");
 
 /// The manual's entry for a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct Row {
 
 /// Each heading, and the keys below it.
 static ROWS: LazyLock<BTreeMap<String, BTreeMap<String, Row>>> = LazyLock::new(|| {
-    let parts = PAGE.split("\n## ").skip(1);
+    let parts = CONFIG_REFERENCE.split("\n## ").skip(1);
     parts
         .map(|part| {
             let (title, text) = part.split_once('\n').unwrap_or((part, ""));

@@ -242,7 +242,7 @@ fn quoting_hint(value: &DeValue<'_>, expected: &str) -> Option<String> {
     };
     if expected.contains("`true`") {
         let quotes = if value.is_str() { " without quotes" } else { "" };
-        return parse_bool_like(&text).map(|truth| format!("write {truth}{quotes}"));
+        return parse_bool_like(&text).map(|boolean| format!("write {boolean}{quotes}"));
     }
     if value.is_str() {
         let number = expected.contains("whole number") && text.parse::<i64>().is_ok();

@@ -98,7 +98,7 @@ fn hang_action() -> Codec<OnHang> {
 const AUTOMATIC: &str = "auto";
 /// The initial value of an automatic `detect`, and the value for overrides without `detect`.
 const DEFAULT_DETECT: Duration = Duration::from_secs(1);
-const LONGEST_DETECT: Duration = Duration::from_secs(600);
+const MAX_DETECT: Duration = Duration::from_secs(600);
 
 fn detect(settings: &ClusterSettings) -> Option<Item> {
     let Timing { automatic, detect, .. } = settings.timing;
@@ -140,7 +140,7 @@ pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
     let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
     let mut overrides = TomlSection::new("[cluster.timing]");
     TIMING_KEYS.iter().for_each(|key| key.add(&mut overrides, timing, &key.literal(&derived)));
-    [cluster, overrides].into_iter().filter(|sheet| !sheet.lines.is_empty()).collect()
+    [cluster, overrides].into_iter().filter(|section| !section.lines.is_empty()).collect()
 }
 
 fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Option<Timing> {
@@ -211,7 +211,7 @@ fn check_least_detect(section: &Section<'_>, least: Duration, timing: Option<&Ti
 fn check_detect(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
     let relation = Timing::from_detect(detect).check().err().and_then(|broken| broken.into_iter().next());
     let (message, why) = match relation {
-        _ if detect > LONGEST_DETECT => ("`detect` is too long", String::new()),
+        _ if detect > MAX_DETECT => ("`detect` is too long", String::new()),
         None => return true,
         Some(error) => ("`detect` is too short", format!(" ({error})")),
     };
@@ -224,14 +224,14 @@ fn check_detect(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
             format!("{message}: no valid timeouts can be derived from it{why}"),
         )
         .found(format!("`{}`", format_duration(detect)))
-        .expected(format!("{shortest} to {}", format_duration(LONGEST_DETECT)))
+        .expected(format!("{shortest} to {}", format_duration(MAX_DETECT)))
         .remedy(format!("use at least {shortest}; \"1s\" suits most networks"));
     section.reading.add(problem);
     false
 }
 
 fn shortest_detect() -> Duration {
-    (1..=LONGEST_DETECT.as_secs() * 100)
+    (1..=MAX_DETECT.as_secs() * 100)
         .map(|step| Duration::from_millis(step * 10))
         .find(|detect| Timing::from_detect(*detect).check().is_ok())
         .unwrap_or(DEFAULT_DETECT)

@@ -32,7 +32,7 @@ use crate::{
     reader::Section,
     section::{
         dependencies,
-        group::{AUTOMATIC, MOST_LOAD, POOLS},
+        group::{AUTOMATIC, EXPECTED_POOLS, MAX_LOAD},
         resource,
         types::Types,
     },
@@ -49,7 +49,7 @@ pub(crate) const PLACEMENT: [(&str, PlacementPolicy); 3] = [
 
 /// The value of `cardinality` for one instance on every server.
 pub(crate) const UNIFORM: &str = "uniform";
-const MOST_INSTANCES: u32 = 1000;
+const MAX_INSTANCES: u32 = 1000;
 
 pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> DefinitionDraft {
     let example = "type = \"exec\", \"floating_ip\", \"local_resource\" or a type of your own";
@@ -84,7 +84,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         placement: PlacementPolicy::Balanced,
         hosting_members: Vec::new(),
         server_pools: Vec::new(),
-        load: section.integer("load", 0..=MOST_LOAD).map_or(1, Spanned::into_inner),
+        load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         auto_start: section.choice("auto_start", &AUTO_START).map_or(Startup::Always, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
         failover: Automatic::Auto,
@@ -109,7 +109,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         let placement = section.choice("placement", &PLACEMENT).map(Spanned::into_inner);
         draft.placement = placement.unwrap_or_default();
         draft.hosting_members = section.names("hosting_members", servers).unwrap_or_default();
-        draft.server_pools = section.names("server_pools", POOLS).unwrap_or_default();
+        draft.server_pools = section.names("server_pools", EXPECTED_POOLS).unwrap_or_default();
         if section.get("placement").is_none() || placement.is_some() {
             check_placement(&section, &draft);
         }
@@ -132,7 +132,7 @@ fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
     let Some(value) = section.get("cardinality") else { return Cardinality::Number(1) };
     let cardinality = match value.get_ref() {
         DeValue::String(text) if text.trim().parse::<i64>().is_ok() => {
-            let expected = format!("a whole number from 1 to {MOST_INSTANCES}, or `{UNIFORM}`");
+            let expected = format!("a whole number from 1 to {MAX_INSTANCES}, or `{UNIFORM}`");
             section
                 .wrong_type(value, &section.label("cardinality"), &expected)
                 .unwrap_or(Cardinality::Number(1))
@@ -141,7 +141,7 @@ fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
             .choice("cardinality", &[(UNIFORM, Cardinality::Uniform)])
             .map_or(Cardinality::Number(1), Spanned::into_inner),
         _ => Cardinality::Number(
-            section.integer("cardinality", 1..=MOST_INSTANCES).map_or(1, Spanned::into_inner),
+            section.integer("cardinality", 1..=MAX_INSTANCES).map_or(1, Spanned::into_inner),
         ),
     };
     if is_address && cardinality != Cardinality::Number(1) {

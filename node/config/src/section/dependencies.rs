@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Each kind of start dependency, with its modifiers.
-const KINDS: [(&str, &[&str]); 5] = [
+const START_KINDS: [(&str, &[&str]); 5] = [
     ("hard", &["intermediate", "global"]),
     ("weak", &["concurrent", "global", "uniform"]),
     ("attraction", &["intermediate"]),
@@ -34,14 +34,14 @@ const KINDS: [(&str, &[&str]); 5] = [
 
 const STOP_KINDS: [(&str, &[&str]); 1] = [("hard", &["intermediate", "global", "shutdown"])];
 
-const EXPECTED: &str =
+const EXPECTED_SYNTAX: &str =
     "one line such as \"hard(db) pullup(db)\", or a list of tables such as { hard = \"db\" }";
 
 pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
     let key = "start_dependencies";
     let found = match line_form(section, key) {
         Some(text) => from_line(section, key, &text, parse_start(text.get_ref())),
-        None => entries(section, key, &KINDS, |entry, kind, on| {
+        None => entries(section, key, &START_KINDS, |entry, kind, on| {
             let has = |modifier| entry.boolean(modifier).is_some_and(Spanned::into_inner);
             let kind = match kind {
                 "hard" => StartKind::Hard { intermediate: has("intermediate"), global: has("global") },
@@ -150,7 +150,7 @@ fn entries<T>(
 ) -> Vec<WithSpan<T>> {
     let Some(value) = section.get(key) else { return Vec::new() };
     let DeValue::Array(list) = value.get_ref() else {
-        let _: Option<()> = section.wrong_type(value, &section.label(key), EXPECTED);
+        let _: Option<()> = section.wrong_type(value, &section.label(key), EXPECTED_SYNTAX);
         return Vec::new();
     };
     let mut found = Vec::new();

@@ -105,7 +105,7 @@ fn number<const LEAST: u32, const MOST: u32>() -> Codec<u32> {
 }
 
 /// The smallest memory limit, in bytes.
-const LEAST_MEMORY: u64 = 1 << 20;
+const MIN_MEMORY_BYTES: u64 = 1 << 20;
 
 /// The attribute of the root type behind a key that user types can give another default. It holds the key's
 /// description, default and range.
@@ -162,17 +162,17 @@ pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> 
     Some(ExecDraft { config, start: span("start")?, stop: span("stop"), check, recover: span("recover") })
 }
 
-pub(crate) fn write(sheet: &mut TomlSection, exec: &ExecConfig) {
+pub(crate) fn write(section: &mut TomlSection, exec: &ExecConfig) {
     let defaults = defaults();
     for key in KEYS.iter() {
         // A user type's `script_timeout` is the default of every timeout.
         let inherited =
-            sheet.presets.get("script_timeout").filter(|_| key.name.ends_with("_timeout")).cloned();
+            section.presets.get("script_timeout").filter(|_| key.name.ends_with("_timeout")).cloned();
         let default = inherited.unwrap_or_else(|| match attribute(key.name) {
             Some(row) => row.default.value().as_ref().map(value).unwrap_or_default(),
             None => key.literal(&defaults),
         });
-        key.add(sheet, exec, &default);
+        key.add(section, exec, &default);
     }
 }
 
@@ -187,7 +187,7 @@ fn limits(section: &Section<'_>, key: &str) -> Option<ProgramLimits> {
 
 fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
     let memory = section.size(key)?;
-    if *memory.get_ref() >= LEAST_MEMORY {
+    if *memory.get_ref() >= MIN_MEMORY_BYTES {
         return Some(memory.into_inner());
     }
     let problem = section
@@ -272,24 +272,24 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
         return bad(format!("{HIDDEN:?}, the placeholder for a redacted password"), remedy);
     }
     let text = section.get(key).and_then(|value| value.get_ref().as_str());
-    let meant = text.map_or_else(|| shell::shell_syntax_in_args(&argv), shell::shell_syntax_in_line);
-    if let Some(meant) = meant {
+    let shell_syntax = text.map_or_else(|| shell::shell_syntax_in_args(&argv), shell::shell_syntax_in_line);
+    if let Some(shell_syntax) = shell_syntax {
         let line = text.map_or_else(|| argv.join(" "), str::to_owned);
-        warn_shell_syntax(section, key, &meant, &line);
+        warn_shell_syntax(section, key, &shell_syntax, &line);
     }
     Some(argv)
 }
 
 /// Warns of shell syntax, which the program would receive literally.
-fn warn_shell_syntax(section: &Section<'_>, key: &str, meant: &str, line: &str) {
+fn warn_shell_syntax(section: &Section<'_>, key: &str, shell_syntax: &str, line: &str) {
     let relative =
         line.split(' ').next().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
     let paths = if relative { ", with the script's absolute path" } else { "" };
-    let message = format!("{} contains `{meant}`, which only a shell interprets", section.label(key));
+    let message = format!("{} contains `{shell_syntax}`, which only a shell interprets", section.label(key));
     let problem = section
         .reading
         .problem(Code::ForAShell, &section.value_span(key), message)
-        .found(format!("`{meant}`, which is passed to the program literally"))
+        .found(format!("`{shell_syntax}`, which is passed to the program literally"))
         .expected("a program and its arguments: commands run without a shell")
         .remedy(format!("run it through a shell{paths}: {key} = [\"sh\", \"-c\", {}]", quoted(line)));
     section.reading.add(problem);

@@ -35,7 +35,7 @@ pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const DEFAULT_RETRIES: u32 = 1;
 /// The delay for the one of two servers that runs fewer resources.
 pub(crate) const DEFAULT_DELAY: Duration = Duration::from_secs(2);
-const MOST_RETRIES: u32 = 10;
+const MAX_RETRIES: u32 = 10;
 
 /// The values of `kind`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) const FENCE_KINDS: [(&str, FenceKeyword); 4] = [
     ("watchdog", FenceKeyword::Watchdog),
 ];
 /// The parameters that Tasuki itself passes to an agent.
-const OURS: [&str; 4] = ["action", "nodename", "plug", "port"];
+const RESERVED_PARAMETERS: [&str; 4] = ["action", "nodename", "plug", "port"];
 
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     let name = section.string("name");
@@ -86,7 +86,7 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
         comment: section.comment(),
         ports: ports(&section),
         timeout: section.positive_duration("timeout").map_or(DEFAULT_TIMEOUT, Spanned::into_inner),
-        retries: section.integer("retries", 0..=MOST_RETRIES).map_or(DEFAULT_RETRIES, Spanned::into_inner),
+        retries: section.integer("retries", 0..=MAX_RETRIES).map_or(DEFAULT_RETRIES, Spanned::into_inner),
         delay: section.duration("delay").map_or(DEFAULT_DELAY, Spanned::into_inner),
         name,
     };
@@ -135,7 +135,7 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
             }
         };
         let parameter = name.get_ref();
-        let (message, expected, remedy) = if OURS.contains(&parameter.as_str()) {
+        let (message, expected, remedy) = if RESERVED_PARAMETERS.contains(&parameter.as_str()) {
             (
                 format!("`{parameter}` is a parameter that Tasuki itself passes to {}", section.what),
                 "the device's address, user and password, and other parameters of its agent",

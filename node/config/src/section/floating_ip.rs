@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The kernel's limit for interface names.
-const LONGEST_DEVICE: usize = 15;
+const MAX_INTERFACE_NAME_LEN: usize = 15;
 
 pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
     section.require("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
@@ -118,7 +118,7 @@ fn validate_device(
         !name.is_empty() && !name.contains(|c: char| "/:".contains(c) || c.is_whitespace() || c.is_control())
     };
     let (name, alias) = device.split_once(':').map_or((device, None), |(name, alias)| (name, Some(alias)));
-    if device.len() <= LONGEST_DEVICE && plain(name) && alias.is_none_or(plain) {
+    if device.len() <= MAX_INTERFACE_NAME_LEN && plain(name) && alias.is_none_or(plain) {
         return Some(device.to_owned());
     }
     let problem = section
@@ -126,8 +126,8 @@ fn validate_device(
         .problem(Code::BadAddress, &text.span(), format!("{label} has no valid interface name"))
         .found(if device.is_empty() { "nothing".to_owned() } else { format!("`{device}`") })
         .expected("the name of a network interface, such as \"bond0\", or with a label: \"bond0:web\"")
-        .remedy(match device.len() > LONGEST_DEVICE && plain(name) {
-            true => format!("use a name of at most {LONGEST_DEVICE} characters, including its label"),
+        .remedy(match device.len() > MAX_INTERFACE_NAME_LEN && plain(name) {
+            true => format!("use a name of at most {MAX_INTERFACE_NAME_LEN} characters, including its label"),
             false => "name an interface, or omit it".to_owned(),
         });
     section.reading.add(problem);

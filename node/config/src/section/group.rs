@@ -42,9 +42,9 @@ pub(crate) const PLACEMENT: [(&str, Placement); 2] =
 pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 3] =
     [("stop", QuorumLoss::Stop), ("freeze", QuorumLoss::Freeze), ("read_only", QuorumLoss::ReadOnly)];
 
-pub(crate) const MOST_LOAD: u32 = 1_000_000;
+pub(crate) const MAX_LOAD: u32 = 1_000_000;
 
-pub(crate) const POOLS: &str = "a list of pool names, such as [\"online\"]";
+pub(crate) const EXPECTED_POOLS: &str = "a list of pool names, such as [\"online\"]";
 
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
     section.require("name", "name = \"…\"");
@@ -60,8 +60,8 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
         failback: automatic("failback", Automatic::Manual),
         exclusive: section.choice("exclusive", &EXCLUSIVE).map_or(Exclusive::No, Spanned::into_inner),
         placement: section.choice("placement", &PLACEMENT).map_or(Placement::Ordered, Spanned::into_inner),
-        pools: section.names("server_pools", POOLS).unwrap_or_default(),
-        load: section.integer("load", 0..=MOST_LOAD).map_or(1, Spanned::into_inner),
+        pools: section.names("server_pools", EXPECTED_POOLS).unwrap_or_default(),
+        load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
         on_quorum_loss: section.choice("on_quorum_loss", &QUORUM_LOSS),
         start: dependencies::start(&section),

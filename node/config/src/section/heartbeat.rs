@@ -20,7 +20,7 @@ pub(crate) const KINDS: [(&str, HeartbeatKind); 3] =
     [("lan", HeartbeatKind::Lan), ("com", HeartbeatKind::Com), ("disk", HeartbeatKind::Disk)];
 
 /// The first serial line.
-pub(crate) const DEFAULT_LINE: &str = "/dev/ttyS0";
+pub(crate) const DEFAULT_SERIAL_DEVICE: &str = "/dev/ttyS0";
 
 pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
     let span = section.span.clone();
@@ -36,7 +36,7 @@ pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
         Some(HeartbeatKind::Com) => {
             draft.device = device(&section);
             if !section.has_key("device") {
-                draft.device = Some(Spanned::new(draft.span.clone(), PathBuf::from(DEFAULT_LINE)));
+                draft.device = Some(Spanned::new(draft.span.clone(), PathBuf::from(DEFAULT_SERIAL_DEVICE)));
             }
             refuse(&section, "network", "device = \"/dev/ttyS0\"");
         }

@@ -11,10 +11,10 @@ use toml::Spanned;
 use crate::{draft::Name, problem::Code, reader::Section, section::resource_type::within_bounds};
 
 /// Resource keys that are not attributes of a type, and whose names user types may not take.
-const EXTRA: [&str; 4] = ["on_start_failure", "depends_on", "read_only", "only_configures"];
+const RESERVED_KEYS: [&str; 4] = ["on_start_failure", "depends_on", "read_only", "only_configures"];
 
 pub(crate) fn is_extra(key: &str) -> bool {
-    EXTRA.contains(&key)
+    RESERVED_KEYS.contains(&key)
 }
 
 /// A duration within the bounds that its built-in attribute has.

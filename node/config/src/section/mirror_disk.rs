@@ -66,9 +66,9 @@ const FILESYSTEMS: [(&str, ()); 6] =
 pub(crate) const FORCE: &str = "force";
 
 /// The smallest extent, in bytes. A volume's size is a multiple of it.
-const EXTENT: u64 = 4096;
+const MIN_EXTENT_BYTES: u64 = 4096;
 /// In bytes; a smaller volume cannot hold a file system.
-const SMALLEST: u64 = 1024 * 1024;
+const MIN_VOLUME_BYTES: u64 = 1024 * 1024;
 
 pub(crate) fn defaults() -> MirrorDiskConfig {
     MirrorDiskConfig::of(PathBuf::new(), PathBuf::new())
@@ -176,15 +176,21 @@ fn initial_copy(section: &Section<'_>) -> InitialCopy {
 fn size_of(section: &Section<'_>) -> Option<u64> {
     let size = section.size("size")?;
     let bytes = *size.get_ref();
-    if bytes >= SMALLEST && bytes.is_multiple_of(EXTENT) {
+    if bytes >= MIN_VOLUME_BYTES && bytes.is_multiple_of(MIN_EXTENT_BYTES) {
         return Some(bytes);
     }
     let problem = section
         .reading
         .problem(Code::BadSize, &size.span(), format!("{} is not a valid volume size", section.label("size")))
         .found(format!("{bytes} bytes"))
-        .expected(format!("at least {}, and a multiple of {EXTENT} bytes", format_size(SMALLEST)))
-        .remedy(format!("use \"{}\"", format_size((bytes / EXTENT * EXTENT).max(SMALLEST))));
+        .expected(format!(
+            "at least {}, and a multiple of {MIN_EXTENT_BYTES} bytes",
+            format_size(MIN_VOLUME_BYTES)
+        ))
+        .remedy(format!(
+            "use \"{}\"",
+            format_size((bytes / MIN_EXTENT_BYTES * MIN_EXTENT_BYTES).max(MIN_VOLUME_BYTES))
+        ));
     section.reading.add(problem);
     None
 }

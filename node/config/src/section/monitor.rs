@@ -125,7 +125,7 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
         comment: section.comment(),
         interval: time("interval", if of_mirror { MIRROR_INTERVAL } else { DEFAULT_INTERVAL }),
         timeout: time("timeout", DEFAULT_TIMEOUT),
-        retries: section.integer("retries", 0..=policies::MOST_RETRIES).map_or(0, Spanned::into_inner),
+        retries: section.integer("retries", 0..=policies::MAX_RETRIES).map_or(0, Spanned::into_inner),
         start_delay: section.duration("start_delay").map_or(Duration::ZERO, Spanned::into_inner),
         timing: section
             .choice("timing", &TIMINGS)
@@ -175,13 +175,13 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
 
 /// Reads the keys of a table-driven probe.
 fn read_probe_keys(section: &Section<'_>, probe: &ProbeType) -> Option<MonitorKindDraft> {
-    let Rows { values, spans: places, complete } = typed::rows(section, probe.keys);
+    let Rows { values, spans, complete } = typed::rows(section, probe.keys);
     let what = TypedConfig { name: probe.name.into(), values, per_server: BTreeMap::new() };
     if !complete {
         return None; // that has been reported
     }
-    let Err(fault) = (probe.check)(&what) else { return Some(MonitorKindDraft::Look(what, places)) };
-    let span = places.get(fault.key).cloned().unwrap_or_else(|| section.span.clone());
+    let Err(fault) = (probe.check)(&what) else { return Some(MonitorKindDraft::Look(what, spans)) };
+    let span = spans.get(fault.key).cloned().unwrap_or_else(|| section.span.clone());
     let found = section.reading.source.slice(&span).unwrap_or_default();
     let problem = section
         .reading
@@ -198,7 +198,7 @@ fn recovery(section: &Section<'_>) -> Option<RecoveryDraft> {
     let table = section.table("recovery", example)?;
     table.require("target", "target = \"…\": a resource, a group, or \"cluster\"");
     let count =
-        |key, default| table.integer(key, 0..=policies::MOST_RETRIES).map_or(default, Spanned::into_inner);
+        |key, default| table.integer(key, 0..=policies::MAX_RETRIES).map_or(default, Spanned::into_inner);
     let (target, restarts) = (table.string("target"), count("restarts", 0));
     let failovers = count("failovers", 1);
     let last = policies::final_action(&table, FinalAction::None);

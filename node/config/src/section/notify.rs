@@ -157,10 +157,12 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
     let run = section.string_list("run", "a path in quotes, or a list of them").unwrap_or_default();
     let run: Option<Vec<PathBuf>> = run
         .into_iter()
-        .map(|path| validated(&section, "run", Some(path), WHOLE_PATH, is_absolute_path).map(Into::into))
+        .map(|path| {
+            validated(&section, "run", Some(path), EXPECTED_ABSOLUTE_PATH, is_absolute_path).map(Into::into)
+        })
         .collect();
     if section.has_key("run") && run.as_ref().is_some_and(Vec::is_empty) {
-        refuse(&section, "run", "names no program", WHOLE_PATH, "add the program");
+        refuse(&section, "run", "names no program", EXPECTED_ABSOLUTE_PATH, "add the program");
     }
     let recipients =
         section.string_list("recipients", "a word in quotes, or a list of them").unwrap_or_default();
@@ -174,7 +176,7 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
     (!notice.run.is_empty()).then_some(notice)
 }
 
-const WHOLE_PATH: &str = "an absolute path, the same on every server";
+const EXPECTED_ABSOLUTE_PATH: &str = "an absolute path, the same on every server";
 
 fn is_absolute_path(path: &str) -> bool {
     Path::new(path).is_absolute() && !path.chars().any(char::is_control)
@@ -188,7 +190,7 @@ fn is_mailbox(text: &str) -> bool {
 }
 
 fn absolute_path(section: &Section<'_>, key: &str) -> Option<PathBuf> {
-    validated(section, key, section.string(key), WHOLE_PATH, is_absolute_path).map(PathBuf::from)
+    validated(section, key, section.string(key), EXPECTED_ABSOLUTE_PATH, is_absolute_path).map(PathBuf::from)
 }
 
 /// The text, if `is_right` accepts it; reports it otherwise.

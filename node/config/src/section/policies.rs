@@ -38,9 +38,9 @@ pub(crate) const DEFAULT_STOP_FAILURE: StopFailurePolicy =
 
 pub(crate) const DEFAULT_UPTIME: Duration = Duration::from_secs(60);
 
-pub(crate) const MOST_RETRIES: u32 = 1000;
+pub(crate) const MAX_RETRIES: u32 = 1000;
 /// The upper bound of FAILURE_THRESHOLD in Oracle Clusterware.
-pub(crate) const MOST_FAILURES: u32 = 20;
+pub(crate) const MAX_FAILURE_THRESHOLD: u32 = 20;
 
 pub(crate) fn default_start_failure(is_address: bool) -> StartFailurePolicy {
     let retries = if is_address { 5 } else { RESTART_ATTEMPTS };
@@ -66,7 +66,7 @@ pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
         on_stop_failure: stop_failure(section),
         uptime_threshold: time("uptime_threshold", usual.uptime_threshold),
         failure_threshold: section
-            .integer("failure_threshold", 0..=MOST_FAILURES)
+            .integer("failure_threshold", 0..=MAX_FAILURE_THRESHOLD)
             .map_or(usual.failure_threshold, Spanned::into_inner),
         failure_interval: time("failure_interval", usual.failure_interval),
     }
@@ -79,13 +79,13 @@ pub(crate) fn final_action(table: &Section<'_>, default: FinalAction) -> FinalAc
 
 fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy {
     let mut policy = default_start_failure(is_address);
-    let attempts = section.integer("restart_attempts", 0..=MOST_RETRIES);
+    let attempts = section.integer("restart_attempts", 0..=MAX_RETRIES);
     if let Some(attempts) = &attempts {
         policy.retries = *attempts.get_ref();
     }
     let example = "a table { retries = 2, failovers = 1, final = \"none\" }";
     if let Some(table) = section.table("on_start_failure", example) {
-        let retries = table.integer("retries", 0..=MOST_RETRIES);
+        let retries = table.integer("retries", 0..=MAX_RETRIES);
         if let (Some(attempts), Some(retries)) = (&attempts, &retries)
             && section.has_key("restart_attempts")
         {
@@ -99,7 +99,7 @@ fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy 
             section.reading.add(problem);
         }
         policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
-        let failovers = table.integer("failovers", 0..=MOST_RETRIES);
+        let failovers = table.integer("failovers", 0..=MAX_RETRIES);
         policy.failovers = failovers.map_or(policy.failovers, Spanned::into_inner);
         policy.last = final_action(&table, policy.last);
         table.finish();
@@ -110,7 +110,7 @@ fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy 
 fn stop_failure(section: &Section<'_>) -> StopFailurePolicy {
     let mut policy = DEFAULT_STOP_FAILURE;
     if let Some(table) = section.table("on_stop_failure", "a table { retries = 0, final = \"stop\" }") {
-        let retries = table.integer("retries", 0..=MOST_RETRIES);
+        let retries = table.integer("retries", 0..=MAX_RETRIES);
         policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
         policy.last = final_action(&table, policy.last);
         table.finish();

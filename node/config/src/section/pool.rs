@@ -16,18 +16,18 @@ use toml::Spanned;
 
 use crate::{draft::PoolDraft, reader::Section};
 
-pub(crate) const MOST_IMPORTANCE: u32 = 1000;
+pub(crate) const MAX_IMPORTANCE: u32 = 1000;
 /// More servers than any cluster has.
-const MOST: u32 = 1000;
+const MAX_POOL_SIZE: u32 = 1000;
 
 pub(crate) fn read(section: Section<'_>) -> PoolDraft {
     section.require("name", "name = \"…\"");
     let draft = PoolDraft {
         name: section.string("name"),
         comment: section.comment(),
-        min: section.integer("min", 0..=MOST),
-        max: section.integer("max", 0..=MOST),
-        importance: section.integer("importance", 0..=MOST_IMPORTANCE).map_or(0, Spanned::into_inner),
+        min: section.integer("min", 0..=MAX_POOL_SIZE),
+        max: section.integer("max", 0..=MAX_POOL_SIZE),
+        importance: section.integer("importance", 0..=MAX_IMPORTANCE).map_or(0, Spanned::into_inner),
         servers: section
             .names("servers", "a list of server names, such as [\"kiki\", \"lala\"]")
             .unwrap_or_default(),

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Keys of a `[[resource]]` that, for a member, belong to its group.
-pub(crate) const OF_THE_GROUP: [&str; 11] = [
+pub(crate) const GROUP_LEVEL_KEYS: [&str; 11] = [
     "auto_start",
     "cardinality",
     "enabled",
@@ -61,7 +61,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     });
     let mut draft = read_common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
-    for key in OF_THE_GROUP {
+    for key in GROUP_LEVEL_KEYS {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
         section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }

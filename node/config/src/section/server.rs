@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Higher than the most servers, because numbers keep growing as servers are added and removed.
-const HIGHEST_NUMBER: u32 = 999;
+const MAX_SERVER_NUMBER: u32 = 999;
 
 pub(crate) fn read(section: Section<'_>) -> ServerDraft {
     section.require("name", "name = \"…\": the machine's host name, without its domain");
@@ -30,7 +30,7 @@ pub(crate) fn read(section: Section<'_>) -> ServerDraft {
         name: section.string("name"),
         span: section.span.clone(),
         comment: section.comment(),
-        number: section.integer("number", 1..=HIGHEST_NUMBER),
+        number: section.integer("number", 1..=MAX_SERVER_NUMBER),
         domain: section.string("domain"),
         addresses: addresses(&section, "addresses", "a table { NETWORK = \"ADDRESS\", … }"),
         fencing: super::fence::levels(&section),

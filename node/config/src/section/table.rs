@@ -92,10 +92,10 @@ impl<T> Key<T> {
     }
 
     /// Adds the key to a sheet, unless its value is `default` or an empty table.
-    pub(crate) fn add(&self, sheet: &mut TomlSection, from: &T, default: &str) {
+    pub(crate) fn add(&self, section: &mut TomlSection, from: &T, default: &str) {
         match (self.write)(from) {
-            Some(Item::Value(value)) => sheet.pair_unless_default(default, self.name, value),
-            Some(Item::Table(entries)) if !entries.is_empty() => sheet.table(self.name, entries),
+            Some(Item::Value(value)) => section.pair_unless_default(default, self.name, value),
+            Some(Item::Table(entries)) if !entries.is_empty() => section.table(self.name, entries),
             _ => {}
         }
     }

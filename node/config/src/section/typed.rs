@@ -20,7 +20,7 @@ use crate::{
 
 pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
     let of = known.built_in;
-    let Rows { values, spans: places, complete } = rows(section, of.attributes);
+    let Rows { values, spans, complete } = rows(section, of.attributes);
     // An OCF resource keeps the name of its agent as its type.
     let name = if of.name == OCF { known.name.get_ref().as_str() } else { of.name };
     let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
@@ -30,7 +30,7 @@ pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraf
     };
     config.per_server = own.iter().map(named).collect();
     let servers = own.into_iter().map(|(server, _)| server).collect();
-    TypedDraft { config, servers, spans: places, complete }
+    TypedDraft { config, servers, spans, complete }
 }
 
 /// A section's values for the keys of a table.

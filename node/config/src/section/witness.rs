@@ -23,7 +23,7 @@ use crate::{
 
 pub(crate) const DEFAULT_WITNESS_PORT: u16 = 29004;
 /// The name of the witness that `witness` of `[cluster]` defines.
-pub(crate) const SHORT_NAME: &str = "witness";
+pub(crate) const DEFAULT_WITNESS_NAME: &str = "witness";
 pub(crate) const WITNESS_KINDS: [(&str, WitnessKind); 2] =
     [("voter", WitnessKind::Voter), ("register", WitnessKind::Register)];
 
@@ -127,7 +127,7 @@ pub(crate) fn short(section: &Section<'_>) -> Option<WitnessDraft> {
 
 fn draft(address: Option<Spanned<IpAddr>>, span: crate::source::Span) -> WitnessDraft {
     WitnessDraft {
-        name: Some(Spanned::new(span.clone(), SHORT_NAME.to_owned())),
+        name: Some(Spanned::new(span.clone(), DEFAULT_WITNESS_NAME.to_owned())),
         span,
         comment: String::new(),
         complete: address.is_some(),

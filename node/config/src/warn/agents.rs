@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// An agent that stops a daemon or a mount typically polls once a second.
-const A_STOP_TAKES: Duration = Duration::from_secs(1);
+const TYPICAL_STOP_DURATION: Duration = Duration::from_secs(1);
 
 /// If a resource has not stopped within `guard_budget`, the watchdog resets the machine.
 pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
@@ -28,7 +28,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
         set => set.guard_budget,
     };
     // A server alone never loses its lease to another one.
-    if budget >= A_STOP_TAKES || draft.servers.len() < 2 {
+    if budget >= TYPICAL_STOP_DURATION || draft.servers.len() < 2 {
         return None;
     }
     let waits = |resource: &ResourceDraft| {

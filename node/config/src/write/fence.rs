@@ -12,47 +12,47 @@ use super::{
 use crate::section::fence::{DEFAULT_DELAY, DEFAULT_RETRIES, DEFAULT_TIMEOUT};
 
 pub(super) fn to_section(name: &FenceName, fence: &FenceConfig) -> TomlSection {
-    let mut sheet = TomlSection::named("[[fence]]", name.as_str());
-    sheet.optional_text("comment", &fence.comment);
+    let mut section = TomlSection::named("[[fence]]", name.as_str());
+    section.optional_text("comment", &fence.comment);
     match &fence.kind {
         FenceKind::Agent { program, parameters } => {
-            sheet.text("kind", "agent");
-            sheet.text("program", &program.display().to_string());
+            section.text("kind", "agent");
+            section.text("program", &program.display().to_string());
             let entries = parameters.iter();
             let entries: Vec<_> = entries.map(|(key, value)| (quoted_key(key), quoted(value))).collect();
             if !entries.is_empty() {
-                sheet.table("parameters", entries);
+                section.table("parameters", entries);
             }
         }
         FenceKind::Script { program } => {
-            sheet.text("kind", "script");
-            sheet.text("program", &program.display().to_string());
+            section.text("kind", "script");
+            section.text("program", &program.display().to_string());
         }
         FenceKind::Reservation { devices } => {
-            sheet.text("kind", "reservation");
+            section.text("kind", "reservation");
             let devices: Vec<String> = devices.iter().map(|device| device.display().to_string()).collect();
-            sheet.pair("devices", string_list(devices.iter().map(String::as_str)));
+            section.pair("devices", string_list(devices.iter().map(String::as_str)));
         }
-        FenceKind::Watchdog => sheet.text("kind", "watchdog"),
+        FenceKind::Watchdog => section.text("kind", "watchdog"),
     }
     if !fence.ports.is_empty() {
         let ports = fence.ports.iter();
-        sheet.table("ports", ports.map(|(server, port)| (quoted_key(server.as_str()), quoted(port))));
+        section.table("ports", ports.map(|(server, port)| (quoted_key(server.as_str()), quoted(port))));
     }
-    sheet.time_unless_default(DEFAULT_TIMEOUT, "timeout", fence.timeout);
-    sheet.pair_unless_default(&DEFAULT_RETRIES.to_string(), "retries", fence.retries.to_string());
-    sheet.time_unless_default(DEFAULT_DELAY, "delay", fence.delay);
-    sheet
+    section.time_unless_default(DEFAULT_TIMEOUT, "timeout", fence.timeout);
+    section.pair_unless_default(&DEFAULT_RETRIES.to_string(), "retries", fence.retries.to_string());
+    section.time_unless_default(DEFAULT_DELAY, "delay", fence.delay);
+    section
 }
 
 /// `fence` of a server.
-pub(super) fn levels(sheet: &mut TomlSection, server: &ServerConfig) {
+pub(super) fn levels(section: &mut TomlSection, server: &ServerConfig) {
     match &server.fencing[..] {
         [] => {}
-        [level] if level.len() == 1 => sheet.text("fence", level[0].as_str()),
+        [level] if level.len() == 1 => section.text("fence", level[0].as_str()),
         levels => {
             let level = |level: &Vec<FenceName>| string_list(level.iter().map(FenceName::as_str));
-            sheet.pair("fence", list(levels.iter().map(level)));
+            section.pair("fence", list(levels.iter().map(level)));
         }
     }
 }

@@ -13,69 +13,69 @@ use crate::{
     units::format_size,
 };
 
-pub(super) fn write(sheet: &mut TomlSection, disk: &MirrorDiskConfig) {
+pub(super) fn write(section: &mut TomlSection, disk: &MirrorDiskConfig) {
     let default = defaults();
     let path = |path: &Path| quoted(&path.display().to_string());
-    sheet.pair_unless_default("", "data", path(&disk.data));
-    sheet.pair_unless_default("", "metadata", path(&disk.metadata));
+    section.pair_unless_default("", "data", path(&disk.data));
+    section.pair_unless_default("", "metadata", path(&disk.metadata));
     if let Some(size) = disk.size {
-        sheet.pair_unless_default("", "size", quoted(&format_size(size)));
+        section.pair_unless_default("", "size", quoted(&format_size(size)));
     }
     if !disk.per_server.is_empty() {
         let entries = disk.per_server.iter().map(|(server, areas)| {
             let own = [("data", path(&areas.data)), ("metadata", path(&areas.metadata))];
             (quoted_key(server.as_str()), inline(own.map(|(key, value)| (key.to_owned(), value))))
         });
-        sheet.table("per_server", entries);
+        section.table("per_server", entries);
     }
     if let Some(device) = &disk.device {
-        sheet.pair_unless_default("", "device", path(device));
+        section.pair_unless_default("", "device", path(device));
     }
     if let Some(mount) = &disk.mount {
-        sheet.pair_unless_default("", "mount", path(mount));
+        section.pair_unless_default("", "mount", path(mount));
     }
-    sheet.pair_unless_default(&quoted(&default.filesystem), "filesystem", quoted(&disk.filesystem));
-    sheet.pair_unless_default(
+    section.pair_unless_default(&quoted(&default.filesystem), "filesystem", quoted(&disk.filesystem));
+    section.pair_unless_default(
         "[]",
         "mount_options",
         string_list(disk.mount_options.iter().map(String::as_str)),
     );
-    sheet.pair_unless_default("true", "fsck", disk.check.to_string());
+    section.pair_unless_default("true", "fsck", disk.check.to_string());
     match disk.initial {
-        InitialCopy::Mkfs => sheet.pair_unless_default("true", "initial_mkfs", "true"),
-        InitialCopy::Copy => sheet.pair_unless_default("true", "initial_mkfs", "false"),
-        InitialCopy::MkfsAnyway => sheet.pair_unless_default("true", "initial_mkfs", quoted(FORCE)),
-        InitialCopy::KnownEqual => sheet.pair_unless_default("false", "known_equal", "true"),
+        InitialCopy::Mkfs => section.pair_unless_default("true", "initial_mkfs", "true"),
+        InitialCopy::Copy => section.pair_unless_default("true", "initial_mkfs", "false"),
+        InitialCopy::MkfsAnyway => section.pair_unless_default("true", "initial_mkfs", quoted(FORCE)),
+        InitialCopy::KnownEqual => section.pair_unless_default("false", "known_equal", "true"),
     }
     if let Some(network) = &disk.network {
-        sheet.pair_unless_default("", "network", quoted(network.as_str()));
+        section.pair_unless_default("", "network", quoted(network.as_str()));
     }
-    sheet.pair_unless_default(&default.port.to_string(), "port", disk.port.to_string());
-    sheet.pair_unless_default("true", "automatic", disk.automatic.to_string());
+    section.pair_unless_default(&default.port.to_string(), "port", disk.port.to_string());
+    section.pair_unless_default("true", "automatic", disk.automatic.to_string());
     if (disk.resync_floor, disk.resync_ceiling) != (default.resync_floor, default.resync_ceiling) {
         let size = |bytes| quoted(&format_size(bytes));
-        sheet.table("resync", [("floor", size(disk.resync_floor)), ("ceiling", size(disk.resync_ceiling))]);
+        section.table("resync", [("floor", size(disk.resync_floor)), ("ceiling", size(disk.resync_ceiling))]);
     }
     let failure = |failure| quoted(keyword_for(&ON_DISK_FAILURE, failure));
-    sheet.pair_unless_default(
+    section.pair_unless_default(
         &failure(default.on_disk_failure),
         "on_disk_failure",
         failure(disk.on_disk_failure),
     );
-    sheet.time_unless_default(default.peer_timeout, "peer_timeout", disk.peer_timeout);
+    section.time_unless_default(default.peer_timeout, "peer_timeout", disk.peer_timeout);
     let compression = |compression| quoted(keyword_for(&COMPRESSION, compression));
-    sheet.pair_unless_default(
+    section.pair_unless_default(
         &compression(default.compression),
         "compression",
         compression(disk.compression),
     );
     let backend = |backend| quoted(keyword_for(&BACKENDS, backend));
-    sheet.pair_unless_default(&backend(default.backend), "backend", backend(disk.backend));
+    section.pair_unless_default(&backend(default.backend), "backend", backend(disk.backend));
     if let Some(port) = disk.export_port {
-        sheet.pair_unless_default("", "export_port", port.to_string());
+        section.pair_unless_default("", "export_port", port.to_string());
     }
-    sheet.time_unless_default(default.start_timeout, "start_timeout", disk.start_timeout);
-    sheet.time_unless_default(default.stop_timeout, "stop_timeout", disk.stop_timeout);
+    section.time_unless_default(default.start_timeout, "start_timeout", disk.start_timeout);
+    section.time_unless_default(default.stop_timeout, "stop_timeout", disk.stop_timeout);
     let users = |users| quoted(keyword_for(&MOUNT_USERS, users));
-    sheet.pair_unless_default(&users(default.mount_users), "mount_users", users(disk.mount_users));
+    section.pair_unless_default(&users(default.mount_users), "mount_users", users(disk.mount_users));
 }

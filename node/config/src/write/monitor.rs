@@ -13,7 +13,7 @@ use super::{
     typed,
 };
 use crate::{
-    assemble::CLUSTER,
+    assemble::CLUSTER_TARGET,
     section::{
         monitor::{ANSWERS, DEFAULT_INTERVAL, DEFAULT_TIMEOUT, MIRROR_INTERVAL, TIMINGS, default_timing},
         policies::FINAL_ACTIONS,
@@ -21,51 +21,51 @@ use crate::{
 };
 
 pub(super) fn to_section(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection {
-    let mut sheet = TomlSection::named("[[monitor]]", name.as_str());
+    let mut section = TomlSection::named("[[monitor]]", name.as_str());
     let timing = default_timing(monitor.kind.type_name(), monitor.target.is_some());
-    sheet.text("type", monitor.kind.type_name());
-    sheet.optional_text("comment", &monitor.comment);
+    section.text("type", monitor.kind.type_name());
+    section.optional_text("comment", &monitor.comment);
     if let Some(target) = &monitor.target {
-        sheet.text("target", target.as_str());
+        section.text("target", target.as_str());
     }
     match &monitor.kind {
         MonitorKind::Pid | MonitorKind::Mirror | MonitorKind::MirrorLink => {}
         MonitorKind::Ip { addresses } | MonitorKind::IpAny { addresses } => {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            sheet.pair("addresses", string_list(addresses.iter().map(String::as_str)));
+            section.pair("addresses", string_list(addresses.iter().map(String::as_str)));
             let any = matches!(monitor.kind, MonitorKind::IpAny { .. });
-            sheet.pair_unless_default(
+            section.pair_unless_default(
                 &quoted(keyword_for(&ANSWERS, false)),
                 "answers",
                 quoted(keyword_for(&ANSWERS, any)),
             );
         }
         MonitorKind::Exec { command, user, directory } => {
-            sheet.pair("command", string_list(command.iter().map(String::as_str)));
+            section.pair("command", string_list(command.iter().map(String::as_str)));
             if let Some(user) = user {
-                sheet.text("user", user);
+                section.text("user", user);
             }
             if let Some(directory) = directory {
-                sheet.text("directory", &directory.display().to_string());
+                section.text("directory", &directory.display().to_string());
             }
         }
         MonitorKind::Look(what) => {
             let probe = tasuki_probes::probe_type(what.name.as_str());
-            typed::write(&mut sheet, probe.map(|probe| probe.keys).unwrap_or_default(), what);
+            typed::write(&mut section, probe.map(|probe| probe.keys).unwrap_or_default(), what);
         }
     }
     let usual = if monitor.kind.is_of_mirror() { MIRROR_INTERVAL } else { DEFAULT_INTERVAL };
-    sheet.time_unless_default(usual, "interval", monitor.interval);
-    sheet.time_unless_default(DEFAULT_TIMEOUT, "timeout", monitor.timeout);
-    sheet.pair_unless_default("0", "retries", monitor.retries.to_string());
-    sheet.time_unless_default(Duration::ZERO, "start_delay", monitor.start_delay);
-    sheet.pair_unless_default(
+    section.time_unless_default(usual, "interval", monitor.interval);
+    section.time_unless_default(DEFAULT_TIMEOUT, "timeout", monitor.timeout);
+    section.pair_unless_default("0", "retries", monitor.retries.to_string());
+    section.time_unless_default(Duration::ZERO, "start_delay", monitor.start_delay);
+    section.pair_unless_default(
         &quoted(keyword_for(&TIMINGS, timing)),
         "timing",
         quoted(keyword_for(&TIMINGS, monitor.timing)),
     );
-    sheet.pair_unless_default("0", "nice", monitor.nice.to_string());
-    sheet.pair_unless_default(
+    section.pair_unless_default("0", "nice", monitor.nice.to_string());
+    section.pair_unless_default(
         "[]",
         "servers",
         string_list(monitor.servers.iter().map(|server| server.as_str())),
@@ -74,7 +74,7 @@ pub(super) fn to_section(name: &MonitorName, monitor: &MonitorConfig) -> TomlSec
     let target = match &recovery.target {
         RecoveryTarget::Resource(resource) => resource.as_str(),
         RecoveryTarget::Group(group) => group.as_str(),
-        RecoveryTarget::Cluster => CLUSTER,
+        RecoveryTarget::Cluster => CLUSTER_TARGET,
     };
     let entries = [
         ("target", quoted(target)),
@@ -82,8 +82,8 @@ pub(super) fn to_section(name: &MonitorName, monitor: &MonitorConfig) -> TomlSec
         ("failovers", recovery.failovers.to_string()),
         ("final", quoted(keyword_for(&FINAL_ACTIONS, recovery.last))),
     ];
-    sheet.table("recovery", entries);
-    sheet
+    section.table("recovery", entries);
+    section
 }
 
 #[cfg(test)]

@@ -11,57 +11,57 @@ use super::{
 use crate::section::notify::TLS;
 
 pub(super) fn to_sections(notify: &Notify) -> Vec<TomlSection> {
-    let mut sheets = Vec::new();
+    let mut sections = Vec::new();
     if let Some(mail) = &notify.mail {
-        let mut sheet = TomlSection::new("[notify.mail]");
-        sheet.text("server", &mail.server);
+        let mut section = TomlSection::new("[notify.mail]");
+        section.text("server", &mail.server);
         if let Some(port) = mail.port {
-            sheet.pair("port", port.to_string());
+            section.pair("port", port.to_string());
         }
         if mail.tls != MailTls::default() {
-            sheet.text("tls", keyword_for(&TLS, mail.tls));
+            section.text("tls", keyword_for(&TLS, mail.tls));
         }
-        path(&mut sheet, "ca", mail.ca.as_ref());
-        sheet.text("from", &mail.from);
-        sheet.pair("to", string_list(mail.to.iter().map(String::as_str)));
-        sheet.optional_text("user", mail.user.as_deref().unwrap_or_default());
-        path(&mut sheet, "password_file", mail.password_file.as_ref());
-        write_filter(&mut sheet, &mail.wanted);
-        sheets.push(sheet);
+        path(&mut section, "ca", mail.ca.as_ref());
+        section.text("from", &mail.from);
+        section.pair("to", string_list(mail.to.iter().map(String::as_str)));
+        section.optional_text("user", mail.user.as_deref().unwrap_or_default());
+        path(&mut section, "password_file", mail.password_file.as_ref());
+        write_filter(&mut section, &mail.wanted);
+        sections.push(section);
     }
     if let Some(webhook) = &notify.webhook {
-        let mut sheet = TomlSection::new("[notify.webhook]");
-        sheet.optional_text("url", webhook.url.as_deref().unwrap_or_default());
-        path(&mut sheet, "url_file", webhook.url_file.as_ref());
-        path(&mut sheet, "ca", webhook.ca.as_ref());
-        write_filter(&mut sheet, &webhook.wanted);
-        sheets.push(sheet);
+        let mut section = TomlSection::new("[notify.webhook]");
+        section.optional_text("url", webhook.url.as_deref().unwrap_or_default());
+        path(&mut section, "url_file", webhook.url_file.as_ref());
+        path(&mut section, "ca", webhook.ca.as_ref());
+        write_filter(&mut section, &webhook.wanted);
+        sections.push(section);
     }
     if let Some(programs) = &notify.programs {
-        let mut sheet = TomlSection::new("[notify.programs]");
+        let mut section = TomlSection::new("[notify.programs]");
         let run: Vec<String> = programs.run.iter().map(|path| path.display().to_string()).collect();
-        sheet.pair("run", string_list(run.iter().map(String::as_str)));
-        sheet.pair_unless_default(
+        section.pair("run", string_list(run.iter().map(String::as_str)));
+        section.pair_unless_default(
             "[]",
             "recipients",
             string_list(programs.recipients.iter().map(String::as_str)),
         );
-        sheet.optional_text("user", programs.user.as_deref().unwrap_or_default());
-        write_filter(&mut sheet, &programs.wanted);
-        sheets.push(sheet);
+        section.optional_text("user", programs.user.as_deref().unwrap_or_default());
+        write_filter(&mut section, &programs.wanted);
+        sections.push(section);
     }
-    sheets
+    sections
 }
 
-fn path(sheet: &mut TomlSection, key: &str, path: Option<&PathBuf>) {
+fn path(section: &mut TomlSection, key: &str, path: Option<&PathBuf>) {
     if let Some(path) = path {
-        sheet.text(key, &path.display().to_string());
+        section.text(key, &path.display().to_string());
     }
 }
 
-fn write_filter(sheet: &mut TomlSection, write_filter: &NotifyFilter) {
+fn write_filter(section: &mut TomlSection, write_filter: &NotifyFilter) {
     if let Some(level) = write_filter.level {
-        sheet.text("level", level.word());
+        section.text("level", level.word());
     }
-    sheet.pair_unless_default("[]", "kinds", string_list(write_filter.kinds.iter().map(String::as_str)));
+    section.pair_unless_default("[]", "kinds", string_list(write_filter.kinds.iter().map(String::as_str)));
 }

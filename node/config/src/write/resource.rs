@@ -38,14 +38,14 @@ pub(super) fn member(
     types: &Types,
 ) -> TomlSection {
     let type_name = resource.type_name.clone().unwrap_or_else(|| resource.kind.type_name().into());
-    let mut sheet = new_section("[[group.resource]]", name, &type_name, resource, types);
-    kind(&mut sheet, resource, settings);
+    let mut section = new_section("[[group.resource]]", name, &type_name, resource, types);
+    kind(&mut section, resource, settings);
     if let Some(depends_on) = &resource.depends_on {
-        sheet.pair("depends_on", string_list(depends_on.iter().map(|name| name.as_str())));
+        section.pair("depends_on", string_list(depends_on.iter().map(|name| name.as_str())));
     }
-    policies(&mut sheet, resource, false);
-    attributes(&mut sheet, &type_name, resource, types);
-    sheet
+    policies(&mut section, resource, false);
+    attributes(&mut section, &type_name, resource, types);
+    section
 }
 
 /// A standalone resource.
@@ -56,45 +56,49 @@ pub(super) fn standalone(
     types: &Types,
 ) -> TomlSection {
     let resource = &definition.resource;
-    let mut sheet = new_section("[[resource]]", name, &definition.type_name, resource, types);
+    let mut section = new_section("[[resource]]", name, &definition.type_name, resource, types);
     if definition.cardinality != Cardinality::Local {
         let cardinality = match definition.cardinality {
             Cardinality::Number(number) => number.to_string(),
             Cardinality::Uniform | Cardinality::Local => quoted(UNIFORM),
         };
-        sheet.pair_unless_default("1", "cardinality", cardinality);
+        section.pair_unless_default("1", "cardinality", cardinality);
         let at_home = resource.kind.extras().is_some_and(|extras| extras.home.is_some());
         if !at_home {
             let placement = |policy| quoted(keyword_for(&PLACEMENT, policy));
-            sheet.pair_unless_default(
+            section.pair_unless_default(
                 &placement(PlacementPolicy::Balanced),
                 "placement",
                 placement(definition.placement),
             );
             let members = definition.hosting_members.iter().map(|server| server.as_str());
-            sheet.pair_unless_default("[]", "hosting_members", string_list(members));
+            section.pair_unless_default("[]", "hosting_members", string_list(members));
         }
         let pools = definition.server_pools.iter().map(|pool| pool.as_str());
-        sheet.pair_unless_default("[]", "server_pools", string_list(pools));
+        section.pair_unless_default("[]", "server_pools", string_list(pools));
         let automatic = |automatic| quoted(keyword_for(&AUTOMATIC, automatic));
-        sheet.pair_unless_default(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
-        sheet.pair_unless_default(
+        section.pair_unless_default(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
+        section.pair_unless_default(
             &automatic(default_failback(at_home)),
             "failback",
             automatic(definition.failback),
         );
     }
-    sheet.pair_unless_default("1", "load", definition.load.to_string());
+    section.pair_unless_default("1", "load", definition.load.to_string());
     let auto_start = |startup| quoted(keyword_for(&AUTO_START, startup));
-    sheet.pair_unless_default(&auto_start(Startup::Always), "auto_start", auto_start(definition.auto_start));
-    sheet.pair_unless_default("true", "enabled", definition.enabled.to_string());
+    section.pair_unless_default(
+        &auto_start(Startup::Always),
+        "auto_start",
+        auto_start(definition.auto_start),
+    );
+    section.pair_unless_default("true", "enabled", definition.enabled.to_string());
     let of = types.get(&definition.type_name).and_then(|defaults| defaults.built_in);
     let brought = of.map(ResourceType::brings).into_iter().chain(resource.kind.brings());
-    dependencies(&mut sheet, &definition.start, &definition.stop, brought);
-    kind(&mut sheet, resource, settings);
-    policies(&mut sheet, resource, true);
-    attributes(&mut sheet, &definition.type_name, resource, types);
-    sheet
+    dependencies(&mut section, &definition.start, &definition.stop, brought);
+    kind(&mut section, resource, settings);
+    policies(&mut section, resource, true);
+    attributes(&mut section, &definition.type_name, resource, types);
+    section
 }
 
 fn new_section(
@@ -104,11 +108,11 @@ fn new_section(
     resource: &ResourceConfig,
     types: &Types,
 ) -> TomlSection {
-    let mut sheet = TomlSection::named(header, name.as_str());
-    sheet.text("type", type_name.as_str());
-    sheet.presets = types.get(type_name).map(|defaults| defaults.presets.clone()).unwrap_or_default();
-    sheet.optional_text("comment", &resource.comment);
-    sheet
+    let mut section = TomlSection::named(header, name.as_str());
+    section.text("type", type_name.as_str());
+    section.presets = types.get(type_name).map(|defaults| defaults.presets.clone()).unwrap_or_default();
+    section.optional_text("comment", &resource.comment);
+    section
 }
 
 /// The properties of a type that the writer needs.
@@ -141,83 +145,83 @@ pub(super) fn defaults_by_type(tree: &TypeTree) -> BTreeMap<TypeName, TypeDefaul
     tree.list().into_iter().map(|(name, _)| (name.clone(), defaults(&name))).collect()
 }
 
-fn kind(sheet: &mut TomlSection, resource: &ResourceConfig, settings: &ClusterSettings) {
+fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &ClusterSettings) {
     match &resource.kind {
-        ResourceKind::Exec(exec) => exec::write(sheet, exec),
-        ResourceKind::FloatingIp(floating) => write_floating_ip(sheet, floating, settings),
-        ResourceKind::MirrorDisk(disk) => mirror_disk::write(sheet, disk),
+        ResourceKind::Exec(exec) => exec::write(section, exec),
+        ResourceKind::FloatingIp(floating) => write_floating_ip(section, floating, settings),
+        ResourceKind::MirrorDisk(disk) => mirror_disk::write(section, disk),
         ResourceKind::Typed(typed) => {
             let of = resource.kind.resource_type();
-            typed::write(sheet, of.map(|of| of.attributes).unwrap_or_default(), typed);
+            typed::write(section, of.map(|of| of.attributes).unwrap_or_default(), typed);
         }
     }
 }
 
-fn write_floating_ip(sheet: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
+fn write_floating_ip(section: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
     let AddressExtras { home, network, devices } = &floating.extras;
     let with_device = |device: &String| format!("{}%{device}", floating.address);
     let address = match &floating.device {
-        Some(device) if !sheet.presets.contains_key("device") => with_device(device),
+        Some(device) if !section.presets.contains_key("device") => with_device(device),
         _ => floating.address.to_string(),
     };
-    sheet.text("address", &address);
+    section.text("address", &address);
     if let Some(home) = home {
-        sheet.pair_unless_default("", "home", quoted(home.as_str()));
+        section.pair_unless_default("", "home", quoted(home.as_str()));
     }
     if let Some(network) = network {
-        sheet.pair_unless_default("", NETWORK, quoted(network.as_str()));
+        section.pair_unless_default("", NETWORK, quoted(network.as_str()));
     }
-    if let Some(device) = floating.device.as_ref().filter(|_| sheet.presets.contains_key("device")) {
-        sheet.pair_unless_default("", "device", quoted(device));
+    if let Some(device) = floating.device.as_ref().filter(|_| section.presets.contains_key("device")) {
+        section.pair_unless_default("", "device", quoted(device));
     }
     let own = network_prefix(floating.address, &settings.networks);
     let own = own.map(|prefix| prefix.to_string()).unwrap_or_default();
-    sheet.pair_unless_default(&own, "prefix", floating.prefix.to_string());
+    section.pair_unless_default(&own, "prefix", floating.prefix.to_string());
     if !floating.per_server.is_empty() {
         let entries = floating.per_server.iter().map(|(server, address)| {
             let device = devices.get(server).map(|device| format!("%{device}")).unwrap_or_default();
             (quoted_key(server.as_str()), quoted(&format!("{address}{device}")))
         });
-        sheet.table("per_server", entries);
+        section.table("per_server", entries);
     }
 }
 
 /// Writes the failure policies; a standalone resource uses `restart_attempts`.
-fn policies(sheet: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
+fn policies(section: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
     let default = default_start_failure(matches!(resource.kind, ResourceKind::FloatingIp(_)));
     let start = resource.on_start_failure;
     let last = |action| quoted(keyword_for(&FINAL_ACTIONS, action));
     let mut entries = vec![("failovers", start.failovers.to_string()), ("final", last(start.last))];
     let others_differ = (start.failovers, start.last) != (default.failovers, default.last);
-    if alone || sheet.presets.contains_key("restart_attempts") {
-        sheet.pair_unless_default(
+    if alone || section.presets.contains_key("restart_attempts") {
+        section.pair_unless_default(
             &default.retries.to_string(),
             "restart_attempts",
             start.retries.to_string(),
         );
         if others_differ {
-            sheet.table("on_start_failure", entries);
+            section.table("on_start_failure", entries);
         }
     } else if others_differ || start.retries != default.retries {
         entries.insert(0, ("retries", start.retries.to_string()));
-        sheet.table("on_start_failure", entries);
+        section.table("on_start_failure", entries);
     }
     let stop = resource.on_stop_failure;
     if stop != DEFAULT_STOP_FAILURE {
         let entries = [("retries", stop.retries.to_string()), ("final", last(stop.last))];
-        sheet.table("on_stop_failure", entries);
+        section.table("on_stop_failure", entries);
     }
-    sheet.time_unless_default(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
-    sheet.pair_unless_default("0", "failure_threshold", resource.failure_threshold.to_string());
-    sheet.time_unless_default(Duration::ZERO, "failure_interval", resource.failure_interval);
+    section.time_unless_default(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
+    section.pair_unless_default("0", "failure_threshold", resource.failure_threshold.to_string());
+    section.time_unless_default(Duration::ZERO, "failure_interval", resource.failure_interval);
 }
 
 /// Writes the attributes that user types add, from their environment values.
-fn attributes(sheet: &mut TomlSection, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
+fn attributes(section: &mut TomlSection, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
     for (name, kind) in types.get(type_name).into_iter().flat_map(|defaults| &defaults.added) {
         let Some(text) = resource.attributes.get(&name.to_uppercase()) else { continue };
         if let Some(found) = parse_env_value(*kind, text) {
-            sheet.pair_unless_default("", name, value(&found));
+            section.pair_unless_default("", name, value(&found));
         }
     }
 }

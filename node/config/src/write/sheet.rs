@@ -42,9 +42,9 @@ impl TomlSection {
 
     /// A section that begins with the name of what it defines.
     pub(crate) fn named(header: &'static str, name: &str) -> Self {
-        let mut sheet = Self { header, name: name.to_owned(), ..Self::default() };
-        sheet.text("name", name);
-        sheet
+        let mut section = Self { header, name: name.to_owned(), ..Self::default() };
+        section.text("name", name);
+        section
     }
 
     pub(crate) fn pair(&mut self, key: &str, value: impl Into<String>) {

@@ -13,19 +13,19 @@ use super::{
 };
 use crate::units::format_size;
 
-pub(super) fn write(sheet: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
+pub(super) fn write(section: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
     let kind = |name: &str| rows.iter().find(|row| row.name == name).map(|row| row.kind);
     for row in rows {
         if row.kind == AttributeKind::Parameters {
             let own = parameters(&typed.values);
             if !own.is_empty() {
-                sheet.table(row.name, own);
+                section.table(row.name, own);
             }
             continue;
         }
         let Some(given) = typed.values.get(row.name) else { continue };
         let default = row.default.value().map(|default| format_value(Some(row.kind), &default));
-        sheet.pair_unless_default(
+        section.pair_unless_default(
             &default.unwrap_or_default(),
             row.name,
             format_value(Some(row.kind), given),
@@ -35,7 +35,7 @@ pub(super) fn write(sheet: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConf
     let has_parameters = rows.iter().any(|row| row.kind == AttributeKind::Parameters);
     let unknown = |name: &str| kind(name).is_none() && !(has_parameters && name.starts_with(PARAMETER));
     for (name, given) in typed.values.iter().filter(|(name, _)| unknown(name)) {
-        sheet.pair(name, format_value(None, given));
+        section.pair(name, format_value(None, given));
     }
     if !typed.per_server.is_empty() {
         let own = |values: &BTreeMap<String, Value>| {
@@ -50,7 +50,8 @@ pub(super) fn write(sheet: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConf
             )
         };
         let entries = typed.per_server.iter();
-        sheet.table("per_server", entries.map(|(server, values)| (quoted_key(server.as_str()), own(values))));
+        section
+            .table("per_server", entries.map(|(server, values)| (quoted_key(server.as_str()), own(values))));
     }
 }
 

@@ -13,13 +13,13 @@ use super::{
 };
 
 pub(super) fn sheet(name: &TypeName, config: &TypeConfig) -> TomlSection {
-    let mut sheet = TomlSection::named("[[type]]", name.as_str());
-    sheet.text("base", config.base.as_str());
-    sheet.optional_text("comment", &config.comment);
+    let mut section = TomlSection::named("[[type]]", name.as_str());
+    section.text("base", config.base.as_str());
+    section.optional_text("comment", &config.comment);
     for (name, attribute) in &config.attributes {
-        sheet.pair(&format!("attributes.{name}"), inline(entries(attribute)));
+        section.pair(&format!("attributes.{name}"), inline(entries(attribute)));
     }
-    sheet
+    section
 }
 
 fn entries(attribute: &AttributeConfig) -> Vec<(String, String)> {

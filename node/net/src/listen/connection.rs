@@ -14,7 +14,7 @@ use super::{offload::OffloadLayer, server};
 use crate::connection_limits::{ConnectionSlots, LimitedConnection};
 
 /// The TLS handshake timeout, which stops a silent client from holding a connection.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state shared by all connections.
 #[derive(Clone)]
@@ -43,10 +43,10 @@ impl ConnectionAcceptor {
     /// Serves a connection until it closes, reaches its maximum age, or `until` is cancelled. Running calls
     /// then finish, and the client reconnects for the next.
     pub async fn serve(self, connection: LimitedConnection, until: CancellationToken) {
-        let (gone, stays) = (connection.gone(), self.slots.stays());
-        let shaking = timeout(HANDSHAKE_WITHIN, self.tls.accept(connection));
+        let (gone, max_age) = (connection.gone(), self.slots.stays());
+        let handshake = timeout(HANDSHAKE_TIMEOUT, self.tls.accept(connection));
         // A refused client learns the reason from the TLS alert.
-        let Some(Ok(Ok(stream))) = until.run_until_cancelled(shaking).await else { return };
+        let Some(Ok(Ok(stream))) = until.run_until_cancelled(handshake).await else { return };
         let slots = self.slots;
         let called = MapRequestLayer::new(move |request: Request<Body>| {
             slots.called(request.extensions());
@@ -59,7 +59,7 @@ impl ConnectionAcceptor {
             }
         };
         let served = server()
-            .max_connection_age(stays)
+            .max_connection_age(max_age)
             .layer(called)
             .layer(OffloadLayer::new(self.frontend_runtime))
             .serve_with_incoming_shutdown(

@@ -11,7 +11,7 @@ use super::zone::Zone;
 pub const VARIABLE: &str = "TASUKI_DNS";
 const PORT: u16 = 53;
 /// The keyword that also publishes the names in `.local`.
-const MULTICAST: &str = "mdns";
+const MDNS_KEYWORD: &str = "mdns";
 
 /// The zone and the endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl NameSettings {
             } else if part.bytes().all(|byte| byte.is_ascii_digit()) {
                 let port = part.parse().ok().filter(|port| *port > 0);
                 settings.port = port.ok_or_else(|| invalid_setting(&format!("{part} is not a port")))?;
-            } else if part == MULTICAST {
+            } else if part == MDNS_KEYWORD {
                 settings.mdns = true;
             } else if !settings.zone.labels.is_empty() {
                 return Err(invalid_setting(&format!("{part:?} is one name too many")));

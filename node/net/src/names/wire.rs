@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 /// The UDP response limit without EDNS.
-const PLAIN: usize = 512;
+const MAX_UDP_BYTES: usize = 512;
 /// The UDP response limit with EDNS, which avoids fragmentation.
-const LONGEST: usize = 1232;
-const HEAD: usize = 12;
+const MAX_EDNS_UDP_BYTES: usize = 1232;
+const HEADER_LEN: usize = 12;
 
 /// Record types.
 pub const A: u16 = 1;
@@ -16,7 +16,7 @@ pub const AAAA: u16 = 28;
 const OPT: u16 = 41;
 /// The query type for all records.
 pub const ANY: u16 = 255;
-const INTERNET: u16 = 1;
+const CLASS_IN: u16 = 1;
 
 /// The response code (RCODE).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
 
 #[must_use]
 pub fn read(message: &[u8]) -> ParsedQuery {
-    let Some((head, rest)) = message.split_at_checked(HEAD) else { return ParsedQuery::Nothing };
+    let Some((head, rest)) = message.split_at_checked(HEADER_LEN) else { return ParsedQuery::Nothing };
     let u16_at = |at: usize| u16::from_be_bytes([head[2 * at], head[2 * at + 1]]);
     let (id, flags) = ([head[0], head[1]], u16_at(1));
     if flags & 0x8000 != 0 {
@@ -144,10 +144,10 @@ pub fn read(message: &[u8]) -> ParsedQuery {
     });
     let Some(Some((labels, kind, class))) = asked else { return wrong(Code::Malformed) };
     let raw = rest[..rest.len() - reader.0.len()].to_vec();
-    if class != INTERNET {
+    if class != CLASS_IN {
         return wrong(Code::Refused);
     }
-    let mut question = Question { id, flags, raw, labels, kind, udp_limit: PLAIN, edns: false };
+    let mut question = Question { id, flags, raw, labels, kind, udp_limit: MAX_UDP_BYTES, edns: false };
     for _ in 0..u16_at(5) {
         let mut record = || {
             reader.labels()?;
@@ -159,7 +159,8 @@ pub fn read(message: &[u8]) -> ParsedQuery {
         };
         match record() {
             Some((OPT, size)) => {
-                (question.edns, question.udp_limit) = (true, usize::from(size).clamp(PLAIN, LONGEST));
+                (question.edns, question.udp_limit) =
+                    (true, usize::from(size).clamp(MAX_UDP_BYTES, MAX_EDNS_UDP_BYTES));
             }
             Some(_) => {}
             None => return wrong(Code::Malformed),
@@ -182,16 +183,12 @@ fn encode_header(id: [u8; 2], asked: u16, code: Code, cut: bool, counts: [u16; 4
 impl Question {
     /// Encodes the response. One that is too long for UDP is truncated, so that the client retries over TCP.
     #[must_use]
-    pub fn answered(&self, answer: &Answer, lives: u32, over_udp: bool) -> Vec<u8> {
-        let whole = self.encode_response(answer, lives, false);
-        if over_udp && whole.len() > self.udp_limit {
-            self.encode_response(answer, lives, true)
-        } else {
-            whole
-        }
+    pub fn answered(&self, answer: &Answer, ttl: u32, over_udp: bool) -> Vec<u8> {
+        let whole = self.encode_response(answer, ttl, false);
+        if over_udp && whole.len() > self.udp_limit { self.encode_response(answer, ttl, true) } else { whole }
     }
 
-    fn encode_response(&self, answer: &Answer, lives: u32, cut: bool) -> Vec<u8> {
+    fn encode_response(&self, answer: &Answer, ttl: u32, cut: bool) -> Vec<u8> {
         let mut records = Vec::new();
         let mut counts = [1, 0, 0, u16::from(self.edns)];
         if !cut {
@@ -200,24 +197,24 @@ impl Question {
                     IpAddr::V4(address) => (A, address.octets().to_vec()),
                     IpAddr::V6(address) => (AAAA, address.octets().to_vec()),
                 };
-                push_record(&mut records, pointer(HEAD), kind, lives, &data);
+                push_record(&mut records, pointer(HEADER_LEN), kind, ttl, &data);
                 counts[1] += 1;
             }
             match &answer.authority {
                 Authority::Nobody | Authority::Unsaid => {}
                 Authority::Server => {
-                    push_record(&mut records, pointer(HEAD), NS, lives, &prefixed_name("ns", HEAD));
+                    push_record(&mut records, pointer(HEADER_LEN), NS, ttl, &prefixed_name("ns", HEADER_LEN));
                     counts[1] += 1;
                 }
                 Authority::Start(start) | Authority::Beside(start) => {
-                    let zone =
-                        HEAD + self.labels[..start.before].iter().map(|label| label.len() + 1).sum::<usize>();
+                    let zone = HEADER_LEN
+                        + self.labels[..start.before].iter().map(|label| label.len() + 1).sum::<usize>();
                     let mut data = [prefixed_name("ns", zone), prefixed_name("hostmaster", zone)].concat();
                     // Serial, refresh, retry and expire, although there are no secondaries; then the negative
                     // TTL.
-                    let numbers = [start.serial, 3600, 600, 86_400, lives];
+                    let numbers = [start.serial, 3600, 600, 86_400, ttl];
                     data.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
-                    push_record(&mut records, pointer(zone), SOA, lives, &data);
+                    push_record(&mut records, pointer(zone), SOA, ttl, &data);
                     counts[if matches!(answer.authority, Authority::Start(_)) { 1 } else { 2 }] += 1;
                 }
             }
@@ -225,7 +222,7 @@ impl Question {
         if self.edns {
             records.push(0);
             records.extend(OPT.to_be_bytes());
-            records.extend((LONGEST as u16).to_be_bytes());
+            records.extend((MAX_EDNS_UDP_BYTES as u16).to_be_bytes());
             records.extend([0; 6]);
         }
         [encode_header(self.id, self.flags, answer.code, cut, counts), self.raw.clone(), records].concat()
@@ -242,10 +239,10 @@ fn prefixed_name(label: &str, at: usize) -> Vec<u8> {
     [&[label.len() as u8], label.as_bytes(), &pointer(at)[..]].concat()
 }
 
-fn push_record(records: &mut Vec<u8>, name: [u8; 2], kind: u16, lives: u32, data: &[u8]) {
+fn push_record(records: &mut Vec<u8>, name: [u8; 2], kind: u16, ttl: u32, data: &[u8]) {
     records.extend(name);
-    records.extend([kind, INTERNET].into_iter().flat_map(u16::to_be_bytes));
-    records.extend(lives.to_be_bytes());
+    records.extend([kind, CLASS_IN].into_iter().flat_map(u16::to_be_bytes));
+    records.extend(ttl.to_be_bytes());
     records.extend((data.len() as u16).to_be_bytes());
     records.extend(data);
 }
@@ -265,7 +262,7 @@ mod tests {
             message.extend(label.as_bytes());
         }
         message.push(0);
-        message.extend([kind, INTERNET].into_iter().flat_map(u16::to_be_bytes));
+        message.extend([kind, CLASS_IN].into_iter().flat_map(u16::to_be_bytes));
         if let Some(size) = extended {
             message.extend([0, 0, 41].into_iter().chain(size.to_be_bytes()).chain([0; 6]));
         }
@@ -300,7 +297,7 @@ mod tests {
         let answer = Answer { code: Code::Done, addresses, authority: Authority::Unsaid };
         let plain = question(&asked(&["a"], A, None));
         let cut = plain.answered(&answer, 10, true);
-        assert!(cut.len() < PLAIN && cut[2] & 2 != 0 && cut[6..8] == [0, 0]);
+        assert!(cut.len() < MAX_UDP_BYTES && cut[2] & 2 != 0 && cut[6..8] == [0, 0]);
         assert!(plain.answered(&answer, 10, false).len() > 900);
         let roomy = question(&asked(&["a"], A, Some(4096))).answered(&answer, 10, true);
         assert!(roomy[2] & 2 == 0 && roomy[6..8] == [0, 60] && roomy[10..12] == [0, 1]);
@@ -337,7 +334,7 @@ mod tests {
                     let authority = Authority::Beside(SoaRecord { before, serial: 1 });
                     let answer = Answer { code: Code::NoSuchName, addresses: Vec::new(), authority };
                     let said = question.answered(&answer, 10, true);
-                    prop_assert!(said.len() <= LONGEST && said[..2] == message[..2]);
+                    prop_assert!(said.len() <= MAX_EDNS_UDP_BYTES && said[..2] == message[..2]);
                 }
             }
         }

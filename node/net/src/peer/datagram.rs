@@ -14,9 +14,9 @@ use tasuki_core::ids::{Incarnation, Lineage, NetworkName, ServerName};
 use tasuki_identity::LinkKeys;
 
 const MAGIC: [u8; 4] = *b"TSK\x01";
-const TAG: usize = 32;
+const TAG_LEN: usize = 32;
 /// Magic, lineage, incarnation, counter, length of the name.
-const HEAD: usize = 4 + 8 + 8 + 8 + 1;
+const HEADER_LEN: usize = 4 + 8 + 8 + 8 + 1;
 
 /// The longest body. With all headers, it fits a 9000-byte Ethernet frame.
 pub(super) const BODY_LIMIT: usize = 8192;
@@ -69,7 +69,7 @@ impl DatagramAuth {
             return None;
         }
         let name = from.as_str().as_bytes();
-        let mut datagram = Vec::with_capacity(HEAD + name.len() + body.len() + 2 * TAG);
+        let mut datagram = Vec::with_capacity(HEADER_LEN + name.len() + body.len() + 2 * TAG_LEN);
         datagram.extend(MAGIC);
         datagram.extend(self.lineage);
         datagram.extend(incarnation.0.to_be_bytes());
@@ -101,13 +101,13 @@ impl DatagramAuth {
         let (counter, rest) = rest.split_first_chunk::<8>().ok_or(DatagramError::Malformed)?;
         let (&length, rest) = rest.split_first().ok_or(DatagramError::Malformed)?;
         let (name, rest) = rest.split_at_checked(usize::from(length)).ok_or(DatagramError::Malformed)?;
-        let (body, tag) = rest.split_last_chunk::<TAG>().ok_or(DatagramError::Malformed)?;
+        let (body, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(DatagramError::Malformed)?;
         let name = std::str::from_utf8(name).map_err(|_| DatagramError::Malformed)?;
         if body.len() > BODY_LIMIT {
             return Err(DatagramError::Malformed);
         }
 
-        let mut sealed = datagram[..datagram.len() - TAG].to_vec();
+        let mut sealed = datagram[..datagram.len() - TAG_LEN].to_vec();
         append_context(&mut sealed, to, path);
         if !self.keys.have_signed(&sealed, tag) {
             return Err(DatagramError::Forged);

@@ -36,13 +36,13 @@ use super::{
 };
 
 /// The queue to the actors. Further datagrams are dropped, since they would be stale.
-const QUEUE: usize = 1024;
+const RECEIVE_QUEUE_LEN: usize = 1024;
 /// How long to wait before binding is tried again.
-const BIND_AGAIN: Duration = Duration::from_millis(250);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait after receiving failed, so that a lasting error does not spin.
-const RECEIVE_AGAIN: Duration = Duration::from_millis(50);
+const RECEIVE_BACKOFF: Duration = Duration::from_millis(50);
 /// The minimum interval between log lines about a foreign cluster.
-const COMPLAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// DSCP CS6 (network control), so that switches can prioritise heartbeats.
 const TRAFFIC_CLASS: u32 = 0xc0;
 
@@ -154,7 +154,7 @@ impl UdpLinks {
         ports: BTreeMap<ServerName, u16>,
         cuts: Arc<Cuts>,
     ) -> Self {
-        let (queue, incoming) = mpsc::channel(QUEUE);
+        let (queue, incoming) = mpsc::channel(RECEIVE_QUEUE_LEN);
         let shared = Shared {
             server: identity.server().clone(),
             incarnation,
@@ -183,12 +183,12 @@ impl UdpLinks {
     pub fn set_own(&self, own: BTreeMap<NetworkName, IpAddr>) {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.retain(|network, (address, task)| {
-            let stays = own.get(network) == Some(address);
-            if !stays {
+            let keep = own.get(network) == Some(address);
+            if !keep {
                 task.abort();
                 self.shared.forget_socket(network);
             }
-            stays
+            keep
         });
         for (network, address) in own {
             tasks.entry(network.clone()).or_insert_with(|| {
@@ -331,7 +331,7 @@ impl Shared {
                     );
                 }
             }
-            tokio::time::sleep(BIND_AGAIN).await;
+            tokio::time::sleep(BIND_RETRY_INTERVAL).await;
         };
         tracing::info!(%network, %at, "sending heartbeats on this network");
         let mut buffer = vec![0; 1 << 16];
@@ -340,7 +340,7 @@ impl Shared {
                 Ok((length, from)) => self.receive_datagram(&network, from.ip(), &buffer[..length]),
                 Err(error) => {
                     tracing::debug!(%network, %error, "cannot receive heartbeats now");
-                    tokio::time::sleep(RECEIVE_AGAIN).await;
+                    tokio::time::sleep(RECEIVE_BACKOFF).await;
                 }
             }
         }
@@ -412,9 +412,9 @@ impl Shared {
 
     /// Warns about a second cluster on the network, or a server that kept an old registry.
     fn warn_foreign_cluster(&self, network: &NetworkName, source: IpAddr) {
-        let mut complained = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
-        if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
-            *complained = Some(Instant::now());
+        let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last_warning = Some(Instant::now());
             tracing::warn!(
                 %network, %source,
                 "a second cluster uses this network and heartbeat port; its heartbeats are ignored (TSK-1113)"

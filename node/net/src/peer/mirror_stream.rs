@@ -33,11 +33,11 @@ use super::path::root_cause;
 const FRAME_LIMIT: usize = 4 << 20;
 /// The HTTP/2 flow control window of a stream and of a connection, in bytes. It exceeds a fast link's
 /// bandwidth-delay product.
-const WINDOW: u32 = 32 << 20;
+const HTTP2_WINDOW_BYTES: u32 = 32 << 20;
 /// The maximum HTTP/2 frame size, in bytes.
-const HTTP2_FRAME: u32 = 1 << 20;
+const MAX_HTTP2_FRAME_BYTES: u32 = 1 << 20;
 /// The send queue's length. A full queue blocks the sender (backpressure).
-const QUEUE: usize = 32;
+const SEND_QUEUE_LEN: usize = 32;
 /// The timeouts of replication streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamSettings {

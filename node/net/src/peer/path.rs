@@ -22,7 +22,7 @@ use super::{Cuts, MESSAGE_LIMIT, PeerSettings};
 
 /// Added to the deadline that is sent to the peer, so that the caller's own timeout fires first and gives the
 /// right error.
-pub(super) const GRACE: Duration = Duration::from_millis(100);
+pub(super) const DEADLINE_GRACE: Duration = Duration::from_millis(100);
 
 /// The outcome of a call on one path.
 pub(super) enum Outcome {
@@ -167,7 +167,7 @@ impl Path {
     pub async fn call(self: &Arc<Self>, method: PeerMethod, body: Bytes, ttl: Duration) -> Outcome {
         self.wait_if_cut().await;
         let mut request = Request::new(request(&self.lineage, body));
-        request.set_timeout(ttl + GRACE);
+        request.set_timeout(ttl + DEADLINE_GRACE);
         let mut client = self.calls();
         outcome(match method {
             PeerMethod::Append => client.append(request).await,

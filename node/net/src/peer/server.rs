@@ -26,7 +26,7 @@ use super::{Cuts, MESSAGE_LIMIT, snapshot};
 use crate::servers_only::{ServersOnly, refuse};
 
 /// Concurrent incoming snapshots. A second may begin while an abandoned one lingers.
-const SNAPSHOTS: usize = 2;
+const MAX_INCOMING_SNAPSHOTS: usize = 2;
 
 /// Handles the calls of peers.
 #[async_trait]
@@ -92,7 +92,7 @@ pub fn peer_service<H: PeerHandler>(
         lineage: identity.lineage().clone(),
         servers: servers.clone(),
         cuts,
-        snapshots: Semaphore::new(SNAPSHOTS),
+        snapshots: Semaphore::new(MAX_INCOMING_SNAPSHOTS),
     };
     let service = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_LIMIT)

@@ -15,10 +15,10 @@ use tasuki_proto::v1::SnapshotChunk;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Request, Status};
 
-use super::path::{GRACE, Outcome, Path, outcome};
+use super::path::{DEADLINE_GRACE, Outcome, Path, outcome};
 
 /// The chunk size in bytes: small enough for a slow link to carry one every few seconds.
-const PIECE: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// The largest snapshot, in bytes: a registry is far smaller.
 const SNAPSHOT_LIMIT: u64 = 512 << 20;
@@ -61,7 +61,7 @@ fn last_progress(moved: &LastProgress) -> Option<Instant> {
 async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Duration) -> Outcome {
     let moved = LastProgress::new(Mutex::new(Some(Instant::now())));
     let mut request = Request::new(chunk_stream(path.clone(), body, moved.clone()));
-    request.set_timeout(deadline.saturating_duration_since(Instant::now()) + GRACE);
+    request.set_timeout(deadline.saturating_duration_since(Instant::now()) + DEADLINE_GRACE);
     let mut client = path.bulk();
     let call = client.snapshot(request);
     tokio::pin!(call);
@@ -89,7 +89,7 @@ fn chunk_stream(path: Arc<Path>, body: Bytes, moved: LastProgress) -> impl Strea
                 std::future::pending::<()>().await;
             }
             let end = first.is_none() && body.is_empty();
-            let last = body.len() <= PIECE;
+            let last = body.len() <= CHUNK_BYTES;
             *moved.lock().unwrap_or_else(PoisonError::into_inner) =
                 if end || last { None } else { Some(Instant::now()) };
             if end {
@@ -97,7 +97,7 @@ fn chunk_stream(path: Arc<Path>, body: Bytes, moved: LastProgress) -> impl Strea
             }
             let mut piece =
                 first.unwrap_or(SnapshotChunk { lineage: String::new(), total: 0, data: Bytes::new() });
-            piece.data = body.split_to(body.len().min(PIECE));
+            piece.data = body.split_to(body.len().min(CHUNK_BYTES));
             Some((piece, (None, body)))
         }
     })

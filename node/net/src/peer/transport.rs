@@ -36,10 +36,10 @@ use super::{
 };
 
 /// A slow link accepts snapshot chunks in bursts, which are then in flight for seconds.
-const STALL: Duration = Duration::from_secs(15);
+const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shorter than the listener's maximum connection age, which is an hour.
-const CONNECTION_AGE: Duration = Duration::from_secs(50 * 60);
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(50 * 60);
 
 /// The transport's timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,9 +69,9 @@ impl PeerSettings {
             // A handshake costs CPU on both sides; on busy machines that takes a while.
             connect: timing.path_lost.max(Duration::from_millis(250)),
             keep_alive: (timing.detect / 2).max(Duration::from_millis(250)),
-            stall: timing.detect.max(STALL),
+            stall: timing.detect.max(MIN_STALL_TIMEOUT),
             probe: (timing.detect / 4).max(Duration::from_millis(100)),
-            stand: CONNECTION_AGE,
+            stand: MAX_CONNECTION_AGE,
         }
     }
 }

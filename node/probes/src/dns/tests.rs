@@ -118,7 +118,7 @@ async fn only_the_answer_to_the_question_counts() {
     .await;
     let began = Instant::now();
     assert_eq!(seen("dns", server.0, &ask(&[]), LIMIT).await, Ok(()));
-    assert!(began.elapsed() >= AGAIN);
+    assert!(began.elapsed() >= RETRANSMIT_INTERVAL);
 }
 
 #[test]

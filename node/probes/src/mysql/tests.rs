@@ -28,7 +28,7 @@ const DONE: &[u8] = &[7, 0, 0, 2, 0, 0, 0, 2, 0, 0, 0];
 #[tokio::test]
 async fn a_server_that_refuses_us_is_well_and_one_that_is_full_is_not() {
     let message = "#28000Access denied for user 'tasuki'@'localhost' (using password: NO)";
-    let well = serve(hello(can::USUAL), move |_| refusal(2, 1045, message)).await;
+    let well = serve(hello(can::BASELINE), move |_| refusal(2, 1045, message)).await;
     assert_eq!(seen("mysql", well.at, &[], LIMIT).await, Ok(()));
     let far = serve(refusal(0, 1130, "Host '10.1.0.85' is not allowed to connect"), |_| "").await;
     assert_eq!(seen("mysql", far.at, &[], LIMIT).await, Ok(()));
@@ -42,7 +42,7 @@ async fn a_server_that_refuses_us_is_well_and_one_that_is_full_is_not() {
 #[tokio::test]
 async fn a_query_has_to_be_answered_without_an_error() {
     let end = |number| packet(number, &[0xFE, 0, 0, 2, 0]);
-    let server = serve(hello(can::USUAL), move |asked| match asked {
+    let server = serve(hello(can::BASELINE), move |asked| match asked {
         b"\x09\0\0\0\x03SELECT 1" => {
             [packet(1, &[1]), packet(2, &[3; 30]), end(3), packet(4, b"\x011"), end(5)].concat()
         }
@@ -63,7 +63,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     let why = seen("mysql", server.at, &ask("DO 3"), LIMIT).await.unwrap_err();
     assert!(why.ends_with("the server requested a local file"), "{why}");
     // Any number of rows is accepted.
-    let endless = serve(hello(can::USUAL), move |asked| match asked {
+    let endless = serve(hello(can::BASELINE), move |asked| match asked {
         [_, _, _, 0, 3, ..] => {
             [packet(1, &[1]), packet(2, &[3; 30]), end(3), packet(4, &[b'x'; 4096]).repeat(1000)].concat()
         }
@@ -77,15 +77,17 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (plugin, expected) in
-        [(CACHING, "`tls = true`"), (CLEAR, "`tls = true`"), ("dialog", "not supported")]
-    {
-        let server = serve(hello(can::USUAL), move |_| switch(plugin)).await;
+    for (plugin, expected) in [
+        (CACHING_SHA2_PASSWORD, "`tls = true`"),
+        (CLEAR_PASSWORD, "`tls = true`"),
+        ("dialog", "not supported"),
+    ] {
+        let server = serve(hello(can::BASELINE), move |_| switch(plugin)).await;
         let why = seen("mysql", server.at, &own, LIMIT).await.unwrap_err();
         assert!(why.contains(expected) && !why.contains("pencil"), "{why}");
     }
-    let native = serve(hello(can::USUAL), |asked| match asked[3] {
-        1 => switch(NATIVE),
+    let native = serve(hello(can::BASELINE), |asked| match asked[3] {
+        1 => switch(NATIVE_PASSWORD),
         _ => [&DONE[..3], &[4], &DONE[4..]].concat(),
     })
     .await;
@@ -95,10 +97,10 @@ async fn the_password_is_not_told() {
 #[tokio::test]
 async fn tls_is_asked_for_first_and_not_done_without() {
     let tls = [("tls", Value::Boolean(true))];
-    let without = serve(hello(can::USUAL), |_| "").await;
+    let without = serve(hello(can::BASELINE), |_| "").await;
     let why = seen("mysql", without.at, &tls, LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the TLS request to {}: the server does not support TLS", without.at));
-    let with = serve(hello(can::USUAL | can::TLS), |_| "but no TLS").await;
+    let with = serve(hello(can::BASELINE | can::TLS), |_| "but no TLS").await;
     let why = seen("mysql", with.at, &tls, LIMIT).await.unwrap_err();
     assert!(why.starts_with(&format!("TLS with {}", with.at)), "{why}");
 }

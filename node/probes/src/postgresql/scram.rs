@@ -11,10 +11,10 @@ use ring::{
 };
 use tokio::task::spawn_blocking;
 
-pub(super) const NAME: &[u8] = b"SCRAM-SHA-256";
+pub(super) const MECHANISM: &[u8] = b"SCRAM-SHA-256";
 
 /// Maximum iterations that a server may demand: about a second of CPU time.
-const MOST_ROUNDS: u32 = 1 << 20;
+const MAX_ROUNDS: u32 = 1 << 20;
 
 pub(super) struct Client {
     /// `client-first-message-bare`: an empty user name (the server has it already) and our nonce.
@@ -45,14 +45,16 @@ impl Client {
 }
 
 fn compute_final_message(first: &str, asked: &str, password: &[u8]) -> Result<(String, String), String> {
-    let strange = || "invalid SCRAM challenge".to_owned();
-    let field = |name: &str| asked.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(strange);
+    let invalid_challenge = || "invalid SCRAM challenge".to_owned();
+    let field = |name: &str| {
+        asked.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(invalid_challenge)
+    };
     let (number, rounds) = (field("r=")?, field("i=")?.parse().ok().and_then(NonZeroU32::new));
-    let salt = BASE64.decode(field("s=")?).map_err(|_| strange())?;
+    let salt = BASE64.decode(field("s=")?).map_err(|_| invalid_challenge())?;
     let own = first.split_once(",r=").map_or("", |(_, own)| own);
-    let rounds = rounds.filter(|rounds| rounds.get() <= MOST_ROUNDS).ok_or_else(strange)?;
+    let rounds = rounds.filter(|rounds| rounds.get() <= MAX_ROUNDS).ok_or_else(invalid_challenge)?;
     if !number.starts_with(own) || number.len() == own.len() {
-        return Err(strange());
+        return Err(invalid_challenge());
     }
     let mut salted = [0; 32];
     derive(PBKDF2_HMAC_SHA256, rounds, &salt, password, &mut salted);

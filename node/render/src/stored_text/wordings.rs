@@ -10,8 +10,8 @@ pub(super) type Wording = (&'static str, &'static str);
 pub(super) fn nested(name: &str) -> &'static [&'static [Wording]] {
     match name {
         "reason" => &[REASONS],
-        "moved" => &[MOVED, REASONS],
-        "left" => &[LEFT, REASONS],
+        "moved" => &[MOVE_REASONS, REASONS],
+        "left" => &[NO_OWNER_REASONS, REASONS],
         "change" => &[CHANGES],
         "alert" => &[ALERTS],
         "action" => &[FINAL_ACTIONS],
@@ -19,22 +19,22 @@ pub(super) fn nested(name: &str) -> &'static [&'static [Wording]] {
     }
 }
 
-const LACKS: &str = "what {} needs of the outside is missing on {}, and not elsewhere";
+const MISSING_PREREQUISITE: &str = "what {} needs of the outside is missing on {}, and not elsewhere";
 
 /// Reasons why a group is on its server, in the past tense. `check --json` prints these display forms.
-pub(super) const MOVED: &[Wording] = &[
+pub(super) const MOVE_REASONS: &[Wording] = &[
     ("its server {} is gone", "failed over when {1} was lost"),
     ("its server {} is shutting down", "moved when {1} was shut down"),
     ("its home server {} is back", "failed back when {1} returned"),
     ("it is wanted online and nobody runs it", "started because its desired state is online"),
-    (LACKS, "moved when a prerequisite of {1} was missing on {2}"),
+    (MISSING_PREREQUISITE, "moved when a prerequisite of {1} was missing on {2}"),
 ];
 
 /// Reasons why a group has no owner, in the past tense. `check --json` prints these display forms.
-pub(super) const LEFT: &[Wording] = &[
+pub(super) const NO_OWNER_REASONS: &[Wording] = &[
     ("its server {} is gone", "{1} was lost"),
     ("its server {} is shutting down", "{1} was shut down"),
-    (LACKS, "a prerequisite of {1} was missing on {2}"),
+    (MISSING_PREREQUISITE, "a prerequisite of {1} was missing on {2}"),
 ];
 
 /// `Reason`.
@@ -47,7 +47,7 @@ pub(super) const REASONS: &[Wording] = &[
     ("server pools {*} are filled by importance", "server pools {1} are rebalanced by importance"),
     ("{} has joined, and it need not share a server with {}", "{1} joined, so it can run apart from {2}"),
     ("it said that it has stopped", "clean shutdown"),
-    (LACKS, "a prerequisite of {1} is missing on {2}"),
+    (MISSING_PREREQUISITE, "a prerequisite of {1} is missing on {2}"),
     ("{}, which it promotes, does not run there any more", "the promoted instance {1} no longer runs there"),
     ("its time on standby is over", "the standby period ended"),
     ("the time for which it was suspended is over", "the suspension period ended"),

@@ -20,10 +20,10 @@ use super::Client;
 /// The default gRPC port.
 pub const PORT: u16 = 29001;
 /// The local socket for users other than root.
-const FOR_USERS: &str = "/run/tasuki.sock";
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const USER_SOCKET_PATH: &str = "/run/tasuki.sock";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a unary call. A node that cannot answer reports that sooner.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The node to connect to, and the credentials to use.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ impl NodeEndpoint {
     /// When the node is unreachable, or the certificate cannot be used.
     pub async fn connect(&self) -> Result<Client, AppError> {
         Ok(Client {
-            channel: self.dial(Some(ANSWER_WITHIN)).await?,
+            channel: self.dial(Some(CALL_TIMEOUT)).await?,
             endpoint: Some(self.clone()),
             response_flags: None,
         })
@@ -58,7 +58,7 @@ impl NodeEndpoint {
         let Some(address) = &self.address else {
             let own = connect_local(&self.data.join("tasuki.sock"), timeout).await;
             let denied = matches!(own, Err(AppError::PermissionDenied { .. }));
-            let for_users = Path::new(FOR_USERS);
+            let for_users = Path::new(USER_SOCKET_PATH);
             return if denied && admits_user(for_users).await {
                 connect_local(for_users, timeout).await
             } else {
@@ -77,7 +77,7 @@ impl NodeEndpoint {
 /// Whether the socket accepts this user: the node sends the first byte only to users that it admits.
 async fn admits_user(socket: &Path) -> bool {
     let first_byte = async { UnixStream::connect(socket).await?.read_u8().await };
-    matches!(tokio::time::timeout(CONNECT_WITHIN, first_byte).await, Ok(Ok(_)))
+    matches!(tokio::time::timeout(CONNECT_TIMEOUT, first_byte).await, Ok(Ok(_)))
 }
 
 async fn connect_local(socket: &Path, timeout: Option<Duration>) -> Result<Channel, AppError> {
@@ -147,7 +147,7 @@ fn was_dropped(error: &(dyn Error + 'static)) -> bool {
 
 fn with_timeout(endpoint: Endpoint, timeout: Option<Duration>) -> Endpoint {
     let endpoint = endpoint
-        .connect_timeout(CONNECT_WITHIN)
+        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(5));

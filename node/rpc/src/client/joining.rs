@@ -17,13 +17,13 @@ use tonic::transport::Endpoint;
 use super::{Client, resolve};
 
 /// Time to find a responding member, shared among all addresses.
-const FIND_WITHIN: Duration = Duration::from_secs(10);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one join request; other joins may be ahead of it.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to retry while the cluster is busy or has no leader.
-const BUSY_FOR: Duration = Duration::from_secs(60);
+const BUSY_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay between retries.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A request to join.
 pub struct JoinAttempt<'a> {
@@ -57,8 +57,8 @@ impl JoinAttempt<'_> {
         members: &[String],
         mut waits: impl FnMut(&AppError),
     ) -> Result<Admission, AppError> {
-        let (began, until) = (wall_now(), Instant::now() + BUSY_FOR);
-        let connect_timeout = FIND_WITHIN / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
+        let (began, until) = (wall_now(), Instant::now() + BUSY_RETRY_TIMEOUT);
+        let connect_timeout = DISCOVERY_TIMEOUT / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
         let mut busy = None;
         loop {
             let mut connect_errors = Vec::new();
@@ -79,7 +79,7 @@ impl JoinAttempt<'_> {
             if Instant::now() >= until {
                 return Err(self.timeout_error(error));
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -96,7 +96,8 @@ impl JoinAttempt<'_> {
         let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .map_err(|error| JoinFailure::Refused(AppError::Failed(chain(&error))))?;
-        let tls_endpoint = authority.way(endpoint.connect_timeout(connect_timeout).timeout(ANSWER_WITHIN));
+        let tls_endpoint =
+            authority.way(endpoint.connect_timeout(connect_timeout).timeout(JOIN_REQUEST_TIMEOUT));
         let channel =
             tls_endpoint.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(
                 |error| JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error)))),
@@ -119,7 +120,7 @@ impl JoinAttempt<'_> {
     fn timeout_error(&self, error: &AppError) -> AppError {
         AppError::Coded {
             code: error.code().to_owned(),
-            message: format!("{} was not admitted within {} s: {error}", self.server, BUSY_FOR.as_secs()),
+            message: format!("{} was not admitted within {} s: {error}", self.server, BUSY_RETRY_TIMEOUT.as_secs()),
             remedy: "check `tasuki cluster status` on a member, then repeat this command: the token stays valid for this machine until it expires"
                 .to_owned(),
             exit: error.exit(),

@@ -112,8 +112,8 @@ impl Client {
         path: &'static str,
         mut request: Request<Vec<u8>>,
     ) -> BoxFuture<'static, Result<Bytes, Status>> {
-        let (mut grpc, asides) = (Grpc::new(self.channel.clone()), self.response_flags.clone());
-        if asides.is_some() {
+        let (mut grpc, response_flags) = (Grpc::new(self.channel.clone()), self.response_flags.clone());
+        if response_flags.is_some() {
             request.metadata_mut().insert(TAKES_OLD, MetadataValue::from_static("1"));
         }
         Box::pin(async move {
@@ -126,7 +126,7 @@ impl Client {
                 Err(status) if was_not_sent(&status) => unary(&mut grpc, path, again).await?,
                 answer => answer?,
             };
-            for (header, noted) in asides.iter().flat_map(|noted| noted.by_header()) {
+            for (header, noted) in response_flags.iter().flat_map(|noted| noted.by_header()) {
                 if answer.metadata().contains_key(header) {
                     noted.store(true, Ordering::Relaxed);
                 }

@@ -9,7 +9,7 @@ use super::calls::HandlerTable;
 use crate::client::Client;
 
 /// The bytes of a backup in each message.
-const PIECE: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 
 calls! {
     /// Restores the configuration and desired state; a dry run unless `confirmed`.
@@ -21,7 +21,7 @@ calls! {
 pub(super) fn serve_chunks(served: &mut HandlerTable) {
     served.follow("registry_backup", |app, by, MakeBackupRequest {}| {
         let backup = app.registry_backup(&by)?;
-        let pieces: Vec<Vec<u8>> = backup.chunks(PIECE).map(<[u8]>::to_vec).collect();
+        let pieces: Vec<Vec<u8>> = backup.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
         Ok(stream::iter(pieces).boxed())
     });
 }

@@ -117,14 +117,14 @@ fn may_call(
 }
 
 /// The headers of a forwarded call: the original caller's name, in hexadecimal, and role.
-const BEHALF_NAME: &str = "tasuki-behalf-name";
-const BEHALF_ROLE: &str = "tasuki-behalf-role";
+const BEHALF_NAME_HEADER: &str = "tasuki-behalf-name";
+const BEHALF_ROLE_HEADER: &str = "tasuki-behalf-role";
 
 /// Marks a request as forwarded on behalf of `by`. The receiver honours this only from servers.
 #[must_use]
 pub fn on_behalf<T>(mut request: Request<T>, by: &Caller) -> Request<T> {
     let name: String = by.name.bytes().map(|byte| format!("{byte:02x}")).collect();
-    for (key, value) in [(BEHALF_NAME, name), (BEHALF_ROLE, by.role.word().to_owned())] {
+    for (key, value) in [(BEHALF_NAME_HEADER, name), (BEHALF_ROLE_HEADER, by.role.word().to_owned())] {
         if let Ok(value) = value.parse() {
             request.metadata_mut().insert(key, value);
         }
@@ -134,7 +134,7 @@ pub fn on_behalf<T>(mut request: Request<T>, by: &Caller) -> Request<T> {
 
 fn behalf_of<T>(request: &Request<T>) -> Option<Caller> {
     let text = |key| request.metadata().get(key)?.to_str().ok();
-    let (name, role) = (text(BEHALF_NAME)?, text(BEHALF_ROLE)?);
+    let (name, role) = (text(BEHALF_NAME_HEADER)?, text(BEHALF_ROLE_HEADER)?);
     let role = [Role::Viewer, Role::Operator, Role::Admin].into_iter().find(|known| known.word() == role)?;
     let digits = (0..name.len()).step_by(2).map(|at| u8::from_str_radix(name.get(at..at + 2)?, 16).ok());
     let name = String::from_utf8(digits.collect::<Option<_>>()?).ok()?;
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(behalf_of(&on_behalf(Request::new(()), &by)), Some(by));
         assert_eq!(behalf_of(&Request::new(())), None);
         let mut odd = on_behalf(Request::new(()), &Caller { name: "x".into(), role: Role::Admin });
-        odd.metadata_mut().insert(BEHALF_ROLE, "king".parse().unwrap());
+        odd.metadata_mut().insert(BEHALF_ROLE_HEADER, "king".parse().unwrap());
         assert_eq!(behalf_of(&odd), None);
     }
 

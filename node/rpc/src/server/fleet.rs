@@ -27,21 +27,21 @@ use super::{convert::OnWire, mirror_admin::request_to_wire};
 use crate::client::{Client, ResponseStream};
 
 /// The connection timeout for each address.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for reading a server's voting files; a disk may be slow.
-const VOTES_WITHIN: Duration = Duration::from_secs(15);
+const VOTING_FILES_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for a server's replica status, which needs no I/O.
-const MIRRORS_WITHIN: Duration = Duration::from_secs(3);
+const MIRROR_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of clock samples. The one with the smallest error wins.
 const CLOCK_SAMPLES: u32 = 5;
 /// The timeout for one clock sample.
-const CLOCK_WITHIN: Duration = Duration::from_secs(3);
+const CLOCK_SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for mapping differences to files, which reads the disk.
-const FILES_WITHIN: Duration = Duration::from_secs(90);
+const FILE_MAPPING_TIMEOUT: Duration = Duration::from_secs(90);
 /// Additional time per byte of a configuration: thousands of groups take a megabyte.
 const TIME_PER_BYTE: Duration = Duration::from_micros(20);
 /// The timeout for all other calls.
-const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The other servers, over mutual TLS.
 pub struct PeerFleet {
@@ -68,7 +68,7 @@ impl Fleet for PeerFleet {
     ) -> Result<LocalCheck, String> {
         let request = wire::CheckHereRequest { text: text.to_owned(), wait_for: wait_for.0 };
         let to_read = TIME_PER_BYTE * u32::try_from(text.len()).unwrap_or(u32::MAX);
-        self.ask_any(server, addresses, port, request, ANSWER_WITHIN + to_read).await
+        self.ask_any(server, addresses, port, request, CALL_TIMEOUT + to_read).await
     }
 
     async fn votes_there(
@@ -79,7 +79,7 @@ impl Fleet for PeerFleet {
         paths: &[PathBuf],
     ) -> Result<Vec<VoteView>, String> {
         let request = wire::CheckVotesHereRequest { paths: paths.to_vec().into_wire() };
-        self.ask_any(server, addresses, port, request, VOTES_WITHIN).await
+        self.ask_any(server, addresses, port, request, VOTING_FILES_TIMEOUT).await
     }
 
     async fn mirrors_there(
@@ -89,8 +89,9 @@ impl Fleet for PeerFleet {
         port: u16,
     ) -> Result<Vec<LocalReplica>, String> {
         let client = self.connect_any(server, addresses, port).await?;
-        let asked = timeout(MIRRORS_WITHIN, client.call(Request::new(wire::MirrorHereRequest {}))).await;
-        let answer = asked.map_err(|_| format!("no answer within {MIRRORS_WITHIN:?}"))?;
+        let asked =
+            timeout(MIRROR_STATUS_TIMEOUT, client.call(Request::new(wire::MirrorHereRequest {}))).await;
+        let answer = asked.map_err(|_| format!("no answer within {MIRROR_STATUS_TIMEOUT:?}"))?;
         Vec::from_wire(answer.map_err(|status| status.message().to_owned())?)
             .map_err(|error| error.to_string())
     }
@@ -106,9 +107,9 @@ impl Fleet for PeerFleet {
         let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request = wire::MirrorDifferencesRequest { volume: volume.to_string(), here: true };
-        let answer = timeout(FILES_WITHIN, client.ask_on_behalf(request, by))
-            .await
-            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {FILES_WITHIN:?}")));
+        let answer = timeout(FILE_MAPPING_TIMEOUT, client.ask_on_behalf(request, by)).await.map_err(|_| {
+            AppError::Unreachable(format!("{server} did not answer within {FILE_MAPPING_TIMEOUT:?}"))
+        });
         answer?
     }
 
@@ -123,9 +124,9 @@ impl Fleet for PeerFleet {
         let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request: wire::ResourceLogRequest = asked.into_wire();
-        let answer = timeout(ANSWER_WITHIN, client.ask_on_behalf(request, by)).await;
+        let answer = timeout(CALL_TIMEOUT, client.ask_on_behalf(request, by)).await;
         answer
-            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}")))?
+            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {CALL_TIMEOUT:?}")))?
     }
 
     async fn clock_there(
@@ -138,8 +139,8 @@ impl Fleet for PeerFleet {
         let mut best: Option<ClockSample> = None;
         for _ in 0..CLOCK_SAMPLES {
             let asked = now_us();
-            let there = timeout(CLOCK_WITHIN, client.clock_here()).await;
-            let there = there.map_err(|_| format!("no answer within {CLOCK_WITHIN:?}"))?;
+            let there = timeout(CLOCK_SAMPLE_TIMEOUT, client.clock_here()).await;
+            let there = there.map_err(|_| format!("no answer within {CLOCK_SAMPLE_TIMEOUT:?}"))?;
             let seen = ClockSample::of(there.map_err(|error| error.to_string())?, asked, now_us());
             if best.as_ref().is_none_or(|best| seen.error_us < best.error_us) {
                 best = Some(seen);
@@ -159,12 +160,12 @@ impl Fleet for PeerFleet {
         let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let pieces = timeout(
-            ANSWER_WITHIN,
+            CALL_TIMEOUT,
             client.follow_on_behalf::<wire::CollectLogsRequest, _>(wanted.into_wire(), by),
         )
         .await;
         let pieces: ResponseStream<BundleChunk> = pieces.map_err(|_| {
-            AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}"))
+            AppError::Unreachable(format!("{server} did not answer within {CALL_TIMEOUT:?}"))
         })??;
         Ok(pieces.into_stream().boxed())
     }
@@ -180,9 +181,9 @@ impl Fleet for PeerFleet {
     ) -> Result<MirrorRequestResult, AppError> {
         let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
-        let answer = timeout(ANSWER_WITHIN, client.ask_on_behalf(request_to_wire(volume, request, true), by))
+        let answer = timeout(CALL_TIMEOUT, client.ask_on_behalf(request_to_wire(volume, request, true), by))
             .await
-            .map_err(|_| AppError::Unclear(format!("{server} did not answer within {ANSWER_WITHIN:?}")));
+            .map_err(|_| AppError::Unclear(format!("{server} did not answer within {CALL_TIMEOUT:?}")));
         answer?
     }
 }
@@ -235,9 +236,9 @@ impl PeerFleet {
     }
 
     async fn connect(&self, server: &ServerName, address: SocketAddr) -> Result<Channel, String> {
-        let endpoint = self.identity.way_to(server, address, CONNECT_WITHIN);
+        let endpoint = self.identity.way_to(server, address, CONNECT_TIMEOUT);
         let endpoint = endpoint.map_err(|error| error.to_string())?;
-        let connected = timeout(CONNECT_WITHIN * 2, endpoint.connect()).await;
+        let connected = timeout(CONNECT_TIMEOUT * 2, endpoint.connect()).await;
         connected.map_err(|_| "no answer".to_owned())?.map_err(|error| tasuki_system::sanitise::chain(&error))
     }
 }

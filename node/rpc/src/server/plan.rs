@@ -45,8 +45,8 @@ impl Client {
     ///
     /// # Errors
     /// If the node returns an error or is unreachable.
-    pub async fn plan_forecast(&self, supposed: PlanScenario, file: String) -> Result<Plan, AppError> {
-        self.ask(ForecastRequest { file, ..supposed.into_wire() }).await
+    pub async fn plan_forecast(&self, scenario: PlanScenario, file: String) -> Result<Plan, AppError> {
+        self.ask(ForecastRequest { file, ..scenario.into_wire() }).await
     }
 }
 

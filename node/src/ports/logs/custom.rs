@@ -17,12 +17,12 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{LOG_WITHIN, PIECE, REPORT_WITHIN, Reader, SendResult, named_secrets, start};
+use super::{CHUNK_BYTES, LOG_TIMEOUT, REPORT_TIMEOUT, Reader, SendResult, named_secrets, start};
 
 pub(super) const CONFIG_PATH: &str = "/etc/tasuki/collect.toml";
 const MIB: u64 = 1 << 20;
 /// Compressed logs are decompressed, so that their passwords can be masked.
-const PACKED: [(&str, &str); 4] = [("gz", "gzip"), ("xz", "xz"), ("bz2", "bzip2"), ("zst", "zstd")];
+const DECOMPRESSORS: [(&str, &str); 4] = [("gz", "gzip"), ("xz", "xz"), ("bz2", "bzip2"), ("zst", "zstd")];
 
 /// The content of `collect.toml`.
 #[derive(Debug, Deserialize)]
@@ -121,7 +121,7 @@ impl Collector<'_> {
         }
         let name = format!("chosen{shown}");
         let ending = collect_file.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
-        if let Some((_, program)) = PACKED.iter().find(|(packed, _)| *packed == ending) {
+        if let Some((_, program)) = DECOMPRESSORS.iter().find(|(packed, _)| *packed == ending) {
             let name = name.trim_end_matches(ending).trim_end_matches('.').to_owned();
             return self.collect_command(&name, &shown, &[program, "-dc", &shown], true).await;
         }
@@ -137,7 +137,7 @@ impl Collector<'_> {
                 if before > 0 {
                     self.missing.push(format!("{shown}: truncated, the first {before} bytes are omitted"));
                 }
-                let read = self.copy_masked(&name, open, most, LOG_WITHIN).await?;
+                let read = self.copy_masked(&name, open, most, LOG_TIMEOUT).await?;
                 read.map_or_else(|why| self.record_missing(&shown, &why), |_more| Ok(()))
             }
             Err(error) => self.record_missing(&shown, &error),
@@ -146,7 +146,7 @@ impl Collector<'_> {
 
     /// Collects a program's stdout and stderr.
     async fn collect_command(&mut self, name: &str, shown: &str, argv: &[&str], is_log: bool) -> SendResult {
-        let within = if is_log { LOG_WITHIN } else { REPORT_WITHIN };
+        let within = if is_log { LOG_TIMEOUT } else { REPORT_TIMEOUT };
         let until = Instant::now() + within;
         let (mut group, printed) = match start(argv) {
             Ok(started) => started,
@@ -179,12 +179,12 @@ impl Collector<'_> {
         within: std::time::Duration,
     ) -> Result<Result<bool, String>, tokio::sync::mpsc::error::SendError<FileChunk>> {
         let until = Instant::now() + within;
-        let mut from = BufReader::with_capacity(PIECE, from);
-        let (mut data, mut left) = (Vec::with_capacity(PIECE), most);
+        let mut from = BufReader::with_capacity(CHUNK_BYTES, from);
+        let (mut data, mut left) = (Vec::with_capacity(CHUNK_BYTES), most);
         let ended = loop {
             let mut line = Vec::new();
             // An overlong line is split.
-            let mut part = (&mut from).take(left.min(PIECE as u64));
+            let mut part = (&mut from).take(left.min(CHUNK_BYTES as u64));
             match timeout_at(until, part.read_until(b'\n', &mut line)).await {
                 Ok(Ok(0)) => break Ok(left == 0),
                 Ok(Ok(length)) => left -= length as u64,
@@ -192,8 +192,8 @@ impl Collector<'_> {
                 Err(_) => break Err("the rest is missing: it took too long".to_owned()),
             }
             data.extend(named_secrets::masked(&line));
-            if data.len() >= PIECE {
-                let data = std::mem::replace(&mut data, Vec::with_capacity(PIECE));
+            if data.len() >= CHUNK_BYTES {
+                let data = std::mem::replace(&mut data, Vec::with_capacity(CHUNK_BYTES));
                 self.sink.send(FileChunk { file: name.to_owned(), data }).await?;
             }
         };

@@ -11,9 +11,9 @@ use tasuki_core::mirror::geometry::Geometry;
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management, Owner, Superblock};
 
 /// How long to wait for this process's previous data path thread to release the areas.
-const LETS_GO: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry interval.
-const AGAIN: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
 /// path's thread has ended.
@@ -21,7 +21,7 @@ pub(super) fn reopen(spec: &VolumeSpec) -> Result<(FileArea, Management), Volume
     let began = Instant::now();
     loop {
         match open(spec) {
-            Err(VolumeError::InUse(_)) if began.elapsed() < LETS_GO => thread::sleep(AGAIN),
+            Err(VolumeError::InUse(_)) if began.elapsed() < RELEASE_TIMEOUT => thread::sleep(RETRY_INTERVAL),
             opened => return opened,
         }
     }

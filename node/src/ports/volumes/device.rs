@@ -124,8 +124,8 @@ pub(super) async fn run_device(
         }
     };
     tracing::info!(volume = %plan.name, device = %device.path().display(), "the device is up");
-    let (asks, mut asked) = mpsc::channel(4);
-    let held = DeviceHandle { device: device.path().to_owned(), socket, requests: asks };
+    let (requests, mut asked) = mpsc::channel(4);
+    let held = DeviceHandle { device: device.path().to_owned(), socket, requests };
     if ready.send(Ok(held)).is_err() {
         device.cut().await;
         return;

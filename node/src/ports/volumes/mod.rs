@@ -76,16 +76,16 @@ impl SystemVolumes {
             tracing::warn!(volume = %left.name, %node, users, "removed a device that an earlier node had left");
         }
         let settings = StreamSettings::from_timing(timing);
-        let reception = Arc::new(StreamAcceptor::default());
+        let acceptor = Arc::new(StreamAcceptor::default());
         let open = Arc::new(Mutex::default());
         let registered = RevocationCheck::default();
-        let receptionist =
-            StreamRouter { reception: reception.clone(), open: open.clone(), registered: registered.clone() };
+        let router =
+            StreamRouter { reception: acceptor.clone(), open: open.clone(), registered: registered.clone() };
         Ok(Self {
             identity: identity.clone(),
             dialer: MirrorDialer::new(identity.clone(), settings, cuts.clone()),
-            listener: MirrorListener::start(identity, settings, cuts, Arc::new(receptionist))?,
-            acceptor: reception,
+            listener: MirrorListener::start(identity, settings, cuts, Arc::new(router))?,
+            acceptor,
             open,
             closed: Arc::default(),
             run_dir: run,
@@ -169,11 +169,11 @@ impl SystemVolumes {
             }
         });
         let close = Box::new({
-            let (reception, open, closed) = (self.acceptor.clone(), self.open.clone(), self.closed.clone());
+            let (acceptor, open, closed) = (self.acceptor.clone(), self.open.clone(), self.closed.clone());
             move || {
                 closed.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
                 open.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
-                reception.remove(&name);
+                acceptor.remove(&name);
             }
         });
         Ok((Arc::new(SystemPath::new(volume, plan, events, close)), receiver))

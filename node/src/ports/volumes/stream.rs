@@ -27,11 +27,11 @@ impl Acceptor for StreamRouter {
     }
 
     fn accept(&self, stream: IncomingStream) {
-        let reception = self.reception.clone();
+        let acceptor = self.reception.clone();
         tokio::task::spawn_local(async move {
             let IncomingStream { from, volume, sink, source } = stream;
             let duplex = Duplex { sink: Box::new(sink), source: Box::new(source) };
-            let ended = reception.accept(duplex, Some(from.clone())).await;
+            let ended = acceptor.accept(duplex, Some(from.clone())).await;
             tracing::info!(%volume, primary = %from, why = %ended, "a stream of mirror data has ended");
         });
     }

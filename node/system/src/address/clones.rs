@@ -23,8 +23,8 @@ use super::{
     packet::{Listener, PacketSocket, close_in_background},
 };
 
-const STARTING: &[u8] = b"tasuki?";
-const RUNNING: &[u8] = b"tasuki!";
+const STARTING_MARKER: &[u8] = b"tasuki?";
+const RUNNING_MARKER: &[u8] = b"tasuki!";
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// Probes for an address that no other machine answers for.
@@ -32,7 +32,7 @@ const PROBES: u32 = 4;
 /// Probes after a kernel has answered: the node on that machine may be busy or restarting.
 const PROBES_IF_ANSWERED: u32 = 100;
 /// Delay before a failed socket is reopened.
-const REOPEN_AFTER: Duration = Duration::from_secs(5);
+const REOPEN_DELAY: Duration = Duration::from_secs(5);
 /// One clone sends several probes; it is reported once in this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -85,14 +85,14 @@ fn listen(address: Ipv4Addr) -> Option<Listener> {
 async fn probe(address: Ipv4Addr) -> Option<AddressConflict> {
     let listener = listen(address)?;
     let (mut sent, mut probes, mut found) = (0, PROBES, None);
-    while sent < probes && found.is_none() && listener.socket.probe_with(STARTING).is_ok() {
+    while sent < probes && found.is_none() && listener.socket.probe_with(STARTING_MARKER).is_ok() {
         sent += 1;
         // A timeout polls the socket first, so frames that have arrived count on a busy machine too.
         let next = Instant::now() + PROBE_INTERVAL;
         let left = || next.saturating_duration_since(Instant::now());
         while let Ok(Ok(heard)) = timeout(left(), listener.receive()).await {
             match frame::sighting(&heard, address.into()) {
-                Some(Sighting::Probed(mac)) if has_marker(&heard, RUNNING) => {
+                Some(Sighting::Probed(mac)) if has_marker(&heard, RUNNING_MARKER) => {
                     found = Some(AddressConflict { address, mac });
                     break;
                 }
@@ -111,8 +111,8 @@ async fn defend(address: Ipv4Addr, report: impl Fn(AddressConflict)) {
         if let Some(listener) = listen(address) {
             while let Ok(heard) = listener.receive().await {
                 let Some(Sighting::Probed(mac)) = frame::sighting(&heard, address.into()) else { continue };
-                if has_marker(&heard, STARTING)
-                    && listener.socket.probe_with(RUNNING).is_ok()
+                if has_marker(&heard, STARTING_MARKER)
+                    && listener.socket.probe_with(RUNNING_MARKER).is_ok()
                     && reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
                 {
                     reported = Some(Instant::now());
@@ -121,7 +121,7 @@ async fn defend(address: Ipv4Addr, report: impl Fn(AddressConflict)) {
             }
             close_in_background(listener);
         }
-        sleep(REOPEN_AFTER).await;
+        sleep(REOPEN_DELAY).await;
     }
 }
 
@@ -132,6 +132,6 @@ fn is_own(mac: Mac) -> bool {
 }
 
 fn has_marker(frame: &[u8], marker: &[u8]) -> bool {
-    const ARP_FRAME: usize = 42;
-    frame.get(ARP_FRAME..).is_some_and(|padding| padding.starts_with(marker))
+    const ARP_FRAME_LEN: usize = 42;
+    frame.get(ARP_FRAME_LEN..).is_some_and(|padding| padding.starts_with(marker))
 }

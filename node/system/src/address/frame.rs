@@ -25,7 +25,7 @@ impl fmt::Debug for Mac {
     }
 }
 
-const EVERYONE: Mac = Mac([0xff; 6]);
+const BROADCAST_MAC: Mac = Mac([0xff; 6]);
 const ZERO_MAC: Mac = Mac([0; 6]);
 
 pub(super) const ETHERTYPE_ARP: u16 = 0x0806;
@@ -38,10 +38,10 @@ pub(super) const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 const OPTION_SOURCE: u8 = 1;
 const OPTION_TARGET: u8 = 2;
 
-const ETHERNET: usize = 14;
-const IPV6: usize = 40;
-const ND_BODY: usize = ETHERNET + IPV6;
-const ND_OPTIONS: usize = ND_BODY + 24;
+const ETHERNET_HEADER_LEN: usize = 14;
+const IPV6_HEADER_LEN: usize = 40;
+const ND_BODY_OFFSET: usize = ETHERNET_HEADER_LEN + IPV6_HEADER_LEN;
+const ND_OPTIONS_OFFSET: usize = ND_BODY_OFFSET + 24;
 
 /// A probe, which asks whether the address is in use without claiming it.
 pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
@@ -57,14 +57,14 @@ pub(super) fn announcements(mac: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(address) => vec![
             arp(ARP_REQUEST, mac, address, ZERO_MAC, address),
-            arp(ARP_REPLY, mac, address, EVERYONE, address),
+            arp(ARP_REPLY, mac, address, BROADCAST_MAC, address),
         ],
         IpAddr::V6(address) => vec![advertisement(mac, address)],
     }
 }
 
 fn arp(operation: u16, sender: Mac, sender_ip: Ipv4Addr, target: Mac, target_ip: Ipv4Addr) -> Vec<u8> {
-    let mut frame = ethernet(EVERYONE, sender, ETHERTYPE_ARP);
+    let mut frame = ethernet(BROADCAST_MAC, sender, ETHERTYPE_ARP);
     frame.extend_from_slice(&[0, 1, 0x08, 0x00, 6, 4]); // Ethernet, IPv4, lengths of their addresses
     frame.extend_from_slice(&operation.to_be_bytes());
     frame.extend_from_slice(&sender.0);
@@ -83,8 +83,8 @@ fn solicitation(mac: Mac, target: Ipv6Addr) -> Vec<u8> {
 }
 
 fn advertisement(mac: Mac, address: Ipv6Addr) -> Vec<u8> {
-    const OVERRIDE: u8 = 0x20;
-    let mut body = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, OVERRIDE, 0, 0, 0];
+    const OVERRIDE_FLAG: u8 = 0x20;
+    let mut body = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, OVERRIDE_FLAG, 0, 0, 0];
     body.extend_from_slice(&address.octets());
     body.extend_from_slice(&[OPTION_TARGET, 1]);
     body.extend_from_slice(&mac.0);
@@ -171,9 +171,9 @@ fn sighting_nd(frame: &[u8], address: Ipv6Addr) -> Option<Sighting> {
         return None;
     }
     let source = Ipv6Addr::from(array_at::<16>(frame, 22)?);
-    let target = Ipv6Addr::from(array_at::<16>(frame, ND_BODY + 8)?);
+    let target = Ipv6Addr::from(array_at::<16>(frame, ND_BODY_OFFSET + 8)?);
     let sender = mac_at(frame, 6)?;
-    let [kind] = array_at(frame, ND_BODY)?;
+    let [kind] = array_at(frame, ND_BODY_OFFSET)?;
     match kind {
         NEIGHBOUR_ADVERTISEMENT if target == address => {
             Some(Sighting::Claimed(nd_option(frame, OPTION_TARGET).unwrap_or(sender)))
@@ -190,16 +190,16 @@ fn sighting_nd(frame: &[u8], address: Ipv6Addr) -> Option<Sighting> {
 
 /// The hardware address in a neighbour discovery option.
 fn nd_option(frame: &[u8], wanted: u8) -> Option<Mac> {
-    let mut at = ND_OPTIONS;
+    let mut at = ND_OPTIONS_OFFSET;
     loop {
-        let [kind, eights] = array_at(frame, at)?;
-        if eights == 0 {
+        let [kind, length_units] = array_at(frame, at)?;
+        if length_units == 0 {
             return None;
         }
         if kind == wanted {
             return mac_at(frame, at + 2);
         }
-        at += usize::from(eights) * 8;
+        at += usize::from(length_units) * 8;
     }
 }
 
@@ -251,7 +251,7 @@ mod tests {
     fn truncated_frames_are_ignored() {
         for address in [ip("10.1.0.88"), ip("fd00::1")] {
             let frame = announcements(ME, address).remove(0);
-            let needed = if address.is_ipv4() { frame.len() } else { ND_OPTIONS };
+            let needed = if address.is_ipv4() { frame.len() } else { ND_OPTIONS_OFFSET };
             for length in 0..needed {
                 assert_eq!(sighting(&frame[..length], address), None, "{length} bytes");
             }
@@ -262,8 +262,8 @@ mod tests {
     fn an_option_of_length_zero_ends_the_search() {
         let address = ip("fd00::1");
         let mut frame = announcements(ME, address).remove(0);
-        frame[ND_OPTIONS] = 14;
-        frame[ND_OPTIONS + 1] = 0;
+        frame[ND_OPTIONS_OFFSET] = 14;
+        frame[ND_OPTIONS_OFFSET + 1] = 0;
         assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
     }
 
@@ -279,7 +279,7 @@ mod tests {
         let IpAddr::V6(address) = ip("fd00::1:58") else { unreachable!() };
         let frame = advertisement(ME, address);
         let to = Ipv6Addr::from(array_at::<16>(&frame, 38).unwrap());
-        assert_eq!(checksum(address, to, &frame[ND_BODY..]), 0);
+        assert_eq!(checksum(address, to, &frame[ND_BODY_OFFSET..]), 0);
     }
 
     #[test]

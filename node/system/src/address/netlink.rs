@@ -22,9 +22,9 @@ use nix::{
 
 use super::{error::AddressError, frame::Mac, route::Route, subnet};
 
-const HEADER: usize = 16;
-const FAMILY_HEADER: usize = 8; // of ifaddrmsg
-const LINK_HEADER: usize = 16; // of ifinfomsg
+const HEADER_LEN: usize = 16;
+const ADDRESS_HEADER_LEN: usize = 8; // of ifaddrmsg
+const LINK_HEADER_LEN: usize = 16; // of ifinfomsg
 const DUMP_INTERRUPTED: u16 = 0x10;
 
 // Attributes (linux/if_link.h, linux/if_addr.h).
@@ -41,7 +41,7 @@ const IFA_F_NODAD: u32 = 0x02;
 const ARPHRD_ETHER: u16 = 1;
 
 // From linux/rtnetlink.h: the size of rtmsg, and route attributes.
-const ROUTE_HEADER: usize = 12;
+const ROUTE_HEADER_LEN: usize = 12;
 const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
@@ -190,7 +190,7 @@ impl Netlink {
 
     /// Dumps a list, and retries if it changed during the dump.
     fn dump(&mut self, kind: u16, what: &'static str) -> Result<Vec<TypedMessage>, AddressError> {
-        let body = [0; LINK_HEADER]; // also long enough for addresses: family "any"
+        let body = [0; LINK_HEADER_LEN]; // also long enough for addresses: family "any"
         for _ in 0..16 {
             let answer = self
                 .request(kind, libc::NLM_F_DUMP, &body)
@@ -205,8 +205,8 @@ impl Netlink {
     /// Sends one request and reads its whole answer.
     fn request(&mut self, kind: u16, flags: i32, body: &[u8]) -> io::Result<Answer> {
         self.sequence = self.sequence.wrapping_add(1);
-        let mut message = Vec::with_capacity(HEADER + body.len());
-        message.extend_from_slice(&((HEADER + body.len()) as u32).to_ne_bytes());
+        let mut message = Vec::with_capacity(HEADER_LEN + body.len());
+        message.extend_from_slice(&((HEADER_LEN + body.len()) as u32).to_ne_bytes());
         message.extend_from_slice(&kind.to_ne_bytes());
         message.extend_from_slice(&((libc::NLM_F_REQUEST | flags) as u16).to_ne_bytes());
         message.extend_from_slice(&self.sequence.to_ne_bytes());
@@ -299,7 +299,7 @@ struct Message<'a> {
 fn split_messages(mut buffer: &[u8]) -> impl Iterator<Item = Message<'_>> {
     std::iter::from_fn(move || {
         let length = u32::from_ne_bytes(bytes_at(buffer, 0)?) as usize;
-        let body = buffer.get(HEADER..length)?;
+        let body = buffer.get(HEADER_LEN..length)?;
         let message = Message {
             kind: u16::from_ne_bytes(bytes_at(buffer, 4)?),
             flags: u16::from_ne_bytes(bytes_at(buffer, 6)?),
@@ -313,10 +313,10 @@ fn split_messages(mut buffer: &[u8]) -> impl Iterator<Item = Message<'_>> {
 
 /// The attributes (kind, value) after a message's own header.
 fn split_attributes(mut buffer: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    const KIND: u16 = 0x3fff; // the two upper bits are flags
+    const NLA_TYPE_MASK: u16 = 0x3fff; // the two upper bits are flags
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_ne_bytes(bytes_at(buffer, 0)?));
-        let kind = u16::from_ne_bytes(bytes_at(buffer, 2)?) & KIND;
+        let kind = u16::from_ne_bytes(bytes_at(buffer, 2)?) & NLA_TYPE_MASK;
         let value = buffer.get(4..length)?;
         buffer = buffer.get(aligned(length)..).unwrap_or_default();
         Some((kind, value))
@@ -370,7 +370,7 @@ fn with_other_source(
 ) -> Option<Vec<u8>> {
     const RTNH_F_ONLINK: u32 = 4;
     let [family, .., kind] = bytes_at::<8>(body, 0)?;
-    let attributes: Vec<_> = split_attributes(body.get(ROUTE_HEADER..)?).collect();
+    let attributes: Vec<_> = split_attributes(body.get(ROUTE_HEADER_LEN..)?).collect();
     let value =
         |wanted| attributes.iter().find(|(kind, _)| *kind == wanted).and_then(|(_, it)| bytes_at(it, 0));
     if i32::from(family) != libc::AF_INET
@@ -395,14 +395,14 @@ fn with_other_source(
 }
 
 fn read_route(body: &[u8]) -> Option<InterfaceRoute> {
-    let [family, prefix, _, _, table, ..] = bytes_at::<ROUTE_HEADER>(body, 0)?;
+    let [family, prefix, _, _, table, ..] = bytes_at::<ROUTE_HEADER_LEN>(body, 0)?;
     if i32::from(family) != libc::AF_INET || table != libc::RT_TABLE_MAIN {
         return None;
     }
     let (mut subnet, mut index, mut via, mut metric, mut source) =
         (Ipv4Addr::UNSPECIFIED, None, None, None, None);
     let address = |value| bytes_at::<4>(value, 0).map(Ipv4Addr::from);
-    for (kind, value) in split_attributes(body.get(ROUTE_HEADER..)?) {
+    for (kind, value) in split_attributes(body.get(ROUTE_HEADER_LEN..)?) {
         match kind {
             RTA_DST => subnet = address(value)?,
             RTA_OIF => index = bytes_at(value, 0).map(u32::from_ne_bytes),
@@ -421,7 +421,7 @@ fn read_link(body: &[u8]) -> Option<Link> {
     let index = u32::from_ne_bytes(bytes_at(body, 4)?);
     let flags = i32::from_ne_bytes(bytes_at(body, 8)?);
     let (mut name, mut mac) = (None, None);
-    for (kind, value) in split_attributes(body.get(LINK_HEADER..)?) {
+    for (kind, value) in split_attributes(body.get(LINK_HEADER_LEN..)?) {
         match kind {
             IFLA_IFNAME => name = Some(read_text(value)),
             IFLA_ADDRESS => mac = value.try_into().ok().map(Mac),
@@ -443,7 +443,7 @@ fn read_address(body: &[u8]) -> Option<InterfaceAddress> {
     let [family, prefix, flags, _] = bytes_at(body, 0)?;
     let index = u32::from_ne_bytes(bytes_at(body, 4)?);
     let (mut local, mut peer, mut label, mut flags) = (None, None, None, u32::from(flags));
-    for (kind, value) in split_attributes(body.get(FAMILY_HEADER..)?) {
+    for (kind, value) in split_attributes(body.get(ADDRESS_HEADER_LEN..)?) {
         match kind {
             // On point-to-point links ADDRESS is the other end's.
             IFA_LOCAL => local = read_ip(family, value),

@@ -34,11 +34,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The kernel reports link changes at most once a second. Polling interval during that time, while a link has
 /// subscribers.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(25);
-const HELD_BACK: Duration = Duration::from_millis(1100);
+const FAST_POLL_PERIOD: Duration = Duration::from_millis(1100);
 /// Minimum time between snapshots, which coalesces bursts of changes.
-const AT_MOST_EVERY: Duration = Duration::from_millis(5);
+const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long an interface may be missing or without a carrier before that is reported.
-const GRACE: Duration = Duration::from_millis(200);
+const LINK_LOSS_GRACE: Duration = Duration::from_millis(200);
 
 /// A snapshot of the interfaces and addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,9 +132,9 @@ impl Network {
                 |error| tracing::warn!(%error, "no netlink notifications; polling the network instead"),
             )
             .ok();
-        let (show, sight) = watch::channel(NetworkSnapshot::capture().ok().map(Arc::new));
-        let closely = Arc::new(AtomicUsize::new(0));
-        let followed = closely.clone();
+        let (show, snapshots) = watch::channel(NetworkSnapshot::capture().ok().map(Arc::new));
+        let link_subscribers = Arc::new(AtomicUsize::new(0));
+        let followed = link_subscribers.clone();
         let follower = tokio::spawn(async move {
             let mut last_notified: Option<Instant> = None;
             loop {
@@ -145,10 +145,13 @@ impl Network {
                     }
                 };
                 let held_back =
-                    last_notified.is_some_and(|last_notified| last_notified.elapsed() < HELD_BACK);
-                let closely = held_back && followed.load(Ordering::Relaxed) > 0;
+                    last_notified.is_some_and(|last_notified| last_notified.elapsed() < FAST_POLL_PERIOD);
+                let link_subscribers = held_back && followed.load(Ordering::Relaxed) > 0;
                 // A snapshot follows, with or without a notification.
-                if timeout(if closely { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, change).await.is_ok() {
+                if timeout(if link_subscribers { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, change)
+                    .await
+                    .is_ok()
+                {
                     last_notified = Some(Instant::now());
                 }
                 // Not on a runtime thread: another program may hold the kernel's lock for long.
@@ -165,10 +168,10 @@ impl Network {
                     Ok(Err(error)) => tracing::warn!(%error, "cannot list network interfaces and addresses"),
                     Err(_) => return, // the runtime ends
                 }
-                sleep(AT_MOST_EVERY).await;
+                sleep(MIN_SNAPSHOT_INTERVAL).await;
             }
         });
-        Self { snapshot_rx: sight, link_subscribers: closely, _task: Arc::new(NetworkTask(follower)) }
+        Self { snapshot_rx: snapshots, link_subscribers, _task: Arc::new(NetworkTask(follower)) }
     }
 
     /// The latest snapshot, if any.
@@ -188,14 +191,15 @@ impl Network {
     pub fn linked(&self, device: &str) -> watch::Receiver<bool> {
         let (mut network, device) = (self.clone(), device.to_owned());
         let has_link = move |network: &mut Self| {
-            let sight = network.snapshot();
-            sight
-                .is_some_and(|sight| sight.link(&device).is_some_and(|link| plan::link_fault(link).is_none()))
+            let snapshot = network.snapshot();
+            snapshot.is_some_and(|snapshot| {
+                snapshot.link(&device).is_some_and(|link| plan::link_fault(link).is_none())
+            })
         };
         let (tx, linked) = watch::channel(has_link(&mut network));
-        let closely = LinkSubscription::new(&self.link_subscribers);
+        let subscription = LinkSubscription::new(&self.link_subscribers);
         tokio::spawn(async move {
-            let _closely = closely;
+            let _closely = subscription;
             loop {
                 tokio::select! {
                     () = tx.closed() => return,
@@ -215,10 +219,10 @@ impl Network {
     pub fn missing(&self, spec: &AddressSpec) -> watch::Receiver<Option<String>> {
         let (mut network, spec) = (self.clone(), spec.clone());
         let current_reason = move |network: &mut Self| {
-            let sight = network.snapshot();
-            sight
+            let snapshot = network.snapshot();
+            snapshot
                 .filter(|_| !subnet::is_loopback(spec.address))
-                .and_then(|sight| sight.unavailable_reason(&spec))
+                .and_then(|snapshot| snapshot.unavailable_reason(&spec))
         };
         let (tx, missing) = watch::channel(current_reason(&mut network));
         tokio::spawn(async move {
@@ -226,7 +230,7 @@ impl Network {
             loop {
                 let lasted = async {
                     match since {
-                        Some(since) => tokio::time::sleep_until(since + GRACE).await,
+                        Some(since) => tokio::time::sleep_until(since + LINK_LOSS_GRACE).await,
                         None => std::future::pending().await,
                     }
                 };
@@ -238,7 +242,7 @@ impl Network {
                 let now = current_reason(&mut network);
                 if now.is_none() || tx.borrow().is_some() {
                     since = None;
-                } else if Instant::now() - *since.get_or_insert_with(Instant::now) < GRACE {
+                } else if Instant::now() - *since.get_or_insert_with(Instant::now) < LINK_LOSS_GRACE {
                     continue;
                 }
                 tx.send_if_modified(|current| {

@@ -132,26 +132,26 @@ pub(super) fn close_in_background<T: Send + 'static>(socket: T) {
 fn filter(address: IpAddr) -> Vec<SockFilter> {
     const LOAD_BYTE: u16 = (libc::BPF_LD | libc::BPF_B | libc::BPF_ABS) as u16;
     const LOAD_WORD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
-    const EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
+    const JUMP_IF_EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
     const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
     let step = SockFilter::new;
     match address {
         // ARP with this sender or target address.
         IpAddr::V4(v4) => vec![
             step(LOAD_WORD, 0, 0, 28),
-            step(EQUAL, 2, 0, u32::from(v4)),
+            step(JUMP_IF_EQUAL, 2, 0, u32::from(v4)),
             step(LOAD_WORD, 0, 0, 38),
-            step(EQUAL, 0, 1, u32::from(v4)),
+            step(JUMP_IF_EQUAL, 0, 1, u32::from(v4)),
             step(RETURN, 0, 0, u32::MAX),
             step(RETURN, 0, 0, 0),
         ],
         // Neighbour solicitations and advertisements.
         IpAddr::V6(_) => vec![
             step(LOAD_BYTE, 0, 0, 20),
-            step(EQUAL, 0, 4, u32::from(frame::ICMPV6)),
+            step(JUMP_IF_EQUAL, 0, 4, u32::from(frame::ICMPV6)),
             step(LOAD_BYTE, 0, 0, 54),
-            step(EQUAL, 1, 0, u32::from(frame::NEIGHBOUR_SOLICITATION)),
-            step(EQUAL, 0, 1, u32::from(frame::NEIGHBOUR_ADVERTISEMENT)),
+            step(JUMP_IF_EQUAL, 1, 0, u32::from(frame::NEIGHBOUR_SOLICITATION)),
+            step(JUMP_IF_EQUAL, 0, 1, u32::from(frame::NEIGHBOUR_ADVERTISEMENT)),
             step(RETURN, 0, 0, u32::MAX),
             step(RETURN, 0, 0, 0),
         ],

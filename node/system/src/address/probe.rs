@@ -16,9 +16,9 @@ use super::{
 };
 
 const PROBES: u32 = 3;
-const BETWEEN_PROBES: Duration = Duration::from_millis(10);
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait for an answer after the last probe.
-const LAST_ANSWER: Duration = Duration::from_millis(20);
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Fails with [`AddressError::Duplicate`] when another machine answers for the address, or is about
 /// to take it. Takes about 40 ms; nothing for loopback and for links without neighbours.
@@ -40,9 +40,9 @@ pub async fn probe_duplicate(held: &HeldAddress) -> Result<(), AddressError> {
     let start = Instant::now();
     for probe in 1..=PROBES {
         listener.socket.probe().map_err(kernel)?;
-        let mut until = start + BETWEEN_PROBES * probe;
+        let mut until = start + PROBE_INTERVAL * probe;
         if probe == PROBES {
-            until += LAST_ANSWER - BETWEEN_PROBES;
+            until += LAST_REPLY_TIMEOUT - PROBE_INTERVAL;
         }
         let heard = match timeout_at(until, next_foreign_mac(&listener, &own)).await {
             Ok(heard) => Some(heard.map_err(kernel)?),

@@ -8,10 +8,10 @@ use super::error::DeviceState;
 
 /// After the address was absent, or its link down, for this long, probe before re-adding it: another machine
 /// may have it by now.
-const ASK_AFTER: Duration = Duration::from_secs(1);
+const PROBE_AFTER_ABSENCE: Duration = Duration::from_secs(1);
 /// How long to wait for the server's own address in the subnet to return first. The first address is the
 /// source of outgoing connections, and its removal removes the others.
-const OWN_FIRST: Duration = Duration::from_secs(1);
+const OWN_ADDRESS_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of the address in one snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,10 +74,10 @@ impl RestoreState {
         let since = self.absent_since.or(down_since).unwrap_or(now);
         self.absent_since = Some(since);
         let away = now - since;
-        if seen.link_fault.is_some() || (self.had_others && !seen.has_others && away < OWN_FIRST) {
+        if seen.link_fault.is_some() || (self.had_others && !seen.has_others && away < OWN_ADDRESS_WAIT) {
             return Step::Rest;
         }
-        Step::PutBack { ask: away >= ASK_AFTER }
+        Step::PutBack { ask: away >= PROBE_AFTER_ABSENCE }
     }
 }
 

@@ -32,14 +32,14 @@ use super::{
 };
 
 /// Retry interval for a missing address when nothing has changed.
-const TRY_AGAIN: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Announcement interval after the settling period, for neighbours that missed the earlier ones.
-const ANNOUNCE_FOREVER: Duration = Duration::from_secs(10);
+const STEADY_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between announcements that answer a conflict.
-const DEFEND_EVERY: Duration = Duration::from_millis(20);
+const MIN_DEFEND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settling period for an address that a lost server still answers for.
-const CONTESTED: Duration = Duration::from_secs(600);
+const CONTESTED_SETTLE_PERIOD: Duration = Duration::from_secs(600);
 
 /// How an address is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,12 +179,12 @@ impl Watcher {
                     Err(error) => {
                         // "Network is down" is reported once. The next snapshot shows the cause.
                         tracing::debug!(address = %self.held.address, %error, "listening was interrupted");
-                        sleep(DEFEND_EVERY).await;
+                        sleep(MIN_DEFEND_INTERVAL).await;
                         Ok(())
                     }
                 },
                 () = network.changed() => self.check(&mut network).await,
-                () = sleep(TRY_AGAIN), if !in_place || self.link.is_none() => self.check(&mut network).await,
+                () = sleep(RETRY_INTERVAL), if !in_place || self.link.is_none() => self.check(&mut network).await,
                 () = sleep_until(next_announcement), if in_place => {
                     self.announce();
                     Ok(())
@@ -199,7 +199,7 @@ impl Watcher {
         self.announce();
         if let Err(error @ AddressError::Duplicate { .. }) = probe_duplicate(&self.held).await {
             tracing::warn!(%error, "the lost server still answers for the address; taking it over regardless");
-            self.options.settle = self.options.settle.max(CONTESTED);
+            self.options.settle = self.options.settle.max(CONTESTED_SETTLE_PERIOD);
             self.restart_announcements();
         }
     }
@@ -224,7 +224,7 @@ impl Watcher {
         let (address, device) = (self.held.address, self.held.device.clone());
         if self.is_settling() {
             tracing::warn!(%address, %mac, device, "another host announces a newly acquired address; announcing it again");
-            if self.last_announced.is_none_or(|last| last.elapsed() >= DEFEND_EVERY) {
+            if self.last_announced.is_none_or(|last| last.elapsed() >= MIN_DEFEND_INTERVAL) {
                 self.announce();
             }
             self.burst_start = Instant::now();
@@ -239,10 +239,10 @@ impl Watcher {
 
     /// Acts on the latest snapshot.
     async fn check(&mut self, network: &mut Network) -> Result<(), Loss> {
-        let Some(sight) = network.snapshot() else { return Ok(()) };
-        self.own_macs = own_macs(&sight.links);
-        self.listen_on(sight.link(&self.held.device));
-        match self.restore_state.next(sight.address_state(&self.held), Instant::now()) {
+        let Some(snapshot) = network.snapshot() else { return Ok(()) };
+        self.own_macs = own_macs(&snapshot.links);
+        self.listen_on(snapshot.link(&self.held.device));
+        match self.restore_state.next(snapshot.address_state(&self.held), Instant::now()) {
             Step::Rest => Ok(()),
             Step::Announce => {
                 self.restart_announcements();
@@ -331,7 +331,7 @@ fn add(held: &HeldAddress) -> Result<bool, AddressError> {
 }
 
 /// Time until the next announcement: at 0, 0.1 and 0.3 seconds of a burst, then every half second until
-/// `settle`, then every [`ANNOUNCE_FOREVER`].
+/// `settle`, then every [`STEADY_ANNOUNCE_INTERVAL`].
 fn until_next_announcement(announced: Option<Instant>, burst: Instant, settle: Duration) -> Duration {
     let Some(last) = announced else { return Duration::ZERO };
     let at = match last.saturating_duration_since(burst) {
@@ -339,7 +339,7 @@ fn until_next_announcement(announced: Option<Instant>, burst: Instant, settle: D
         since if since < Duration::from_millis(100) => burst + Duration::from_millis(100),
         since if since < Duration::from_millis(300) => burst + Duration::from_millis(300),
         since if since < settle => last + Duration::from_millis(500),
-        _ => last + ANNOUNCE_FOREVER,
+        _ => last + STEADY_ANNOUNCE_INTERVAL,
     };
     at.saturating_duration_since(Instant::now())
 }

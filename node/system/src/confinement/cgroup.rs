@@ -237,13 +237,13 @@ pub(super) fn missing_controllers(controllers: &[&'static str]) -> Vec<&'static 
 }
 
 /// The period of `cpu.max`, in microseconds.
-const PERIOD: u64 = 100_000;
+const CPU_PERIOD_US: u64 = 100_000;
 
 pub(super) fn apply_limits(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
     let memory = limits.memory.map(|bytes| ("memory", "memory.max", bytes.to_string()));
     let cpu = limits.cpu_percent.map(|percent| {
-        let time = (u64::from(percent) * PERIOD / 100).max(1000); // the kernel takes no less
-        ("cpu", "cpu.max", format!("{time} {PERIOD}"))
+        let time = (u64::from(percent) * CPU_PERIOD_US / 100).max(1000); // the kernel takes no less
+        ("cpu", "cpu.max", format!("{time} {CPU_PERIOD_US}"))
     });
     for (controller, file, value) in memory.into_iter().chain(cpu) {
         let parent = path.parent().unwrap_or(path);

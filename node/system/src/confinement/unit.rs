@@ -122,7 +122,7 @@ fn path_of(root: &str, slice: &str, unit: &str) -> String {
 
 /// systemd's escaping: a name that could collide with a kernel file gets the prefix `_`.
 fn escaped(name: &str) -> String {
-    const OWN: [&str; 13] = [
+    const KERNEL_FILE_PREFIXES: [&str; 13] = [
         "cgroup",
         "cpu",
         "cpuacct",
@@ -137,7 +137,7 @@ fn escaped(name: &str) -> String {
         "misc",
         "bpf-firewall",
     ];
-    let own = name.split_once('.').is_some_and(|(first, _)| OWN.contains(&first));
+    let own = name.split_once('.').is_some_and(|(first, _)| KERNEL_FILE_PREFIXES.contains(&first));
     if own || name.starts_with(['_', '.']) { format!("_{name}") } else { name.to_owned() }
 }
 

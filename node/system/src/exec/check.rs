@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Maximum bytes of output that are kept.
-const KEPT: usize = 4096;
+const MAX_OUTPUT_BYTES: usize = 4096;
 
 /// A check program to run.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +69,7 @@ pub async fn run_check(
     base: &Path,
     permit: impl Send + 'static,
 ) -> Result<CheckOutput, ExecError> {
-    run(check, base, permit, &mut OutputBuffer::with_limit(KEPT)).await
+    run(check, base, permit, &mut OutputBuffer::with_limit(MAX_OUTPUT_BYTES)).await
 }
 
 /// Runs a program to its end; its exit code, and the first `most` bytes of what it printed.
@@ -175,9 +175,9 @@ impl OwnedCommand {
                     drop(permit);
                 });
             }
-            let leashed =
+            let guarded =
                 begun.map(|begun| GuardedChild { kill_on_drop: KillOnDrop(begun.id), spawned: begun });
-            let _unwanted_it_is_dropped_and_so_killed = tx.send(leashed);
+            let _unwanted_it_is_dropped_and_so_killed = tx.send(guarded);
         });
         spawner().and_then(|starter| starter.send(work).ok()).ok_or_else(|| gone(()))?;
         begun.await.map_err(|_| gone(()))?
@@ -211,7 +211,7 @@ async fn run_to_completion(
     let begun = command.spawn_off_runtime(permit, what, File::from(OwnedFd::from(writer))).await?;
     let id = begun.spawned.id;
     let mut child = None; // declared before the leash, so dropped after it
-    let GuardedChild { kill_on_drop: leash, spawned: begun } = begun;
+    let GuardedChild { kill_on_drop, spawned: begun } = begun;
     let child = child.insert(begun.wait_for_exec().await?.child);
     if let Some(process) = id.and_then(|id| id.open()) {
         tokio::select! {
@@ -221,7 +221,7 @@ async fn run_to_completion(
         }
     }
     read_remaining(&output, printed);
-    drop(leash);
+    drop(kill_on_drop);
     let status = child.wait().await.map_err(failed())?;
     match status.code() {
         Some(code) => Ok(CheckOutput { code, first_line: first_line(printed) }),
@@ -248,7 +248,7 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::
 /// Reads the remaining output directly from the pipe: the runtime may report the exit before it reports the
 /// last output as readable.
 fn read_remaining(output: &pipe::Receiver, printed: &mut OutputBuffer) {
-    let mut buffer = [0; KEPT];
+    let mut buffer = [0; MAX_OUTPUT_BYTES];
     while printed.bytes.len() < printed.max_bytes
         && let Ok(length @ 1..) = rustix::io::read(output, &mut buffer)
     {

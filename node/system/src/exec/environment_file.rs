@@ -8,9 +8,9 @@ use std::{
 };
 
 /// Prefixes of the variables that Tasuki sets.
-const OURS: [&str; 3] = ["CLP_", "_CRS_", "TASUKI_"];
+const RESERVED_PREFIXES: [&str; 3] = ["CLP_", "_CRS_", "TASUKI_"];
 /// Maximum file size. The kernel allows 2 MiB for environment and arguments together.
-const LONGEST: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The variables in a file.
 ///
@@ -19,8 +19,8 @@ const LONGEST: u64 = 1 << 20;
 pub(super) fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
     let read = || -> io::Result<String> {
         let mut text = String::new();
-        let length = File::open(path)?.take(LONGEST + 1).read_to_string(&mut text)?;
-        if length as u64 > LONGEST {
+        let length = File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
+        if length as u64 > MAX_FILE_BYTES {
             return Err(io::Error::other("it is longer than 1 MiB"));
         }
         Ok(text)
@@ -43,7 +43,7 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
         {
             return Err(wrong("invalid variable name (use letters, digits and `_`)"));
         }
-        if OURS.iter().any(|ours| name.starts_with(ours)) {
+        if RESERVED_PREFIXES.iter().any(|ours| name.starts_with(ours)) {
             return Err(wrong(&format!("{name} is a variable that Tasuki sets itself")));
         }
         let value = unquoted(value.trim_start()).ok_or_else(|| wrong("unbalanced quotes"))?;

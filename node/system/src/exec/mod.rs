@@ -103,9 +103,9 @@ pub struct Launcher {
 }
 
 /// Interval of size checks on log files that programs write directly.
-const TEND_EVERY: Duration = Duration::from_secs(5);
+const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delays after the start of an asynchronous program at which escaped processes are moved back.
-const BRING_BACK_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(9)];
+const RECAPTURE_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(9)];
 
 impl Launcher {
     /// A launcher for the server that `layout` describes.
@@ -350,15 +350,15 @@ impl Launcher {
             let recorded = move |group: &GroupName, resource: &ResourceName| {
                 records.read(group, resource).is_ok_and(|record| record.is_some())
             };
-            let mut tended = blocking(move || outputs.resume(recorded)).await;
-            let mut ticks = tokio::time::interval(TEND_EVERY);
+            let mut result = blocking(move || outputs.resume(recorded)).await;
+            let mut ticks = tokio::time::interval(ROTATION_CHECK_INTERVAL);
             loop {
-                if let Err(error) = &tended {
+                if let Err(error) = &result {
                     tracing::warn!(%error, "cannot maintain the captured output");
                 }
                 ticks.tick().await;
                 let logs = launcher.layout.logs();
-                tended = blocking(move || output::rotate_oversized(&logs)).await;
+                result = blocking(move || output::rotate_oversized(&logs)).await;
             }
         }
     }
@@ -491,7 +491,7 @@ fn watch_child(mut child: Child, output: Output) -> ExitReceiver {
 fn recapture_later(cell: &Cell, process: Option<ProcessId>) {
     let (Some(cgroup), Some(process)) = (cell.cgroup().map(Path::to_owned), process) else { return };
     tokio::spawn(async move {
-        for pause in BRING_BACK_AFTER {
+        for pause in RECAPTURE_DELAYS {
             tokio::time::sleep(pause).await;
             let cgroup = cgroup.clone();
             let back = move || match process.open() {

@@ -35,18 +35,18 @@ use super::output_log::{Line, OutputLog};
 use crate::{records, sanitise::harmless};
 
 /// A file is rotated at this size. One older file is kept.
-const LIMIT: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Pipe capacity: enough for the output during a restart of the node.
-const PIPE: usize = 1 << 20;
+const PIPE_CAPACITY: usize = 1 << 20;
 /// Pause after each round, so that a program that prints constantly does not cost a whole CPU.
-const BREATHER: Duration = Duration::from_millis(2);
+const ROUND_PAUSE: Duration = Duration::from_millis(2);
 /// Milliseconds between the thread's checks whether it is still needed.
-const STILL_NEEDED: u16 = 1000;
+const IDLE_CHECK_INTERVAL_MS: u16 = 1000;
 /// How much of the end of the output goes into an error message.
-const LAST_BYTES: u64 = 2048;
-const LAST_LINES: usize = 5;
+const TAIL_BYTES: u64 = 2048;
+const TAIL_LINES: usize = 5;
 /// Prefixes with which agents and action scripts mark their failure reason.
-const MARKS: [&str; 2] = [REASON, "CRS_ERROR:"];
+const REASON_PREFIXES: [&str; 2] = [REASON, "CRS_ERROR:"];
 
 /// The captured output of one server's programs. Clones share it.
 #[derive(Clone, Debug)]
@@ -155,7 +155,7 @@ impl Outputs {
         }
         let mut options = OpenOptions::new();
         let pipe = options.read(true).write(true).custom_flags(libc::O_NONBLOCK).open(&path)?;
-        let _the_usual_size_does_too = rustix::pipe::fcntl_setpipe_size(&pipe, PIPE);
+        let _the_usual_size_does_too = rustix::pipe::fcntl_setpipe_size(&pipe, PIPE_CAPACITY);
         let ready = match &open.epoll {
             Some(ready) => ready.clone(),
             None => open.epoll.insert(self.start()?).clone(),
@@ -193,7 +193,7 @@ fn locked(stream: &Stream) -> MutexGuard<'_, PipeCopier> {
 fn copy_loop(inner: &Weak<Inner>, ready: &Epoll) {
     let mut events = [EpollEvent::empty(); 64];
     loop {
-        let some = ready.wait(&mut events, STILL_NEEDED).unwrap_or(0);
+        let some = ready.wait(&mut events, IDLE_CHECK_INTERVAL_MS).unwrap_or(0);
         let Some(inner) = inner.upgrade() else { return };
         let streams: Vec<Stream> = {
             let open = inner.open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -203,7 +203,7 @@ fn copy_loop(inner: &Weak<Inner>, ready: &Epoll) {
         streams.iter().for_each(|stream| {
             locked(stream).catch_up();
         });
-        thread::sleep(BREATHER);
+        thread::sleep(ROUND_PAUSE);
     }
 }
 
@@ -212,7 +212,7 @@ impl PipeCopier {
     fn catch_up(&mut self) -> u64 {
         let mut buffer = [0; 1 << 16];
         let mut moved = 0;
-        while moved < PIPE {
+        while moved < PIPE_CAPACITY {
             match self.pipe.read(&mut buffer) {
                 Ok(length @ 1..) => {
                     moved += length;
@@ -230,7 +230,7 @@ impl PipeCopier {
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let mut file = OpenOptions::new().create(true).append(true).open(&self.path)?;
-        if file.metadata()?.len() + bytes.len() as u64 > LIMIT {
+        if file.metadata()?.len() + bytes.len() as u64 > MAX_FILE_BYTES {
             rotate(&self.path)?;
         }
         file.write_all(bytes)
@@ -248,7 +248,7 @@ impl Output {
         if let Some(why) = reason(&text) {
             return format!("; it says: {why}");
         }
-        let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
+        let last = &lines[lines.len().saturating_sub(TAIL_LINES)..];
         format!("; last output: {}", last.join(" | "))
     }
 
@@ -258,9 +258,9 @@ impl Output {
         let mut file = File::open(&stream.path)?;
         // After a rotation, the file is shorter than this run's start offset.
         let from = if length < self.start_offset { 0 } else { self.start_offset };
-        file.seek(SeekFrom::Start(from.max(length.saturating_sub(LAST_BYTES))))?;
+        file.seek(SeekFrom::Start(from.max(length.saturating_sub(TAIL_BYTES))))?;
         let mut bytes = Vec::new();
-        file.take(LAST_BYTES).read_to_end(&mut bytes)?;
+        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
@@ -270,7 +270,7 @@ pub(super) fn reason(printed: &str) -> Option<&str> {
     printed
         .lines()
         .rev()
-        .find_map(|line| MARKS.iter().find_map(|mark| Some(line.trim().strip_prefix(mark)?.trim())))
+        .find_map(|line| REASON_PREFIXES.iter().find_map(|mark| Some(line.trim().strip_prefix(mark)?.trim())))
 }
 
 /// Rotates oversized files. Programs that an older version started write to them directly.
@@ -278,7 +278,7 @@ pub(super) fn rotate_oversized(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let is_log = path.extension().is_some_and(|extension| extension == "log");
-        if is_log && fs::metadata(&path).is_ok_and(|file| file.len() > LIMIT) {
+        if is_log && fs::metadata(&path).is_ok_and(|file| file.len() > MAX_FILE_BYTES) {
             rotate(&path)?;
         }
     }
@@ -366,7 +366,7 @@ mod tests {
         let chunk = vec![b'x'; 100_000];
         for _ in 0..500 {
             file.write_all(&chunk).unwrap();
-            assert!(bench.length("g.r.log") <= LIMIT && bench.length("g.r.log.1") <= LIMIT);
+            assert!(bench.length("g.r.log") <= MAX_FILE_BYTES && bench.length("g.r.log.1") <= MAX_FILE_BYTES);
         }
         writeln!(file, "\nafterwards").unwrap();
         assert!(output.last_output().ends_with("| afterwards"), "{}", output.last_output());
@@ -419,7 +419,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("g.r.log");
         let mut file = OpenOptions::new().create(true).append(true).open(&path).unwrap();
-        file.write_all(&vec![b'x'; usize::try_from(LIMIT).unwrap() + 1]).unwrap();
+        file.write_all(&vec![b'x'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1]).unwrap();
         rotate_oversized(dir.path()).unwrap();
         writeln!(file, "afterwards").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "afterwards\n");

@@ -20,17 +20,17 @@ use std::{
 use tasuki_core::time::WallTime;
 
 /// A file is rotated at this size. One older file is kept.
-const LIMIT: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Maximum size of all files together. The oldest are removed first.
-const TOTAL: u64 = 256 << 20;
+const MAX_TOTAL_BYTES: u64 = 256 << 20;
 /// Maximum bytes buffered per resource.
-const WAITING: usize = 256 << 10;
+const MAX_BUFFERED_BYTES: usize = 256 << 10;
 /// Pause between writes, which batches the output.
-const ROUND: Duration = Duration::from_millis(200);
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Digits of a time in a file: milliseconds since 1970.
-const TIME: usize = 13;
-/// Interval of checks against [`TOTAL`].
-const SWEEP: Duration = Duration::from_secs(60);
+const TIMESTAMP_DIGITS: usize = 13;
+/// Interval of checks against [`MAX_TOTAL_BYTES`].
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One line that a program printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl OutputLog {
         let waiting = all.entry(name.to_owned()).or_default();
         waiting.bytes += printed.len();
         waiting.chunks.push_back((now(), printed.to_vec()));
-        while waiting.bytes > WAITING && waiting.chunks.len() > 1 {
+        while waiting.bytes > MAX_BUFFERED_BYTES && waiting.chunks.len() > 1 {
             let dropped = waiting.chunks.pop_front().map_or(0, |(_, part)| part.len());
             waiting.bytes -= dropped;
             waiting.lost += dropped;
@@ -135,7 +135,7 @@ fn write_loop(inner: &Weak<Inner>, wake_rx: &Receiver<()>) {
         let Some(inner) = inner.upgrade() else { return };
         inner.flush();
         drop(inner);
-        thread::sleep(ROUND);
+        thread::sleep(WRITE_INTERVAL);
     }
 }
 
@@ -153,9 +153,9 @@ impl Inner {
                 files.ends_mid_line.remove(&name);
             }
         }
-        if files.last_sweep.is_none_or(|swept| swept.elapsed() >= SWEEP) {
+        if files.last_sweep.is_none_or(|swept| swept.elapsed() >= SWEEP_INTERVAL) {
             files.last_sweep = Some(Instant::now());
-            if let Err(error) = sweep(&self.dir, TOTAL) {
+            if let Err(error) = sweep(&self.dir, MAX_TOTAL_BYTES) {
                 tracing::debug!(%error, "cannot prune saved program output");
             }
         }
@@ -186,7 +186,7 @@ impl Inner {
                 within = !line.ends_with(b"\n");
             }
         }
-        if file.metadata()?.len() + text.len() as u64 > LIMIT {
+        if file.metadata()?.len() + text.len() as u64 > MAX_FILE_BYTES {
             fs::rename(&path, path.with_extension("log.1"))?;
             file = open(&self.dir, &path)?;
         }
@@ -222,7 +222,7 @@ fn ends_within_a_line(file: &mut File) -> io::Result<bool> {
 /// Parses a line. A fragment without a timestamp gets that of the previous line.
 fn parse_line(line: &[u8], before: WallTime) -> Line {
     let text = String::from_utf8_lossy(line);
-    let timed = text.split_once(' ').filter(|(at, _)| at.len() == TIME);
+    let timed = text.split_once(' ').filter(|(at, _)| at.len() == TIMESTAMP_DIGITS);
     let timed = timed.and_then(|(at, text)| Some((at.parse().ok()?, text)));
     match timed {
         Some((at, text)) => Line { at: WallTime(at), text: text.to_owned() },
@@ -311,7 +311,9 @@ mod tests {
             assert_eq!(texts(&kept, 1), [round.to_string()]);
         }
         for file in fs::read_dir(dir.path().join("output")).unwrap() {
-            assert!(file.unwrap().metadata().unwrap().len() <= LIMIT + 4 * WAITING as u64);
+            assert!(
+                file.unwrap().metadata().unwrap().len() <= MAX_FILE_BYTES + 4 * MAX_BUFFERED_BYTES as u64
+            );
         }
     }
 

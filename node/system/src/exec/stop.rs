@@ -84,17 +84,17 @@ impl Launcher {
         grace: Duration,
         deadline: Timestamp,
     ) -> Result<(), ExecError> {
-        let patient = cell.clone();
+        let owned_cell = cell.clone();
         let ended = blocking(move || {
-            let polite = (clock::now() + grace).min(deadline);
-            if patient.wait_until_empty(polite)? {
+            let grace_deadline = (clock::now() + grace).min(deadline);
+            if owned_cell.wait_until_empty(grace_deadline)? {
                 return Ok(true);
             }
-            for member in patient.members()? {
+            for member in owned_cell.members()? {
                 member.signal(Signal::TERM);
                 member.signal(Signal::CONT);
             }
-            patient.wait_until_empty(deadline)
+            owned_cell.wait_until_empty(deadline)
         });
         ended.await.map_err(ExecError::io(cell_name(cell)))?;
         self.kill(cell).await

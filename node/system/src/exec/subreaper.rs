@@ -32,7 +32,7 @@ pub(super) const EXECUTED: u8 = b'+';
 /// The prefix of a line that fails the start.
 pub(super) const FAILURE: char = '!';
 /// Bounds the repeated scans, which catch children that were forked meanwhile.
-const ROUNDS: usize = 100;
+const MAX_SCANS: usize = 100;
 
 /// Forks. The child returns to run the command, with its own report pipe, and the parent supervises it and
 /// never returns. Call it inside the command's `cgroup`.
@@ -92,7 +92,7 @@ fn exit_by_signal(signal: Signal) -> ! {
 /// Moves `root` and its descendants back into `cgroup`. Returns a line for each process that had left.
 pub(super) fn recapture(cgroup: &Path, root: i32) -> Vec<String> {
     let mut lines = Vec::new();
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_SCANS {
         // In this order, a process that is forked in between is not taken for an escaped one.
         let (Ok(processes), Ok(at_home)) = (process::all(), members_of(cgroup)) else { break };
         let strays = descendants(&processes, root).into_iter().filter(|process| !at_home.contains(process));

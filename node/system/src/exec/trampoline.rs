@@ -27,7 +27,7 @@ use super::{environment_file, subreaper};
 pub const TRAMPOLINE_COMMAND: &str = "__run";
 
 /// How much memory a program may lock, in bytes: as much as systemd grants its services.
-const LOCKED_MEMORY: u64 = 8 << 20;
+const MAX_LOCKED_BYTES: u64 = 8 << 20;
 
 /// The parsed arguments.
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, S
     setrlimit(Resource::Rtprio, never).map_err(|error| failed("real-time priority", &error))?;
     // Do not inherit the guard's limit on locked memory. A program can still raise its own.
     let locked = getrlimit(Resource::Memlock);
-    let usual = locked.current.map_or(LOCKED_MEMORY, |now| now.min(LOCKED_MEMORY));
+    let usual = locked.current.map_or(MAX_LOCKED_BYTES, |now| now.min(MAX_LOCKED_BYTES));
     let usual = Rlimit { current: Some(usual), ..locked };
     setrlimit(Resource::Memlock, usual).map_err(|error| failed("locked memory", &error))?;
 

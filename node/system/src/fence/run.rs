@@ -21,11 +21,11 @@ use super::FenceError;
 use crate::sanitise::harmless;
 
 /// Searched after `PATH`, because fence agents are system programs.
-const SYSTEM_PROGRAMS: [&str; 6] =
+const SYSTEM_PROGRAM_DIRS: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// Maximum bytes of output that are kept.
-const KEPT: usize = 4096;
-const LAST_LINES: usize = 5;
+const MAX_OUTPUT_BYTES: usize = 4096;
+const TAIL_LINES: usize = 5;
 /// How long to wait for more output after the program exits: a child may hold the pipe open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -65,7 +65,7 @@ pub fn find_program(program: &Path) -> Result<PathBuf, FenceError> {
         return Some(program.to_owned()).filter(runs).ok_or_else(missing);
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    let dirs = env::split_paths(&path).chain(SYSTEM_PROGRAMS.iter().map(PathBuf::from));
+    let dirs = env::split_paths(&path).chain(SYSTEM_PROGRAM_DIRS.iter().map(PathBuf::from));
     dirs.map(|dir| dir.join(program)).find(runs).ok_or_else(missing)
 }
 
@@ -109,7 +109,7 @@ impl Run<'_> {
             .kill_on_drop(true)
             .spawn()?;
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        let mut leash = KillOnDrop(pid);
+        let mut kill_on_drop = KillOnDrop(pid);
         let mut stdin = child.stdin.take();
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
         let mut stderr_bytes = Vec::new();
@@ -120,19 +120,19 @@ impl Run<'_> {
                     let _ = stdin.write_all(self.input.as_bytes()).await;
                 }
             };
-            let talk =
+            let pipe_io =
                 async { tokio::join!(write, read_all(stdout, printed), read_all(stderr, &mut stderr_bytes)) };
-            tokio::pin!(talk);
+            tokio::pin!(pipe_io);
             tokio::select! {
                 status = child.wait() => {
                     // A child may hold the pipe open for ever.
-                    let _ = timeout(OUTPUT_DRAIN_TIMEOUT, talk).await;
+                    let _ = timeout(OUTPUT_DRAIN_TIMEOUT, pipe_io).await;
                     status?
                 }
-                _ = &mut talk => child.wait().await?,
+                _ = &mut pipe_io => child.wait().await?,
             }
         };
-        leash.0 = None; // reaped: its pid may be reused
+        kill_on_drop.0 = None; // reaped: its pid may be reused
         printed.extend_from_slice(&stderr_bytes);
         Ok(status)
     }
@@ -147,7 +147,7 @@ impl Run<'_> {
         if lines.is_empty() {
             return String::new();
         }
-        format!("; it printed: {}", lines[lines.len().saturating_sub(LAST_LINES)..].join(" | "))
+        format!("; it printed: {}", lines[lines.len().saturating_sub(TAIL_LINES)..].join(" | "))
     }
 }
 
@@ -165,7 +165,7 @@ async fn read_all(stream: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
     let mut buffer = [0; 1024];
     while let Ok(length @ 1..) = stream.read(&mut buffer).await {
         kept.extend_from_slice(&buffer[..length]);
-        let surplus = kept.len().saturating_sub(KEPT);
+        let surplus = kept.len().saturating_sub(MAX_OUTPUT_BYTES);
         kept.drain(..surplus);
     }
 }

@@ -7,9 +7,9 @@ use tokio::time::{Instant, sleep};
 use super::{FenceError, agent::Agent, run::ProgramExit, script::Script};
 
 /// Interval of status polls.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum timeout of the last status call.
-const LEAST: Duration = Duration::from_millis(100);
+const MIN_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A power fencing device, and one of the servers that it can switch.
 #[derive(Clone, Copy)]
@@ -74,11 +74,11 @@ impl Switch<'_> {
             return Err(self.exit_error(action, ended));
         }
         loop {
-            let ended = self.call("status", left().max(LEAST)).await?;
+            let ended = self.call("status", left().max(MIN_STATUS_TIMEOUT)).await?;
             if power(&ended) == Some(wanted) {
                 return Ok(());
             }
-            if left() <= ASK_AGAIN {
+            if left() <= STATUS_POLL_INTERVAL {
                 let last = match power(&ended) {
                     Some(Power::On) => "it is on".to_owned(),
                     Some(Power::Off) => "it is off".to_owned(),
@@ -86,7 +86,7 @@ impl Switch<'_> {
                 };
                 return Err(FenceError::NotReadBack { what: self.describe(action), limit, last });
             }
-            sleep(ASK_AGAIN).await;
+            sleep(STATUS_POLL_INTERVAL).await;
         }
     }
 

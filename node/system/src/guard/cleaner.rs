@@ -122,7 +122,7 @@ impl Cleaner {
         if self.confinement.is_marked() {
             return BTreeSet::new();
         }
-        let stays = |cell: &Cell| {
+        let survives = |cell: &Cell| {
             let record = self.programs.read(&cell.group, &cell.resource).ok().flatten();
             match record.map(|record| record.content.at_lease_end).unwrap_or_default() {
                 AtLeaseEnd::Stop => false,
@@ -131,7 +131,7 @@ impl Cleaner {
             }
         };
         let cells = self.confinement.cells().unwrap_or_default().into_iter();
-        let spared = cells.filter(|cell| cell.part == confinement::Part::Main && stays(cell));
+        let spared = cells.filter(|cell| cell.part == confinement::Part::Main && survives(cell));
         spared.map(|cell| (cell.group, cell.resource)).collect()
     }
 

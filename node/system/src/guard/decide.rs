@@ -206,14 +206,14 @@ enum Node {
 }
 
 /// A node that exits within this time of its start counts as an early exit.
-const EARLY: Duration = Duration::from_secs(2);
+const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 /// Early exits after which the node is still restarted without a delay.
-const STARTS_AT_ONCE: u32 = 3;
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_IMMEDIATE_RESTARTS: u32 = 3;
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// How long a node may take to exit after it has stopped cleanly.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a node could not be executed.
-const START_RETRY: Duration = Duration::from_millis(50);
+const START_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long after its budget the guard waits for resources before it reports them as leftovers. An agent's
 /// `stop` often takes longer than a budget of 50 ms, and that is no reason to block its group.
 pub const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
@@ -328,7 +328,7 @@ impl Decider {
             }
             Event::Left { after } => self.on_left(after, now),
             Event::NodeEnded => self.on_node_exit(Duration::ZERO, now),
-            Event::NodeNotStarted => self.on_node_exit(START_RETRY, now),
+            Event::NodeNotStarted => self.on_node_exit(START_RETRY_DELAY, now),
             Event::AskedToEnd => self.on_exit_request(now),
             Event::AllStopped => self.on_all_stopped(now),
             Event::StillRunning => self.on_still_running(now),
@@ -411,15 +411,15 @@ impl Decider {
     }
 
     fn on_node_exit(&mut self, least_pause: Duration, now: Timestamp) -> Vec<Action> {
-        let early = matches!(self.node, Node::Runs { since } if now.since(since) < EARLY);
+        let early = matches!(self.node, Node::Runs { since } if now.since(since) < EARLY_EXIT_WINDOW);
         self.early_exits = if early { self.early_exits + 1 } else { 0 };
         let leased = self.lease_end.is_some_and(|end| end > now);
-        let pause = match self.early_exits.checked_sub(STARTS_AT_ONCE + 1) {
+        let pause = match self.early_exits.checked_sub(MAX_IMMEDIATE_RESTARTS + 1) {
             // No backoff under a lease: the resources need a node to renew it, and its expiry bounds the
             // restarts.
             _ if leased => Duration::ZERO,
             None => Duration::ZERO,
-            Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(LONGEST_PAUSE),
+            Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(MAX_RESTART_DELAY),
         };
         self.node = Node::Ended { start_at: now + pause.max(least_pause) };
         self.hang_detector.forget();

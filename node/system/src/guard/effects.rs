@@ -233,7 +233,7 @@ impl GuardEffects {
             Stop { with_node, spare, spared, has_strays: with_node && self.confinement.is_marked() }
         });
         // A node that is still exiting may finish writing a record after the search has passed it.
-        let node_is_gone = |hands: &Self| !with_node || hands.node.is_none();
+        let node_is_gone = |effects: &Self| !with_node || effects.node.is_none();
         let mut found_all = node_is_gone(self) & self.cleaner.stop_all(&stop.spared, deadline);
         loop {
             self.reap_while_stopping(with_node);

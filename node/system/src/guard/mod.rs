@@ -138,13 +138,13 @@ struct Guard {
 }
 
 /// Maximum messages per loop turn, so that a flooding node cannot delay lease expiry.
-const PACKETS_AT_ONCE: usize = 64;
+const MAX_PACKETS_PER_TURN: usize = 64;
 /// The clocks are compared at least this often.
-const CLOCK_CHECK: Duration = Duration::from_millis(500);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The run directory is checked at most this often.
-const DIRECTORY_CHECK: Duration = Duration::from_millis(250);
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a guard that was found spinning runs without real-time priority.
-const DEMOTION: Duration = Duration::from_secs(10);
+const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
 
 impl Guard {
     fn new(options: GuardOptions) -> Result<Self, GuardError> {
@@ -169,7 +169,7 @@ impl Guard {
         let signals = SignalFd::with_flags(&mask, flags).map_err(system("signals"))?;
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, flags).map_err(system("timer"))?;
-        let hands = GuardEffects::new(layout, confinement, boot, options.node_command.clone())
+        let effects = GuardEffects::new(layout, confinement, boot, options.node_command.clone())
             .map_err(GuardError::io("runtime directory"))?;
         // The last step that may fail: opening the watchdog starts it.
         let watchdog = match &options.watchdog {
@@ -182,7 +182,7 @@ impl Guard {
         Ok(Self {
             decider: Decider::new(options.guard_budget, options.lease).with_watchdog(watchdog.is_some()),
             options,
-            effects: hands,
+            effects,
             clock_watch: ClockWatch::new(),
             timer,
             signals,
@@ -261,7 +261,7 @@ impl Guard {
         }
         let now = clock::now();
         if now >= self.next_directory_check {
-            self.next_directory_check = now + DIRECTORY_CHECK;
+            self.next_directory_check = now + DIRECTORY_CHECK_INTERVAL;
             self.effects.watch_run_directory();
         }
         self.regain_priority(now);
@@ -269,9 +269,9 @@ impl Guard {
 
     fn regain_priority(&mut self, now: Timestamp) {
         if scheduling::was_demoted() {
-            self.demoted_until = Some(now + DEMOTION);
+            self.demoted_until = Some(now + DEMOTION_PERIOD);
             tracing::error!(
-                "TSK-1511: the guard ran too long without sleeping, and gives up real-time priority for {DEMOTION:?}"
+                "TSK-1511: the guard ran too long without sleeping, and gives up real-time priority for {DEMOTION_PERIOD:?}"
             );
         }
         if self.demoted_until.take_if(|until| now >= *until).is_some() {
@@ -282,7 +282,7 @@ impl Guard {
 
     fn wait(&self) {
         let now = clock::now();
-        let mut wake = now + CLOCK_CHECK;
+        let mut wake = now + CLOCK_CHECK_INTERVAL;
         if self.watchdog.is_some() {
             // Often enough to pet close to the last moment at which that is allowed.
             wake = wake.min(now + (self.options.guard_budget / 4).max(Duration::from_millis(5)));
@@ -303,7 +303,7 @@ impl Guard {
     }
 
     fn handle_packets(&mut self) {
-        for _ in 0..PACKETS_AT_ONCE {
+        for _ in 0..MAX_PACKETS_PER_TURN {
             let Some(socket) = self.effects.node_socket() else { return };
             let event = match protocol::receive_message(socket) {
                 Ok(Some(ToGuard::Times { lease, guard_budget, on_hang })) => {

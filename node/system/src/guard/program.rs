@@ -27,11 +27,11 @@ use super::{GuardOptions, run};
 use crate::log;
 
 /// The executable's file name.
-const FILE: &str = "tasuki-guard";
+const EXECUTABLE_NAME: &str = "tasuki-guard";
 /// Its packaged location, relative to the directory of `tasuki`.
-const PACKAGED: &str = "../lib/tasuki";
+const PACKAGED_DIR: &str = "../lib/tasuki";
 /// The process name by which operators and scripts know both guard and node.
-const KNOWN_AS: &CStr = c"tasuki";
+const PROCESS_NAME: &CStr = c"tasuki";
 
 /// Runs the guard, in the smaller executable if possible. `tasuki` is the path of the running executable.
 #[must_use]
@@ -54,12 +54,12 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     // When `tasuki` executes it, `argv[0]` is `tasuki`.
-    let typed = Path::new(&name).file_name() == Some(OsStr::new(FILE));
+    let typed = Path::new(&name).file_name() == Some(OsStr::new(EXECUTABLE_NAME));
     let Some(options) = (!typed).then(read_options).and_then(Result::ok) else {
-        eprintln!("{FILE} is not meant to be run directly: run `tasuki guard`");
+        eprintln!("{EXECUTABLE_NAME} is not meant to be run directly: run `tasuki guard`");
         return ExitCode::from(2);
     };
-    let _a_name_only = prctl::set_name(KNOWN_AS);
+    let _a_name_only = prctl::set_name(PROCESS_NAME);
     log::without_waiting();
     run_guard(options)
 }
@@ -73,7 +73,7 @@ fn run_guard(options: GuardOptions) -> ExitCode {
 
 /// The version string, which is equal only within one build.
 fn build_version() -> String {
-    format!("{FILE} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
+    format!("{EXECUTABLE_NAME} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
 }
 
 /// Executes `tasuki-guard`. Returns only on failure.
@@ -105,14 +105,14 @@ fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, Strin
 
 fn find_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
     let dir = tasuki.parent().unwrap_or(Path::new("/"));
-    for path in [dir.join(FILE), dir.join(PACKAGED).join(FILE)] {
+    for path in [dir.join(EXECUTABLE_NAME), dir.join(PACKAGED_DIR).join(EXECUTABLE_NAME)] {
         match File::open(&path) {
             Ok(file) => return Ok((path, file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("{}: {error}", path.display())),
         }
     }
-    Err(format!("there is no {FILE} beside it; install both"))
+    Err(format!("there is no {EXECUTABLE_NAME} beside it; install both"))
 }
 
 /// A memfd with the options, as standard input for the next executable.
@@ -172,12 +172,12 @@ mod tests {
         let why = || exec_guard(&options(), &programs.join("tasuki")).unwrap_err();
         assert_eq!(why(), "there is no tasuki-guard beside it; install both");
 
-        symlink("/bin/echo", packaged.join(FILE)).unwrap();
+        symlink("/bin/echo", packaged.join(EXECUTABLE_NAME)).unwrap();
         let error = why();
         assert!(error.contains("lib/tasuki/tasuki-guard says \""), "{error}");
         assert!(error.ends_with(&format!("and not {:?}; install both", build_version())), "{error}");
 
-        fs::write(programs.join(FILE), "no program").unwrap();
+        fs::write(programs.join(EXECUTABLE_NAME), "no program").unwrap();
         let error = why();
         assert!(
             error.contains("bin/tasuki-guard: Permission denied"),

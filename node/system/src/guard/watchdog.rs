@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The longest timeout that is tried, in seconds.
-const LONGEST: i32 = 600;
+const MAX_TIMEOUT_SECS: i32 = 600;
 
 /// An open, and so running, watchdog.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ fn set_nearest_timeout(asked: i32, mut set: impl FnMut(i32) -> io::Result<i32>) 
         // Some devices adjust the value themselves.
         answer => return answer,
     };
-    (asked.saturating_add(1)..=LONGEST).find_map(|seconds| set(seconds).ok()).ok_or(first)
+    (asked.saturating_add(1)..=MAX_TIMEOUT_SECS).find_map(|seconds| set(seconds).ok()).ok_or(first)
 }
 
 #[allow(unsafe_code)]
@@ -88,7 +88,7 @@ mod kernel {
     }
 
     /// `WDIOF_MAGICCLOSE`
-    const CLOSES_BY_LETTER: u32 = 0x0100;
+    const WDIOF_MAGICCLOSE: u32 = 0x0100;
 
     nix::ioctl_read!(
         /// `WDIOC_GETSUPPORT`
@@ -109,7 +109,7 @@ mod kernel {
         let mut info = Info::default();
         // SAFETY: the pointer is to such a structure, as this ioctl wants, and valid for the call.
         unsafe { watchdog_support(device, &raw mut info) }?;
-        Ok(info.options & CLOSES_BY_LETTER != 0)
+        Ok(info.options & WDIOF_MAGICCLOSE != 0)
     }
 }
 

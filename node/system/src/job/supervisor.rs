@@ -36,9 +36,9 @@ use crate::{
 /// the command.
 pub const SUPERVISOR_COMMAND: &str = "__job";
 /// From SIGTERM to SIGKILL, for processes that outlive the command.
-const GRACE: Duration = Duration::from_secs(5);
+const TERM_GRACE: Duration = Duration::from_secs(5);
 /// The longest sleep. The timeout of `poll` does not count a suspension of the machine; the deadline does.
-const POLL_MS: u16 = 200;
+const MAX_POLL_MS: u16 = 200;
 
 /// A message on the control pipe. Each is one atomic write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub fn supervise(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     while !matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD)) {
         let left = signal_descendants(&[Signal::KILL]);
         let left: Vec<OwnedFd> = left.iter().filter_map(ProcessId::open).collect();
-        process::wait_for_an_end(&left, if left.is_empty() { 1 } else { POLL_MS });
+        process::wait_for_an_end(&left, if left.is_empty() { 1 } else { MAX_POLL_MS });
     }
     if let Err(error) = outcome {
         let _stderr_may_be_closed = writeln!(io::stderr(), "tasuki lock: the command cannot be run: {error}");
@@ -145,14 +145,14 @@ fn run(mut control: PipeReader, command: &[OsString]) -> io::Result<Option<u8>> 
         let now = clock::now();
         match outlived {
             None if status.is_some() => {
-                outlived = Some((now + GRACE, signal_descendants(&[Signal::TERM, Signal::CONT]).len()));
+                outlived = Some((now + TERM_GRACE, signal_descendants(&[Signal::TERM, Signal::CONT]).len()));
             }
             Some((kill_at, _)) if kill_at <= now => drop(signal_descendants(&[Signal::KILL])),
             _ => {}
         }
         let Some(millis) = millis_left(deadline) else { return Ok(None) };
         let mut events = [control.as_fd(), child_ended.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-        let _the_loop_checks_everything = poll(&mut events, PollTimeout::from(millis.min(POLL_MS)));
+        let _the_loop_checks_everything = poll(&mut events, PollTimeout::from(millis.min(MAX_POLL_MS)));
         while child_ended.read_signal()?.is_some() {}
     }
 }

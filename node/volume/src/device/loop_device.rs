@@ -24,7 +24,7 @@ use nix::{
 use super::{fuse::descriptor, isolated::run_isolated};
 
 /// Another program may claim a free device between our query and our claim.
-const ATTEMPTS: usize = 32;
+const MAX_CLAIM_ATTEMPTS: usize = 32;
 /// Bypass the backing file's page cache.
 const DIRECT_IO: u32 = 16;
 
@@ -63,7 +63,7 @@ pub struct Config {
     reserved: [u64; 8],
 }
 
-const NO_INFO: Info = Info {
+const EMPTY_INFO: Info = Info {
     device: 0,
     inode: 0,
     rdevice: 0,
@@ -119,10 +119,10 @@ impl LoopDevice {
         record: impl Fn(&Path) -> io::Result<()>,
     ) -> io::Result<Self> {
         let control = OpenOptions::new().read(true).write(true).open("/dev/loop-control")?;
-        let mut info = Info { flags: DIRECT_IO, ..NO_INFO };
+        let mut info = Info { flags: DIRECT_IO, ..EMPTY_INFO };
         info.file_name[..name.len()].copy_from_slice(name.as_bytes());
         let config = Config { descriptor: descriptor(file), block_size, info, reserved: [0; 8] };
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_CLAIM_ATTEMPTS {
             // SAFETY: takes nothing, answers a number.
             let number = unsafe { get_free(control.as_raw_fd()) }?;
             let node = PathBuf::from(format!("/dev/loop{number}"));
@@ -197,7 +197,7 @@ fn open(node: &Path) -> io::Result<File> {
 }
 
 fn info(device: &File) -> Result<Info, Errno> {
-    let mut info = NO_INFO;
+    let mut info = EMPTY_INFO;
     // SAFETY: the driver fills `info`, which has its layout and lives until the call returns.
     unsafe { status(device.as_raw_fd(), &raw mut info) }?;
     Ok(info)

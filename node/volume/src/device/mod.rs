@@ -53,7 +53,7 @@ use crate::block::VolumeHandle;
 /// Where devices appear.
 pub const DEVICE_DIRECTORY: &str = "/dev/tasuki";
 /// udev and others open every device briefly. Only a program that holds it open for longer counts as a user.
-const A_MOMENT: Duration = Duration::from_secs(2);
+const OPEN_GRACE: Duration = Duration::from_secs(2);
 /// Interval of checks for users.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -230,7 +230,7 @@ impl Device {
 
     /// The device's users, after a grace period for brief opens.
     async fn users(&self) -> io::Result<Vec<String>> {
-        let end = Instant::now() + A_MOMENT;
+        let end = Instant::now() + OPEN_GRACE;
         loop {
             let node = self.record.node.clone();
             let users = spawn_blocking(move || find_users(&node)).await.map_err(io::Error::other)?;
@@ -248,10 +248,11 @@ impl Device {
 }
 
 /// The configured backend if it seems available, or without one all that do, best first.
-fn choose_backends(wished: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceError> {
+fn choose_backends(requested: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceError> {
     let (mut backends, mut why) = (Vec::new(), Vec::new());
-    for candidate in
-        probe::probe().iter().filter(|candidate| wished.is_none_or(|wished| wished == candidate.backend))
+    for candidate in probe::probe()
+        .iter()
+        .filter(|candidate| requested.is_none_or(|requested| requested == candidate.backend))
     {
         match &candidate.missing {
             None => backends.push(candidate.backend),

@@ -28,11 +28,11 @@ use crate::block::VolumeHandle;
 /// Timeout of option negotiation.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum connections served. Further ones wait.
-const CONNECTIONS: usize = 128;
+const MAX_CONNECTIONS: usize = 128;
 /// Maximum unauthenticated TCP connections. Beyond that, the oldest is dropped.
 const MAX_UNAUTHENTICATED: usize = 32;
 /// Timeout from accepting a TCP connection to establishing TLS.
-const TO_TLS: Duration = Duration::from_secs(10);
+const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A volume to export.
 #[derive(Clone, Debug)]
@@ -50,8 +50,8 @@ impl ExportSpec {
 
     /// Its description for clients, and its handle.
     fn into_parts(self) -> (ExportInfo, VolumeHandle) {
-        let Self { name, handle: door } = self;
-        (ExportInfo { name, size: door.size.get(), block: door.block }, door)
+        let Self { name, handle } = self;
+        (ExportInfo { name, size: handle.size.get(), block: handle.block }, handle)
     }
 }
 
@@ -140,7 +140,7 @@ struct Connections {
 
 impl Connections {
     fn new(closing: watch::Receiver<bool>) -> Self {
-        Self { running: JoinSet::new(), permits: Arc::new(Semaphore::new(CONNECTIONS)), closing }
+        Self { running: JoinSet::new(), permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), closing }
     }
 
     /// A permit for one more connection; `None` when the export closes.
@@ -262,7 +262,7 @@ async fn serve_tcp(
         }
     };
     let secured = tokio::select! {
-        secured = with_timeout(to_tls, TO_TLS, &closing) => secured?,
+        secured = with_timeout(to_tls, TLS_TIMEOUT, &closing) => secured?,
         _ = gone => return Err(io::ErrorKind::ConnectionAborted.into()),
     };
     let Some((mut stream, no_zeroes)) = secured else { return Ok(()) };

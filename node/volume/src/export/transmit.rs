@@ -24,13 +24,13 @@ use super::{
 use crate::block::VolumeHandle;
 
 /// Maximum in flight, in units of 4 KiB: 64 MiB. A command without data counts as one unit.
-const UNITS: usize = 16 * 1024;
+const MAX_UNITS_IN_FLIGHT: usize = 16 * 1024;
 /// Bytes of a unit.
-const UNIT: usize = 4096;
+const UNIT_BYTES: usize = 4096;
 /// Read-ahead size for commands.
-const READ_AHEAD: usize = 64 * 1024;
+const READ_AHEAD_BYTES: usize = 64 * 1024;
 /// Maximum replies per write.
-const TOGETHER: usize = 64;
+const MAX_REPLIES_PER_WRITE: usize = 64;
 
 /// A queued reply.
 struct Reply {
@@ -72,7 +72,7 @@ where
     drop(gone);
     // The tasks hold the reply senders. The writer ends after the last of them.
     while let Some(done) = tasks.join_next().await {
-        if done.is_ok_and(|stays| !stays) {
+        if done.is_ok_and(|keep_open| !keep_open) {
             break;
         }
     }
@@ -95,13 +95,13 @@ async fn read_commands<R: AsyncRead + Unpin>(
     replies: mpsc::UnboundedSender<Reply>,
     tasks: &mut JoinSet<bool>,
 ) -> io::Result<()> {
-    let units = Arc::new(Semaphore::new(UNITS));
+    let units = Arc::new(Semaphore::new(MAX_UNITS_IN_FLIGHT));
     loop {
         while tasks.try_join_next().is_some() {}
         // Write data is split off this buffer. Allocate a new one only when it is used up, so that a short
         // write does not pin a long buffer of its own.
-        if buffer.capacity() - buffer.len() < UNIT {
-            buffer.reserve(READ_AHEAD);
+        if buffer.capacity() - buffer.len() < UNIT_BYTES {
+            buffer.reserve(READ_AHEAD_BYTES);
         }
         let header = tokio::select! {
             biased;
@@ -121,7 +121,7 @@ async fn read_commands<R: AsyncRead + Unpin>(
         }
         let counted =
             if has_data || header.command == command::READ { header.length.min(wire::LONGEST) } else { 0 };
-        let wanted = (counted as usize / UNIT + 1).min(UNITS) as u32;
+        let wanted = (counted as usize / UNIT_BYTES + 1).min(MAX_UNITS_IN_FLIGHT) as u32;
         let Ok(permit) = units.clone().acquire_many_owned(wanted).await else { return Ok(()) };
         let data = if has_data {
             read_data(&mut stream, &mut buffer, header.length as usize).await?
@@ -168,7 +168,7 @@ async fn read_data<R: AsyncRead + Unpin>(
     buffer: &mut BytesMut,
     length: usize,
 ) -> io::Result<Bytes> {
-    if length <= READ_AHEAD / 2 {
+    if length <= READ_AHEAD_BYTES / 2 {
         fill(stream, buffer, length).await?;
         return Ok(buffer.split_to(length).freeze());
     }
@@ -265,10 +265,10 @@ async fn write_replies<W: AsyncWrite + Unpin>(
     mut stream: W,
     mut outgoing: mpsc::UnboundedReceiver<Reply>,
 ) -> bool {
-    let mut replies = Vec::with_capacity(TOGETHER);
+    let mut replies = Vec::with_capacity(MAX_REPLIES_PER_WRITE);
     loop {
         replies.clear();
-        if outgoing.recv_many(&mut replies, TOGETHER).await == 0 {
+        if outgoing.recv_many(&mut replies, MAX_REPLIES_PER_WRITE).await == 0 {
             return stream.shutdown().await.is_ok();
         }
         let mut slices: Vec<IoSlice<'_>> = replies

@@ -19,7 +19,7 @@ use super::stream::Packet;
 /// The most bytes of data in one frame.
 pub const FRAME_LIMIT: usize = 1024 * 1024;
 /// Data shorter than this is not worth compressing.
-const PACK_FROM: usize = 512;
+const MIN_COMPRESS_BYTES: usize = 512;
 
 /// The encoding of frames on one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,9 +204,9 @@ pub enum BadFrame {
 
 /// The packet for a frame.
 #[must_use]
-pub fn encode(frame: Frame, speech: FrameEncoding) -> Packet {
-    debug_assert!(frame.body.since() <= speech.wire, "version {} has no {:?}", speech.wire, frame.body);
-    let (packing, data) = pack(frame.data, speech.compression);
+pub fn encode(frame: Frame, encoding: FrameEncoding) -> Packet {
+    debug_assert!(frame.body.since() <= encoding.wire, "version {} has no {:?}", encoding.wire, frame.body);
+    let (packing, data) = pack(frame.data, encoding.compression);
     let header = Header { epoch: frame.epoch.0, number: frame.number, packing, body: frame.body };
     // Serialising a header to memory cannot fail.
     let mut bytes = postcard::to_extend(&header, vec![0; 4]).unwrap_or_default();
@@ -241,7 +241,7 @@ fn checksum(header: &[u8], data: &[u8]) -> u32 {
 
 fn pack(data: Bytes, compression: Compression) -> (Packing, Bytes) {
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
-    if data.len() < PACK_FROM {
+    if data.len() < MIN_COMPRESS_BYTES {
         return (Packing::Plain, data);
     }
     let (packing, packed) = match compression {

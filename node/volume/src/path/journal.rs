@@ -13,9 +13,9 @@ use tasuki_core::{
 };
 
 /// Unflushed writes that are tracked individually. Older ones are tracked only by their extents.
-const ONE_BY_ONE: usize = 32 * 1024;
+const MAX_TRACKED_WRITES: usize = 32 * 1024;
 /// Unflushed extents that force a flush, since a lost peer would have to resync all of them.
-const UNFLUSHED_LIMIT: u64 = 1024 * 1024;
+const MAX_UNFLUSHED_EXTENTS: u64 = 1024 * 1024;
 
 /// A write that a power loss could still undo.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl Unflushed {
             return;
         }
         self.recent.push_back(UnflushedWrite { number, first, end });
-        if self.recent.len() > ONE_BY_ONE
+        if self.recent.len() > MAX_TRACKED_WRITES
             && let Some(oldest) = self.recent.pop_front()
         {
             let old = self
@@ -82,7 +82,7 @@ impl Unflushed {
     }
 
     fn is_over_limit(&self) -> bool {
-        self.overflow.as_ref().is_some_and(|old| old.map.count() > UNFLUSHED_LIMIT)
+        self.overflow.as_ref().is_some_and(|old| old.map.count() > MAX_UNFLUSHED_EXTENTS)
     }
 }
 
@@ -324,7 +324,7 @@ mod tests {
     fn r29_more_writes_than_are_remembered_one_by_one_are_remembered_as_extents_until_they_are_flushed() {
         let mut it = journal();
         it.join(0);
-        let (mut early, last) = (0, ONE_BY_ONE as u64 + 100);
+        let (mut early, last) = (0, MAX_TRACKED_WRITES as u64 + 100);
         // Not adjacent, so that each is tracked separately.
         for count in 0..last {
             let number = write(&mut it, count % 500 * 2);

@@ -99,7 +99,7 @@ impl PacketSource for MemorySource {
 pub fn tcp(stream: TcpStream) -> std::io::Result<Duplex> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
-    let source = TcpSource { read, buffer: BytesMut::with_capacity(READ) };
+    let source = TcpSource { read, buffer: BytesMut::with_capacity(READ_BUFFER_BYTES) };
     Ok(Duplex { sink: Box::new(TcpSink { write, chunks: Vec::new() }), source: Box::new(source) })
 }
 
@@ -115,7 +115,7 @@ impl Dialer for TcpDialer {
     }
 }
 
-const READ: usize = 256 * 1024;
+const READ_BUFFER_BYTES: usize = 256 * 1024;
 const HEADER_LIMIT: usize = 256 * 1024;
 
 struct TcpSink {
@@ -194,7 +194,7 @@ impl PacketSource for TcpSource {
                 return Ok(packet);
             }
             if self.buffer.capacity() - self.buffer.len() < 4096 {
-                self.buffer.reserve(READ);
+                self.buffer.reserve(READ_BUFFER_BYTES);
             }
             match self.read.read_buf(&mut self.buffer).await {
                 Ok(0) => return Err(StreamEnded("the other end closed it".to_owned())),

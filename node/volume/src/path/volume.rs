@@ -323,7 +323,7 @@ impl Volume {
     /// Answers a primary's handshake, and serves it until its stream ends. Run it on the stream's runtime.
     pub async fn accept(&self, hello: Hello, duplex: Duplex) -> StreamEnded {
         let calls = self.calls.clone();
-        let overthrow = move || {
+        let demote = move || {
             async move {
                 let (answer, wait) = oneshot::channel();
                 let call: EngineCall = Box::new(move |engine| {
@@ -337,7 +337,7 @@ impl Volume {
             }
             .boxed()
         };
-        self.gate.accept(hello, duplex, overthrow).await
+        self.gate.accept(hello, duplex, demote).await
     }
 
     /// Serves a primary's resync stream; see [`Self::accept`].

@@ -44,14 +44,14 @@ impl WebAction for ResetAction {
         seen.by.must_be(Role::Operator)?;
         let group = &self.group;
         let failures = seen.app.explain(seen.by, group)?.failures;
-        let mut happens: Vec<String> =
+        let mut effects: Vec<String> =
             failures.iter().map(|failure| format!("Cleared: {failure}.")).collect();
-        happens.push(format!(
+        effects.push(format!(
             "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
         ));
         Ok(ActionPreview {
-            fingerprint: happens.join("\n"),
-            content: render_effects(&happens, &[]),
+            fingerprint: effects.join("\n"),
+            content: render_effects(&effects, &[]),
             ..ActionPreview::default()
         })
     }

@@ -73,29 +73,29 @@ impl MirrorAction {
                 if copies.is_empty() {
                     return Err(already_in_sync(&self.volume));
                 }
-                let happens =
+                let effects =
                     copies.iter().flat_map(|copy| resync_effects(disk, copy, open, *full, *discard));
-                let happens = happens.chain([format!("{group} keeps running, with slower I/O.")]);
-                (happens.collect(), copies.iter().map(|copy| resync_risk(disk, copy, open)).collect())
+                let effects = effects.chain([format!("{group} keeps running, with slower I/O.")]);
+                (effects.collect(), copies.iter().map(|copy| resync_risk(disk, copy, open)).collect())
             }
             MirrorRequest::Verify { server, repair } => {
                 let mut copies = chosen(server);
                 copies.retain(|copy| disk.good.contains(&copy.server));
-                let whose: Vec<&str> = copies.iter().map(|copy| copy.server.as_str()).collect();
-                let mut happens = vec![format!(
+                let servers: Vec<&str> = copies.iter().map(|copy| copy.server.as_str()).collect();
+                let mut effects = vec![format!(
                     "All of {name} is read on {open} and {} and compared. {group} keeps running, with slower I/O.",
-                    whose.join(", ")
+                    servers.join(", ")
                 )];
                 let mut less_safe = Vec::new();
                 if *repair {
-                    happens.push(format!("Blocks that differ are copied from {open}."));
+                    effects.push(format!("Blocks that differ are copied from {open}."));
                     less_safe.push(format!(
                         "A replica that differs is out of sync until then: {group} cannot fail over to its server."
                     ));
                 } else {
-                    happens.push("Nothing is changed. The disk's page shows the result.".to_owned());
+                    effects.push("Nothing is changed. The disk's page shows the result.".to_owned());
                 }
-                (happens, less_safe)
+                (effects, less_safe)
             }
             MirrorRequest::Stop => interruption_effects(
                 disk,
@@ -164,28 +164,28 @@ fn interruption_effects(disk: &VolumeStatus, open: &ServerName, becomes: &str) -
         copy.server != *open
             && (copy.progress.is_some() || matches!(copy.link, LinkState::SyncTarget | LinkState::Paused))
     };
-    let (mut happens, mut less_safe) = (Vec::new(), Vec::new());
+    let (mut effects, mut less_safe) = (Vec::new(), Vec::new());
     for CopyStatus { server, .. } in disk.copies.iter().filter(busy) {
         if disk.good.contains(server) {
-            happens.push(format!("The verification of the replica on {server} {becomes}."));
+            effects.push(format!("The verification of the replica on {server} {becomes}."));
         } else {
-            happens.push(format!("The resync to {server} {becomes}."));
+            effects.push(format!("The resync to {server} {becomes}."));
             less_safe.push(format!(
                 "The replica on {server} stays out of date: if {open} fails, {} cannot fail over and waits for it.",
                 disk.group
             ));
         }
     }
-    if happens.is_empty() {
-        happens.push("No resync or verification is running.".to_owned());
+    if effects.is_empty() {
+        effects.push("No resync or verification is running.".to_owned());
     }
-    (happens, less_safe)
+    (effects, less_safe)
 }
 
 /// The effects and risks of forcing a replica, the last resort.
 fn force_effects(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
     let good: Vec<&str> = disk.good.iter().filter(|good| *good != server).map(ServerName::as_str).collect();
-    let happens = vec![
+    let effects = vec![
         format!(
             "The replica on {server} becomes the up-to-date replica of {}; {} can start there.",
             disk.name, disk.group
@@ -196,7 +196,7 @@ fn force_effects(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
         ),
     ];
     let less_safe = vec![format!("All data written since {server} was last up to date is lost.")];
-    (happens, less_safe)
+    (effects, less_safe)
 }
 
 /// The primary: the server that has the disk open and can run a request.
@@ -316,7 +316,7 @@ impl WebAction for MirrorAction {
         let disks = seen.app.mirror_status(seen.by, Some(&self.volume)).await?;
         let Some(disk) = disks.first() else { return Ok(ActionPreview::default()) };
         let open = open_on(seen, disk);
-        let (happens, less_safe) = self.effects_and_risks(disk, open.as_ref())?;
+        let (effects, less_safe) = self.effects_and_risks(disk, open.as_ref())?;
         // Omits the amount to copy, which changes constantly.
         let copies = disk
             .copies
@@ -324,7 +324,7 @@ impl WebAction for MirrorAction {
             .map(|copy| (&copy.server, copy.here.as_ref().map(|here| here.disk), copy.link));
         let fingerprint = format!("{open:?} {:?} {:?}", disk.good, copies.collect::<Vec<_>>());
         Ok(ActionPreview {
-            content: render_effects(&happens, &less_safe),
+            content: render_effects(&effects, &less_safe),
             fingerprint,
             force: false,
             may_lose_data: loses,

@@ -69,9 +69,9 @@ struct ConfirmOptions {
 }
 
 /// Renders the effects and risks of an action.
-fn render_effects(happens: &[String], less_safe: &[String]) -> Markup {
+fn render_effects(effects: &[String], less_safe: &[String]) -> Markup {
     html! {
-        ul.happens { @for sentence in happens { li { (sentence) } } }
+        ul.happens { @for sentence in effects { li { (sentence) } } }
         @if !less_safe.is_empty() {
             h2 { "Risks" }
             ul.wrong { @for sentence in less_safe { li { (Badge::Caution.says(sentence)) } } }
@@ -134,20 +134,20 @@ pub enum Outcome {
 /// `/plan`: the confirmation page.
 pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let action = parse_action(fields)?;
-    let foreseen = action.foresee(seen).await?;
-    Ok(page(seen, &*action, &foreseen, None))
+    let preview = action.foresee(seen).await?;
+    Ok(page(seen, &*action, &preview, None))
 }
 
 /// `/do`: runs the action, if its plan is still the one that was shown.
 pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome, AppError> {
     let action = parse_action(fields)?;
-    let foreseen = action.foresee(seen).await?;
-    if fields.get("plan") != Some(&foreseen.digest()) {
+    let preview = action.foresee(seen).await?;
+    if fields.get("plan") != Some(&preview.digest()) {
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
-        return Ok(Outcome::Changed(page(seen, &*action, &foreseen, Some(before.unwrap_or_default()))));
+        return Ok(Outcome::Changed(page(seen, &*action, &preview, Some(before.unwrap_or_default()))));
     }
     let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
-    let options = ConfirmOptions { force: foreseen.force, reason: text("because"), confirm: text("confirm") };
+    let options = ConfirmOptions { force: preview.force, reason: text("because"), confirm: text("confirm") };
     action.perform(seen.app, seen.by, options).await?;
     Ok(Outcome::Done(action.afterwards()))
 }
@@ -161,8 +161,8 @@ impl ActionPreview {
 
 fn page(
     seen: &PageContext<'_>,
-    deed: &dyn WebAction,
-    foreseen: &ActionPreview,
+    web_action: &dyn WebAction,
+    preview: &ActionPreview,
     before: Option<Revision>,
 ) -> Page {
     let revision = seen.status.revision;
@@ -173,29 +173,29 @@ fn page(
                 " (revision " (before) ", now " (revision) "). Nothing was done. The current plan:"
             }
         }
-        (foreseen.content)
+        (preview.content)
         p {
             "Equivalent command: "
-            code { "tasuki " (deed.command()) @if foreseen.force { " --force" } }
+            code { "tasuki " (web_action.command()) @if preview.force { " --force" } }
         }
         form.confirm method="post" action="/do" {
-            @for (name, value) in deed.fields() { input type="hidden" name=(name) value=(value); }
+            @for (name, value) in web_action.fields() { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="revision" value=(revision);
-            input type="hidden" name="plan" value=(foreseen.digest());
-            @if foreseen.may_lose_data {
+            input type="hidden" name="plan" value=(preview.digest());
+            @if preview.may_lose_data {
                 label for="confirm" { "Data may be lost. To confirm, type: " strong { (CONFIRM) } }
                 input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
             }
-            @if deed.keeps_reason() {
+            @if web_action.keeps_reason() {
                 label for="because" { "Reason, for the history (optional)" }
                 input #because name="because" maxlength="200" autocomplete="off";
             }
-            button.go { (deed.title()) }
-            " " a href=(deed.afterwards()) { "Cancel" }
+            button.go { (web_action.title()) }
+            " " a href=(web_action.afterwards()) { "Cancel" }
         }
     };
     // The stream never updates this page: the button confirms exactly this plan.
-    Page::new(deed.title(), vec![Part { id: "plan", content }])
+    Page::new(web_action.title(), vec![Part { id: "plan", content }])
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effec
 use crate::{page::PageContext, requests::quoted};
 
 /// The durations on offer. The URL accepts any other.
-const SPANS: [(&str, &str); 5] =
+const DURATION_CHOICES: [(&str, &str); 5] =
     [("30m", "30 minutes"), ("2h", "2 hours"), ("8h", "8 hours"), ("1d", "a day"), ("", "until resumed")];
 
 pub struct MonitorAction {
@@ -43,19 +43,19 @@ impl MonitorAction {
     fn effects_and_risks(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
         let suspension = now.aside().map(|suspension| format!("It is {suspension} now."));
-        let mut happens: Vec<String> = suspension.into_iter().collect();
+        let mut effects: Vec<String> = suspension.into_iter().collect();
         match &self.operation {
             MonitorOperation::Resume => {
-                happens.push(format!("{name} resumes its checks on every server and can trigger recovery."));
-                (happens, Vec::new())
+                effects.push(format!("{name} resumes its checks on every server and can trigger recovery."));
+                (effects, Vec::new())
             }
             MonitorOperation::Suspend(lasts) => {
                 let until = match lasts {
                     Some((span, _)) => format!("for {span}"),
                     None => "until it is resumed".to_owned(),
                 };
-                happens.push(format!("{name} is suspended on every server {until}."));
-                happens.push("Its previous results are discarded.".to_owned());
+                effects.push(format!("{name} is suspended on every server {until}."));
+                effects.push("Its previous results are discarded.".to_owned());
                 let recovery_target = match now.mends.as_str() {
                     "cluster" => "a server's groups".to_owned(),
                     target => target.to_owned(),
@@ -65,7 +65,7 @@ impl MonitorAction {
                 let less_safe = format!(
                     "A failure{watches} that only {name} detects triggers no recovery of {recovery_target}."
                 );
-                (happens, vec![less_safe])
+                (effects, vec![less_safe])
             }
         }
     }
@@ -109,7 +109,7 @@ impl WebAction for MonitorAction {
         seen.by.must_be(Role::Operator)?;
         let found = seen.app.monitor_status(seen.by, Some(&self.monitor))?;
         let Some(now) = found.first() else { return Ok(ActionPreview::default()) };
-        let (happens, less_safe) = self.effects_and_risks(now);
+        let (effects, less_safe) = self.effects_and_risks(now);
         let chosen = match &self.operation {
             MonitorOperation::Suspend(lasts) => Some(lasts.as_ref().map_or("", |(text, _)| text)),
             MonitorOperation::Resume => None,
@@ -117,13 +117,13 @@ impl WebAction for MonitorAction {
         let address = format!("/plan?do=monitor-suspend&monitor={}", quoted(self.monitor.as_str()));
         let content = html! {
             @if let Some(chosen) = chosen {
-                nav.spans aria-label="Duration" { @for (span, words) in SPANS {
+                nav.spans aria-label="Duration" { @for (span, words) in DURATION_CHOICES {
                     a href={ (address) "&for=" (span) } aria-current=[(span == chosen).then_some("true")] { (words) }
                 } }
             }
-            (render_effects(&happens, &less_safe))
+            (render_effects(&effects, &less_safe))
         };
-        let fingerprint = format!("{happens:?} {less_safe:?}");
+        let fingerprint = format!("{effects:?} {less_safe:?}");
         Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 

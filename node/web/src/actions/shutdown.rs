@@ -14,23 +14,25 @@ pub struct ShutdownAction {
 }
 
 /// The names of these options, in the form and on the command line.
-const AFTER: [(&str, AfterStop); 2] = [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
+const AFTER_STOP_NAMES: [(&str, AfterStop); 2] =
+    [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
 
 impl ShutdownAction {
     pub(super) fn parse(given: &ActionFields<'_>) -> Result<Self, AppError> {
         let after = match given.field("after") {
             None => AfterStop::Nothing,
-            Some(value) => {
-                AFTER.into_iter().find_map(|(name, after)| (name == value).then_some(after)).ok_or_else(
-                    || AppError::Invalid(format!("after must be reboot or poweroff, not {value:?}")),
-                )?
-            }
+            Some(value) => AFTER_STOP_NAMES
+                .into_iter()
+                .find_map(|(name, after)| (name == value).then_some(after))
+                .ok_or_else(|| {
+                    AppError::Invalid(format!("after must be reboot or poweroff, not {value:?}"))
+                })?,
         };
         Ok(Self { server: given.required("server")?.into(), after })
     }
 
     fn after_stop_value(&self) -> Option<&'static str> {
-        AFTER.into_iter().find_map(|(name, after)| (after == self.after).then_some(name))
+        AFTER_STOP_NAMES.into_iter().find_map(|(name, after)| (after == self.after).then_some(name))
     }
 }
 
@@ -67,8 +69,8 @@ impl WebAction for ShutdownAction {
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let server = &self.server;
-        let supposed = PlanScenario { server_down: vec![server.clone()], ..PlanScenario::default() };
-        let plan = seen.app.plan_forecast(seen.by, &supposed).await?;
+        let scenario = PlanScenario { server_down: vec![server.clone()], ..PlanScenario::default() };
+        let plan = seen.app.plan_forecast(seen.by, &scenario).await?;
         let survival = &seen.status.survival;
         let votes = seen.status.servers.iter().any(|one| one.name == *server && one.voter);
         let left = survival.voters_up.saturating_sub(votes.into());
@@ -76,7 +78,7 @@ impl WebAction for ShutdownAction {
             "Until {server} runs again, {left} of {} voters are up, and {} are needed.",
             survival.voters, survival.needed
         )];
-        let happens = vec![
+        let effects = vec![
             format!("The groups on {server} move to other servers, then its node stops."),
             match self.after {
                 AfterStop::Nothing => "The server stays up. Start Tasuki there manually.".to_owned(),
@@ -87,8 +89,8 @@ impl WebAction for ShutdownAction {
             },
         ];
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
-        let fingerprint = format!("{happens:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
-        let content = html! { (outcome(&plan)) (render_effects(&happens, &less_safe)) };
+        let fingerprint = format!("{effects:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
+        let content = html! { (outcome(&plan)) (render_effects(&effects, &less_safe)) };
         Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 

@@ -59,8 +59,8 @@ impl Draft {
         Self { text, seen, ..Self::default() }
     }
 
-    /// Builds the draft from a submitted form. `beside`: there is a directory for scripts.
-    pub fn read(typed: FormPairs, beside: bool) -> Self {
+    /// Builds the draft from a submitted form. `has_script_dir`: there is a directory for scripts.
+    pub fn read(typed: FormPairs, has_script_dir: bool) -> Self {
         let typed: FormPairs =
             typed.into_iter().map(|(name, value)| (name, normalize_newlines(&value))).collect();
         let one =
@@ -78,7 +78,7 @@ impl Draft {
             }
         }
         if FormDocument::read(&draft.text).is_some() {
-            draft.apply_fields(&typed, beside);
+            draft.apply_fields(&typed, has_script_dir);
         } else {
             let of_field = |name: &str| ["now ", "was ", "called "].iter().any(|text| name.starts_with(text));
             draft.waiting = typed.iter().filter(|(name, _)| of_field(name)).cloned().collect();
@@ -88,7 +88,7 @@ impl Draft {
     }
 
     /// Applies the changed fields to the text.
-    fn apply_fields(&mut self, typed: &FormPairs, beside: bool) {
+    fn apply_fields(&mut self, typed: &FormPairs, has_script_dir: bool) {
         let key = |name: &str, prefix: &str| {
             let (section, key) = name.strip_prefix(prefix)?.split_once(' ')?;
             Some((section.parse::<SectionRef>().ok()?, key.to_owned()))
@@ -122,7 +122,7 @@ impl Draft {
                     _ => values.first().map_or_else(String::new, |value| (*value).to_owned()),
                 };
                 let value = match templates.get(&(section, field.key.clone())) {
-                    Some(template) => self.begin_script(*template, name, &field, beside),
+                    Some(template) => self.begin_script(*template, name, &field, has_script_dir),
                     None => value,
                 };
                 self.set(there, &field, was, &value);
@@ -168,8 +168,14 @@ impl Draft {
     }
 
     /// Creates a script from a template: in its own file, or inline if there is no directory for scripts.
-    fn begin_script(&mut self, template: Template, name: &str, field: &Field, beside: bool) -> String {
-        if !beside {
+    fn begin_script(
+        &mut self,
+        template: Template,
+        name: &str,
+        field: &Field,
+        has_script_dir: bool,
+    ) -> String {
+        if !has_script_dir {
             return template.text().to_owned();
         }
         let path = scripts::path_for(name, &field.key);

@@ -167,7 +167,7 @@ impl View<'_> {
             };
         }
         let fields = self.agents.fields(written, section);
-        let shelves = [
+        let field_groups = [
             (FieldGroup::Front, ""),
             (FieldGroup::Told, "Optional agent parameters"),
             (FieldGroup::Failure, "Failure handling"),
@@ -182,7 +182,7 @@ impl View<'_> {
                     input type="hidden" name={ "called " (section) " name" } value=(self.draft.called(section, &name));
                 }
                 (self.section_notes(written, section, &fields))
-                @for (shelf, heading) in shelves {
+                @for (shelf, heading) in field_groups {
                     @let here: Vec<&Field> = fields.iter().filter(|field| field.shelf == shelf).collect();
                     @let shown: Vec<FieldView<'_>> = here.iter().map(|field| self.field_view(written, section, field, &fields)).collect();
                     @let content = html! { @for one in &shown { (one.markup()) (self.script_editor(one)) } };
@@ -213,7 +213,7 @@ impl View<'_> {
     fn field_view<'b>(
         &'b self,
         written: &FormDocument<'_>,
-        place: SectionRef,
+        section: SectionRef,
         field: &'b Field,
         all: &[Field],
     ) -> FieldView<'b> {
@@ -221,11 +221,11 @@ impl View<'_> {
         let first = all.iter().find(|one| outer(&one.key).is_some() && outer(&one.key) == outer(&field.key));
         let is_first = first.is_some_and(|one| one.key == field.key);
         FieldView {
-            place,
+            place: section,
             field,
-            value: written.value(place, field),
-            notes: notes::at(&self.notes, place, &field.key, is_first).collect(),
-            first: self.draft.is_new && self.draft.open == Some(place) && field.key == all[0].key,
+            value: written.value(section, field),
+            notes: notes::at(&self.notes, section, &field.key, is_first).collect(),
+            first: self.draft.is_new && self.draft.open == Some(section) && field.key == all[0].key,
         }
     }
 

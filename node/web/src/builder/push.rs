@@ -25,7 +25,7 @@ use crate::{
     page::{Badge, Page, PageContext, Part, document, failure},
 };
 
-const HERE: &str = "/config/build";
+const PAGE_PATH: &str = "/config/build";
 
 /// Starts from the active configuration.
 pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
@@ -52,12 +52,12 @@ impl Web {
             }
             let seen = PageContext::now(self.app(), by).await?;
             let made = page(&seen, draft, notice).await;
-            Ok::<_, AppError>(document(&seen, &made, HERE, &self.peer_urls(host)))
+            Ok::<_, AppError>(document(&seen, &made, PAGE_PATH, &self.peer_urls(host)))
         };
         // Renders even without quorum, because the page holds the user's input.
         match tasuki_app::stale_reads::answered(true, making).await.0 {
             Ok(markup) => super::super::html_response(axum::http::StatusCode::OK, markup),
-            Err(error) => self.error_page(by, &error, HERE, host).await,
+            Err(error) => self.error_page(by, &error, PAGE_PATH, host).await,
         }
     }
 }
@@ -87,7 +87,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
         draft: &draft,
         notes,
         loaded: loaded.as_ref(),
-        to: HERE,
+        to: PAGE_PATH,
         folder: None,
         agents: &agents,
         said: notice,
@@ -108,8 +108,8 @@ struct PushDryRun {
 async fn dry_run(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<PushDryRun, AppError> {
     by.must_be(Role::Admin)?;
     let push = app.config_push(by, text, "", true).await?;
-    let supposed = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
-    let plan = app.plan_forecast(by, &supposed).await?;
+    let scenario = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
+    let plan = app.plan_forecast(by, &scenario).await?;
     // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
     let digest_input = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);

@@ -9,7 +9,7 @@ use std::{
 use tasuki_config::form::program;
 
 /// The size limit, in bytes, for a script that is edited in the browser.
-const LARGEST: u64 = 64 << 10;
+const MAX_SCRIPT_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Template {
@@ -67,7 +67,7 @@ pub fn of_command(command: &str) -> Option<String> {
 /// Reads a script; `None` if it is missing, too large or not text.
 pub fn read(dir: &Path, path: &str) -> Option<String> {
     let file = dir.join(path);
-    let fits = fs::metadata(&file).is_ok_and(|meta| meta.is_file() && meta.len() <= LARGEST);
+    let fits = fs::metadata(&file).is_ok_and(|meta| meta.is_file() && meta.len() <= MAX_SCRIPT_BYTES);
     fits.then(|| fs::read_to_string(file).ok())?
 }
 

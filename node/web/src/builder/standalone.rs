@@ -41,10 +41,10 @@ use crate::{
 };
 
 /// The file names to look for in a directory. A new file gets the last one.
-const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
+const CONFIG_FILE_NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 /// The timeout for reading request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-const LARGEST_FILE: u64 = 256 << 10;
+const MAX_FILE_BYTES: u64 = 256 << 10;
 
 /// Asks a local OCF agent for its parameters.
 pub type DescribeAgent = fn(TypeName) -> BoxFuture<'static, Result<Vec<AttributeView>, String>>;
@@ -66,7 +66,7 @@ impl StandaloneBuilder {
         let path = match is_file {
             true => path.to_owned(),
             false => {
-                let found = NAMES.iter().map(|name| path.join(name)).find(|file| file.is_file());
+                let found = CONFIG_FILE_NAMES.iter().map(|name| path.join(name)).find(|file| file.is_file());
                 found.unwrap_or_else(|| path.join("cluster.toml"))
             }
         };
@@ -199,7 +199,7 @@ impl StandaloneBuilder {
         let fault = |why: String| AppError::File(format!("{}: {why}", self.path.display()));
         match fs::metadata(&self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(String::new()),
-            Ok(meta) if meta.len() > LARGEST_FILE => {
+            Ok(meta) if meta.len() > MAX_FILE_BYTES => {
                 return Err(fault(format!("the file is too large for the builder ({} bytes)", meta.len())));
             }
             _ => {}

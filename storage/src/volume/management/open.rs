@@ -110,12 +110,12 @@ fn scan_superblocks(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
         return Err(AreaError::Size { path: path(), found: area.size(), expected });
     }
     let mut newest: Option<(Head, Vec<u8>)> = None;
-    let (mut blank, mut torn, mut strange) = (0, 0, false);
+    let (mut blank, mut torn, mut unrecognised) = (0, 0, false);
     for copy in 0..2 {
         match open(Kind::Superblock, &read_block(area, layout::superblock(copy))?) {
             DecodedBlock::Blank => blank += 1,
             DecodedBlock::Torn => torn += 1,
-            DecodedBlock::Strange => strange = true,
+            DecodedBlock::Strange => unrecognised = true,
             DecodedBlock::Newer(found) => {
                 return Err(AreaError::NewerFormat { path: path(), found, known: FORMAT });
             }
@@ -141,7 +141,7 @@ fn scan_superblocks(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
             Some(content) => Err(AreaError::Foreign { path: path(), what: content.to_string() }),
         };
     };
-    if strange {
+    if unrecognised {
         let content = Content::of(area).map_err(|error| AreaError::io("read", path(), error))?;
         let by = content.map_or_else(|| "something else".to_owned(), |content| content.to_string());
         return Err(damaged(&format!("one of its superblocks was overwritten by {by}")));

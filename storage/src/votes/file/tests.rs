@@ -67,7 +67,7 @@ fn a_server_that_comes_later_is_found_among_all_slots() {
     a.exchange(&Beat(0)).unwrap();
     let mut late = open_as(&path, 64);
     late.exchange(&Beat(7)).unwrap();
-    let found = (1..=ALL_SLOTS).find(|n| a.exchange(&Beat(*n)).unwrap() == [(64, Beat(7))]);
+    let found = (1..=FULL_SCAN_PERIOD).find(|n| a.exchange(&Beat(*n)).unwrap() == [(64, Beat(7))]);
     println!("found at the exchange {found:?}");
     assert!(found.is_some());
     // From then on it is read each time.

@@ -75,8 +75,8 @@ pub fn dependents_of(config: &ClusterConfig, subject: &Subject) -> Vec<Dependent
             found.extend(watches.map(|(monitor, _)| Dependent::Monitor(monitor.clone())));
         }
         Subject::Type(name) => {
-            let heirs = config.types.iter().filter(|(_, config)| config.base == *name);
-            found.extend(heirs.map(|(heir, _)| Dependent::Type(heir.clone())));
+            let subtypes = config.types.iter().filter(|(_, config)| config.base == *name);
+            found.extend(subtypes.map(|(subtype, _)| Dependent::Type(subtype.clone())));
             let of_type = config.resources.iter().filter(|(_, definition)| definition.type_name == *name);
             found.extend(of_type.map(|(own, _)| Dependent::Owner(Owner::Resource(own.clone()))));
             let members = config.groups.values().flat_map(|group| &group.resources);

@@ -61,7 +61,7 @@ fn r42_a_stop_that_keeps_failing_is_retried_with_back_off() {
         cleanup.on(exited("g/link", 1), now);
         assert_eq!(cleanup.on(exited("g/link", 0), now), []);
         let next = cleanup.next_tick(now).unwrap();
-        assert_eq!(cleanup.on(Event::Tick, next.before(STEP)), []);
+        assert_eq!(cleanup.on(Event::Tick, next.before(MIN_TICK_INTERVAL)), []);
         assert_eq!(cleanup.on(Event::Tick, next), [call("g/link", Stop)]);
         pauses.push(next.since(now).as_secs());
         now = next;
@@ -163,6 +163,6 @@ proptest! {
             now = next;
             actions = cleanup.on(Event::Tick, now);
         }
-        prop_assert!(cleanup.is_done() && now < healed + LONGEST_AGENT_RETRY * 2);
+        prop_assert!(cleanup.is_done() && now < healed + MAX_AGENT_RETRY_DELAY * 2);
     }
 }

@@ -257,8 +257,8 @@ impl Lifecycle {
         let config = &self.config.resources;
         let mut steady = BTreeMap::<ResourceName, Vec<MonitorName>>::new();
         for (name, resource) in &mut self.resources {
-            let stays = !self.restart.contains(name);
-            if stays && resource.counted && resource.is_steady(threshold(config.get(name)), now) {
+            let not_restarting = !self.restart.contains(name);
+            if not_restarting && resource.counted && resource.is_steady(threshold(config.get(name)), now) {
                 (resource.retries, resource.stop_retries, resource.counted) = (0, 0, false);
                 resource.rounds = 0;
                 steady.entry(name.clone()).or_default();

@@ -48,8 +48,8 @@ impl Lifecycle {
     /// The first resource with a missing prerequisite, and its description.
     #[must_use]
     pub fn lack(&self) -> Option<(&ResourceName, &String)> {
-        let mut lacking = self.resources.iter().filter_map(|(name, r)| Some((name, r.missing.as_ref()?)));
-        lacking.next().filter(|_| self.phase == Phase::Up)
+        let mut missing = self.resources.iter().filter_map(|(name, r)| Some((name, r.missing.as_ref()?)));
+        missing.next().filter(|_| self.phase == Phase::Up)
     }
 
     /// Reports the missing prerequisite if it has changed since the last report.

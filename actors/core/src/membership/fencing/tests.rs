@@ -131,5 +131,5 @@ fn pauses_grow_and_stay_bounded() {
     let second = Duration::from_secs(1);
     assert_eq!(pause(0, second), second);
     assert_eq!(pause(3, second), second * 8);
-    assert_eq!(pause(u32::MAX, second), LONGEST_PAUSE);
+    assert_eq!(pause(u32::MAX, second), MAX_BACKOFF);
 }

@@ -45,11 +45,11 @@ pub fn workers<'a>(
     if fit.is_disjoint(resting) {
         return fit;
     }
-    let awake: BTreeSet<ServerName> = fit.difference(resting).cloned().collect();
-    let mut workers = awake.clone();
+    let undamped: BTreeSet<ServerName> = fit.difference(resting).cloned().collect();
+    let mut workers = undamped.clone();
     for group in wanted {
         workers.extend(group.chosen.filter(|chosen| fit.contains(*chosen)).cloned());
-        if group.free && !group.servers.iter().any(|server| awake.contains(server)) {
+        if group.free && !group.servers.iter().any(|server| undamped.contains(server)) {
             workers.extend(group.servers.iter().filter(|server| fit.contains(*server)).cloned());
         }
     }

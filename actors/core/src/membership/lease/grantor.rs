@@ -401,8 +401,10 @@ impl Grantor {
     /// never goes back, so a request delayed by a link outage does not count as lag.
     fn record_renewal_delay(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
         let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server));
-        let asks = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
-        let Some(slot) = slot.filter(asks).filter(|_| !self.fences.withheld.contains(server)) else { return };
+        let is_renewal = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
+        let Some(slot) = slot.filter(is_renewal).filter(|_| !self.fences.withheld.contains(server)) else {
+            return;
+        };
         slot.applied = slot.applied.max(request.applied);
         let Some(counted) = slot.lease_start else { return };
         let unapplied = self.committed.iter().find(|(_, index)| *index > slot.applied);

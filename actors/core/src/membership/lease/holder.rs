@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The most requests that await a reply. A grant for an older one would already have expired.
-const OUTSTANDING: usize = 64;
+const MAX_OUTSTANDING: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HolderEvent {
@@ -123,7 +123,7 @@ impl Holder {
         }
         self.next_seq += 1;
         self.sent.insert(self.next_seq, now);
-        while self.sent.len() > OUTSTANDING {
+        while self.sent.len() > MAX_OUTSTANDING {
             self.sent.pop_first();
         }
         let request = Request { incarnation, seq: self.next_seq, applied: self.applied, healthy };

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The number of terms that are tracked individually.
-const TERMS: usize = 4;
+const MAX_TRACKED_TERMS: usize = 4;
 
 /// When each term's leader last contacted this server. Recorded before the reply is sent.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl LeaderContacts {
         self.hears_of(term);
         let last = self.terms.entry(term).or_insert(now);
         *last = now.max(*last);
-        while self.terms.len() > TERMS {
+        while self.terms.len() > MAX_TRACKED_TERMS {
             let forgotten = self.terms.pop_first().map(|(_, at)| at);
             self.older_contact = self.older_contact.max(forgotten.unwrap_or_default());
         }
@@ -77,7 +77,7 @@ impl LeaderContacts {
 }
 
 /// Two clocks that are slewed in opposite directions differ by up to 2/13 of the faster one's interval.
-const SLOWEST: (u32, u32) = (11, 13);
+const MIN_CLOCK_RATIO: (u32, u32) = (11, 13);
 
 /// The latest time at which an earlier leader can have sent an acknowledged round, from the ages that voters
 /// have reported; `None` until a quorum has reported. `now` is when the last report arrived.
@@ -94,7 +94,7 @@ pub fn youngest(
         return None;
     }
     let ago = ages.values().min()?;
-    Some(now.before(*ago * SLOWEST.0 / SLOWEST.1))
+    Some(now.before(*ago * MIN_CLOCK_RATIO.0 / MIN_CLOCK_RATIO.1))
 }
 
 // Former names.

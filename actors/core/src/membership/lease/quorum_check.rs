@@ -23,7 +23,7 @@ use crate::{
 /// Acknowledged Raft rounds before quorum checks resume, so that lagging followers catch up.
 const RAFT_ROUNDS_AFTER_CHANGE: u32 = 5;
 /// The most consecutive quorum checks. Then a Raft round must show that Raft is not hung.
-const IN_A_ROW: u32 = 19;
+const MAX_CONSECUTIVE_CHECKS: u32 = 19;
 
 /// A quorum check: asks whether the voter still follows this leader and has its whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +119,7 @@ impl QuorumChecker {
         if self.pending.take().is_some() || log_changed {
             self.raft_rounds_due = RAFT_ROUNDS_AFTER_CHANGE;
         }
-        if self.raft_rounds_due > 0 || self.consecutive_checks >= IN_A_ROW {
+        if self.raft_rounds_due > 0 || self.consecutive_checks >= MAX_CONSECUTIVE_CHECKS {
             return QuorumCheckAction::Raft;
         }
         self.consecutive_checks += 1;
@@ -207,7 +207,7 @@ mod tests {
             rounds
         };
         assert_eq!(answered(7), RAFT_ROUNDS_AFTER_CHANGE);
-        assert!((1..IN_A_ROW).all(|_| answered(7) == 0));
+        assert!((1..MAX_CONSECUTIVE_CHECKS).all(|_| answered(7) == 0));
         assert_eq!((answered(7), answered(7), answered(8)), (1, 0, RAFT_ROUNDS_AFTER_CHANGE));
         assert_eq!(checker.on(QuorumCheckEvent::DueForRaft, Timestamp(0)), [Raft]);
         assert!((0..50).all(|_| due(&mut checker, 3, 8, 0) == Raft), "none of them is answered");

@@ -203,12 +203,12 @@ impl Mirror {
         let Some(epoch) = self.epoch() else { return };
         let rules = &self.rules;
         self.peers.retain(|name, _| {
-            let stays = rules.peers.contains(name);
-            if !stays {
+            let keep = rules.peers.contains(name);
+            if !keep {
                 todo.push(Action::SetPeer { peer: name.clone(), mode: PeerMode::Absent });
                 todo.push(Action::Disconnect { peer: name.clone() });
             }
-            stays
+            keep
         });
         for name in &rules.peers {
             if !self.peers.contains_key(name) {
@@ -250,10 +250,10 @@ impl Mirror {
         }
         let good = facts.good.contains(name);
         let compare = facts.compare.contains(name) && !mutant::is_active(MirrorMutant::NotCompared);
-        let course = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
+        let decision = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
-        peer.stream = match course {
+        peer.stream = match decision {
             SyncDecision::InStep if all => Stream::Behind { full: true, save: false },
             SyncDecision::InStep => Stream::InStep,
             SyncDecision::Resync { full } => Stream::Behind { full: full || all, save: false },

@@ -551,7 +551,10 @@ fn a_thousand_monitors_spread_their_probes_and_batch_close_ones() {
         assert!(watch.on(Event::Tick, second).contains(&Action::Look));
         watch.on(GOOD, second + Duration::from_millis(number % 7));
         let third = watch.wakes().unwrap_or_default();
-        assert!(third <= second + config.interval && third > (second + config.interval).before(TOGETHER.1));
+        assert!(
+            third <= second + config.interval
+                && third > (second + config.interval).before(COALESCE_WINDOW_BOUNDS.1)
+        );
         *probes.entry(second).or_default() += 1;
     }
     assert!(probes.len() <= 21, "{} times", probes.len());

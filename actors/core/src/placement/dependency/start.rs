@@ -237,10 +237,10 @@ impl Board<'_> {
             return vacated;
         };
         let cause = self.snapshot.unit(on).map(|id| self.snapshot.units[id].entry);
-        let falls =
+        let down_revisions =
             cause.into_iter().flat_map(|cause| cause.facts.values().map(|facts| facts.value.left_online));
-        match falls.max() {
-            Some(fell) if fell > Revision(0) => fell.min(vacated),
+        match down_revisions.max() {
+            Some(down_at) if down_at > Revision(0) => down_at.min(vacated),
             _ => vacated,
         }
     }

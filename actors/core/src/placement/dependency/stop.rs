@@ -45,8 +45,8 @@ impl Board<'_> {
                 return leaving;
             }
             // A dependency that was never up while the unit ran is not a loss.
-            let fall = self.snapshot.targets[*target].last_down_at(unit, scope, dependency.intermediate);
-            fall.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
+            let last_down = self.snapshot.targets[*target].last_down_at(unit, scope, dependency.intermediate);
+            last_down.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
         })?;
         let follows = self.destination(on).filter(|(to, reason)| self.can_follow(unit, on, to, reason));
         Some(LostDependency { on, follows: follows.or_else(|| self.failover_destination(unit, on)) })
@@ -60,9 +60,10 @@ impl Board<'_> {
             return None; // nothing leaves
         }
         let scope = of.owner.filter(|_| !dependency.global);
-        let (fell, on) = self.snapshot.targets[target].last_down_at(unit, scope, dependency.intermediate)?;
+        let (down_at, on) =
+            self.snapshot.targets[target].last_down_at(unit, scope, dependency.intermediate)?;
         let mut up = self.members(target, unit, scope).filter(|m| m.state.is_up(dependency.intermediate));
-        (fell > self.up_since_revision(unit)? && up.all(|member| member.online_at > fell)).then_some(on)
+        (down_at > self.up_since_revision(unit)? && up.all(|member| member.online_at > down_at)).then_some(on)
     }
 
     /// The revision since which a unit has been up without interruption, with the same configuration, cluster
@@ -77,8 +78,8 @@ impl Board<'_> {
         let rules =
             [state.mode.as_ref().map(|mode| mode.modified), entry.config.as_ref().map(|c| c.modified)];
         let servers = self.snapshot.servers.iter().filter_map(|server| Some(server.presence?.started));
-        let rose = facts().map(|facts| facts.rose).min()?;
-        rules.into_iter().flatten().chain(servers).chain([rose, entry.ownership.modified]).max()
+        let up_at = facts().map(|facts| facts.rose).min()?;
+        rules.into_iter().flatten().chain(servers).chain([up_at, entry.ownership.modified]).max()
     }
 
     /// The best other server for a unit whose dependency, an instance bound to this server, has failed. If
@@ -278,9 +279,9 @@ fn stopped_by_release(
     let mut stopped = BTreeSet::new();
     let mut left = vec![id];
     while let Some(next) = left.pop() {
-        let rely: BTreeSet<UnitId> =
+        let dependents: BTreeSet<UnitId> =
             board.stop_dependents(next).filter(|id| !board.is_leaving(*id)).collect();
-        for dependent in rely {
+        for dependent in dependents {
             let follows = board.destination(next);
             let follows = follows.filter(|(to, reason)| board.can_follow(dependent, next, to, reason));
             let (to, reason) = match follows {

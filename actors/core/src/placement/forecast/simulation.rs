@@ -32,11 +32,11 @@ mod hypothetical;
 mod link_failure;
 
 /// The limit of placement rounds in one forecast.
-const ROUNDS: u32 = 3000;
-/// Above this many groups, events within [`BLUR`] of each other are handled in one round.
-const MANY: usize = 300;
+const MAX_ROUNDS: u32 = 3000;
+/// Above this many groups, events within [`BATCH_WINDOW_MS`] of each other are handled in one round.
+const BATCH_ABOVE_GROUPS: usize = 300;
 /// Milliseconds.
-const BLUR: u64 = 250;
+const BATCH_WINDOW_MS: u64 = 250;
 
 /// A scheduled event.
 enum ScheduledEvent {
@@ -134,7 +134,7 @@ impl<'a> Simulation<'a> {
 
     fn check_quorum(&self) -> Option<ForecastOutcome> {
         let voting = self.snapshot.voting();
-        let lives = |server: &&ServerName| {
+        let is_alive = |server: &&ServerName| {
             // The registry does not track witnesses: assume that one is up unless the forecast loses it.
             let entry = self.state.servers.get(*server);
             let witness = entry.is_some_and(|entry| !entry.config.value.role.runs_groups());
@@ -142,7 +142,7 @@ impl<'a> Simulation<'a> {
             !self.silent.contains(*server) && !self.snapshot.unheard.contains(*server) && up
         };
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        let (voters, left) = (count(voting.len()), count(voting.iter().filter(lives).count()));
+        let (voters, left) = (count(voting.len()), count(voting.iter().filter(is_alive).count()));
         // The survivor of two voters wins the tie-break, unless `no_tie_break` is set.
         let settings = self.state.settings.as_ref().map(|settings| &settings.value);
         let tie_break = settings.is_some_and(|settings| settings.votes.tie_break != TieBreak::None)
@@ -165,7 +165,7 @@ impl<'a> Simulation<'a> {
     // --- rounds -----------------------------------------------------------------------------------
 
     fn run_rounds(&mut self) -> ForecastOutcome {
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             self.reconcile_owners();
             let lost = self.silent.len();
             let (decided, refusal) = self.decide();
@@ -185,7 +185,7 @@ impl<'a> Simulation<'a> {
                 None => ForecastOutcome::Waiting { groups: self.held.iter().cloned().collect() },
             };
         }
-        ForecastOutcome::Unfinished { rounds: ROUNDS }
+        ForecastOutcome::Unfinished { rounds: MAX_ROUNDS }
     }
 
     /// Runs one placement round. Returns whether any decision was accepted, and the last refusal.
@@ -264,7 +264,7 @@ impl<'a> Simulation<'a> {
     /// Advances the clock to the next scheduled event.
     fn advance_clock(&mut self) -> bool {
         let Some((&(at, _), _)) = self.event_queue.first_key_value() else { return false };
-        let until = if self.state.groups.len() > MANY { at + BLUR } else { at };
+        let until = if self.state.groups.len() > BATCH_ABOVE_GROUPS { at + BATCH_WINDOW_MS } else { at };
         while let Some(entry) = self.event_queue.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((at, _), due) = entry.remove_entry();
             self.now = self.now.max(at);
@@ -357,9 +357,9 @@ impl<'a> Simulation<'a> {
             let resources = report.into_iter().flat_map(|report| &report.resources);
             let running = resources.filter(|(_, report)| up(report)).map(|(name, _)| name.clone()).collect();
             let (failures, now) = (&entry.failures.value, self.clock_now());
-            let life = Lifecycle::new(config.cloned().unwrap_or_default(), &server, failures, now);
-            let life = life.remembering(failures, &server, self.wall(), now);
-            let owner = Owner { epoch, server, lifecycle: life, releasing: false };
+            let lifecycle = Lifecycle::new(config.cloned().unwrap_or_default(), &server, failures, now);
+            let lifecycle = lifecycle.remembering(failures, &server, self.wall(), now);
+            let owner = Owner { epoch, server, lifecycle, releasing: false };
             self.owners.insert(group.clone(), owner);
             if !released {
                 self.dispatch(group, Event::Begin { running });

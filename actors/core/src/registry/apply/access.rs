@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// How long an expired certificate stays listed, in milliseconds: the next issuer's clock may be wrong.
-const KEPT: u64 = 90 * 24 * 3600 * 1000;
+const EXPIRED_RETENTION_MS: u64 = 90 * 24 * 3600 * 1000;
 
 /// The revocation record for a member's former key.
 fn former_key_revocation(server: &ServerName, at: WallTime, by: &Author) -> Revocation {
@@ -117,7 +117,7 @@ impl Change<'_> {
     pub(super) fn issue_certificate(&mut self, key: &Fingerprint, issued: IssuedCertificate) {
         let at = self.at;
         self.change_access(|access| {
-            access.issued.retain(|_, one| one.until >= WallTime(at.0.saturating_sub(KEPT)));
+            access.issued.retain(|_, one| one.until >= WallTime(at.0.saturating_sub(EXPIRED_RETENTION_MS)));
             access.issued.insert(key.clone(), issued);
         });
     }

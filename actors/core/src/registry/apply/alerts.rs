@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// How many recent alerts are searched for a duplicate. Retries come soon.
-const AGAIN: usize = 50;
+const DEDUP_WINDOW: usize = 50;
 
 impl Change<'_> {
     pub(super) fn alerts(&mut self, command: &AlertCommand, author: &Author) {
@@ -49,7 +49,7 @@ impl Alerts {
             if !changed {
                 return;
             }
-        } else if self.kept.iter().rev().take(AGAIN).any(|known| alert.is_same_as(known)) {
+        } else if self.kept.iter().rev().take(DEDUP_WINDOW).any(|known| alert.is_same_as(known)) {
             return; // a retry after a lost reply
         }
         self.last += 1;
@@ -69,11 +69,11 @@ pub(super) fn follow(state: &mut State) {
     let Some(change) = state.history.back().cloned() else { return };
     // A newly configured channel gets only the alerts from now on.
     let notify = state.settings.as_ref().map(|settings| &settings.value.notify);
-    for outlet in NotifyChannel::ALL {
-        if notify.is_some_and(|notify| notify.wanted(outlet).is_some()) {
-            state.alerts.told.entry(outlet).or_insert(state.alerts.last);
+    for channel in NotifyChannel::ALL {
+        if notify.is_some_and(|notify| notify.wanted(channel).is_some()) {
+            state.alerts.told.entry(channel).or_insert(state.alerts.last);
         } else {
-            state.alerts.told.remove(&outlet);
+            state.alerts.told.remove(&channel);
         }
     }
     for alert in noted(state, &change) {

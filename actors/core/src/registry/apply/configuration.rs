@@ -163,11 +163,11 @@ impl Change<'_> {
             keys.extend(setting.map(|_| Key::MonitorFailure(name.clone())));
         };
         self.state.monitors.retain(|name, entry| {
-            let stays = config.monitors.contains_key(name);
-            if !stays {
+            let keep = config.monitors.contains_key(name);
+            if !keep {
                 touched(name, Some(entry));
             }
-            stays
+            keep
         });
         for (name, monitor) in &config.monitors {
             let known = self.state.monitors.get(name);

@@ -37,13 +37,13 @@ impl Change<'_> {
         Ok(())
     }
 
-    pub(super) fn join(&mut self, knock: &JoinCredentials<'_>, author: &Author) -> Result<(), Refusal> {
-        let JoinCredentials { token, server, by, .. } = *knock;
+    pub(super) fn join(&mut self, credentials: &JoinCredentials<'_>, author: &Author) -> Result<(), Refusal> {
+        let JoinCredentials { token, server, by, .. } = *credentials;
         // Checked before the token, so that every version gives the same reply.
         if !self.state.servers.contains_key(server) {
             return Err(Refusal::NoSuchServer(server.clone()));
         }
-        let entry = match self.state.lets_in(knock, self.at) {
+        let entry = match self.state.lets_in(credentials, self.at) {
             // Versions below level 7 accept these.
             Err(Refusal::StillUp(_) | Refusal::Token(TokenRefusal::OpenForWitness))
                 if self.state.level() < Level::ACCESS =>
@@ -62,8 +62,8 @@ impl Change<'_> {
         }
         let raft_id = self.admit(server);
         if let Some(known) = self.state.tokens.get(token).map(|token| token.value.clone()) {
-            let gave = by.map(|by| GrantedRaftId { to: by.clone(), raft_id });
-            let used = Token { used_by: Some(server.clone()), gave, ..known };
+            let granted = by.map(|by| GrantedRaftId { to: by.clone(), raft_id });
+            let used = Token { used_by: Some(server.clone()), gave: granted, ..known };
             let item = self.updated_item(used, Key::Token(token.to_owned()), |s| s.tokens.get(token));
             self.state.tokens.insert(token.to_owned(), item);
         }

@@ -50,9 +50,9 @@ impl Change<'_> {
                 }
             }),
             KeysCommand::Finish { .. } => {
-                let lacking = self.state.without_keys(Stage::Taken);
-                if !lacking.is_empty() {
-                    return Err(Refusal::KeysNotTaken(lacking));
+                let without_keys = self.state.without_keys(Stage::Taken);
+                if !without_keys.is_empty() {
+                    return Err(Refusal::KeysNotTaken(without_keys));
                 }
                 self.change_access(|access| {
                     if let Some(keys) = &mut access.keys {

@@ -11,7 +11,7 @@ impl Change<'_> {
         &mut self,
         server: &ServerName,
         incarnation: Incarnation,
-        speaks: &SupportedVersion,
+        supported: &SupportedVersion,
     ) -> Result<(), Refusal> {
         let presence = self.presence(server)?;
         if presence.incarnation != incarnation {
@@ -19,10 +19,10 @@ impl Change<'_> {
             return Err(Refusal::OtherIncarnation { server: server.clone(), named: incarnation, current });
         }
         let level = self.state.level();
-        if speaks.level < level {
-            return Err(Refusal::TooOld { server: server.clone(), speaks: speaks.level, level });
+        if supported.level < level {
+            return Err(Refusal::TooOld { server: server.clone(), speaks: supported.level, level });
         }
-        self.change_presence(server, |p| p.speaks = Some(speaks.clone()));
+        self.change_presence(server, |p| p.speaks = Some(supported.clone()));
         Ok(())
     }
 

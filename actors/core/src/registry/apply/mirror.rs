@@ -257,8 +257,8 @@ impl Change<'_> {
                 volume.group = group;
             }
             let owner = volume.owner.clone().filter(|_| is_open);
-            let stays = |copy: &&ServerName| servers.contains(*copy) || owner.as_ref() == Some(*copy);
-            let good: BTreeSet<ServerName> = volume.good.iter().filter(stays).cloned().collect();
+            let keep = |copy: &&ServerName| servers.contains(*copy) || owner.as_ref() == Some(*copy);
+            let good: BTreeSet<ServerName> = volume.good.iter().filter(keep).cloned().collect();
             if good != volume.good && !good.is_empty() {
                 volume.generation = volume.generation.next();
                 // No dirty map is kept for a removed replica.

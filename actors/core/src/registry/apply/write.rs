@@ -103,11 +103,11 @@ pub(super) fn replace<K: Clone + Ord, T: Clone + PartialEq>(
     mut touched: impl FnMut(K),
 ) {
     kept.retain(|name, _| {
-        let stays = wanted.contains_key(name);
-        if !stays {
+        let keep = wanted.contains_key(name);
+        if !keep {
             touched(name.clone());
         }
-        stays
+        keep
     });
     for (name, value) in wanted {
         let known = kept.get(name);

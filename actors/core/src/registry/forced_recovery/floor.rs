@@ -9,12 +9,12 @@ use std::ops::Range;
 use crate::{ids::Epoch, time::WallTime};
 
 /// From 2025 to 2200. A clock outside that range is wrong.
-const PLAUSIBLE: Range<WallTime> = WallTime(1_735_689_600_000)..WallTime(7_258_118_400_000);
-const PER_MILLISECOND: u64 = 1000;
+const PLAUSIBLE_TIMES: Range<WallTime> = WallTime(1_735_689_600_000)..WallTime(7_258_118_400_000);
+const EPOCHS_PER_MS: u64 = 1000;
 
 /// The highest number to continue at. It leaves more than 10^15 numbers below 2^53, up to which every JSON reader is
 /// exact; SQL's `bigint` and shell arithmetic go further.
-pub const HIGHEST: Epoch = Epoch(PLAUSIBLE.end.0 * PER_MILLISECOND);
+pub const HIGHEST: Epoch = Epoch(PLAUSIBLE_TIMES.end.0 * EPOCHS_PER_MS);
 
 /// Evidence that the clock cannot order this recovery after earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum ClockFault {
 /// The number at which a recovery continues at this time; `None` if the time cannot be right.
 #[must_use]
 pub fn at(now: WallTime) -> Option<Epoch> {
-    PLAUSIBLE.contains(&now).then(|| Epoch(now.0 * PER_MILLISECOND))
+    PLAUSIBLE_TIMES.contains(&now).then(|| Epoch(now.0 * EPOCHS_PER_MS))
 }
 
 /// As [`at`], checked against the copy: its highest epoch and the time of its last entry, which another server's clock
@@ -49,7 +49,7 @@ pub fn checked(now: WallTime, highest: Epoch, last_entry: WallTime) -> Result<Ep
         return Err(ClockFault::Behind { now, seen: last_entry });
     }
     if highest >= floor {
-        return Err(ClockFault::Behind { now, seen: WallTime(highest.0 / PER_MILLISECOND) });
+        return Err(ClockFault::Behind { now, seen: WallTime(highest.0 / EPOCHS_PER_MS) });
     }
     Ok(floor)
 }
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn numbers_stay_exact_in_a_double() {
-        assert_eq!(PLAUSIBLE, WallTime::of_date(2025, 1, 1)..WallTime::of_date(2200, 1, 1));
+        assert_eq!(PLAUSIBLE_TIMES, WallTime::of_date(2025, 1, 1)..WallTime::of_date(2200, 1, 1));
         const { assert!(HIGHEST.0 + 1_000_000_000_000_000 < 1 << 53) };
     }
 }

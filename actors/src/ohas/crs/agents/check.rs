@@ -18,7 +18,7 @@ use crate::{context::Context, ports::ResourceRequest};
 
 /// Check interval until the first success, which the start waits for, and after a check that could not be run
 /// in time.
-const SOON: Duration = Duration::from_secs(1);
+const FAST_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,25 +39,25 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
     let changes_role = || {
         request.kind.is_promotable() && context.state().changes_role(request.resource.as_str(), context.me())
     };
-    let (mut well, mut late, mut recovered) = (false, false, None);
+    let (mut was_online, mut late, mut recovered) = (false, false, None);
     loop {
         // No checks run while the cluster is suspended.
         let should_probe = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
         let answer = if should_probe { Some(context.ports.prober.look(&probe).await) } else { None };
-        let speaks = |answer: &Result<ProbeOutput, ProbeError>| match answer {
+        let is_reportable = |answer: &Result<ProbeOutput, ProbeError>| match answer {
             Err(ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
             Err(ProbeError::Failed(_)) => !request.kind.is_silent_about(None),
             Ok(answer) => !request.kind.is_silent_about(Some(answer.code)),
         };
-        if let Some(answer) = answer.filter(speaks).filter(|_| !changes_role()) {
+        if let Some(answer) = answer.filter(is_reportable).filter(|_| !changes_role()) {
             let before = std::mem::replace(&mut late, matches!(answer, Err(ProbeError::Late(_))));
             // A check that could not be run in time says nothing about the resource: report it only if it
             // repeats.
             if before || !late {
-                let mendable = matches!(&answer, Ok(answer) if request.kind.may_be_mended(answer.code));
+                let recoverable = matches!(&answer, Ok(answer) if request.kind.may_be_mended(answer.code));
                 let mut checked = interpret(answer.map(|answer| to_exec_convention(&request.kind, answer)));
                 if let CheckResult::Is(CheckedState::Failed(why), _) = &checked
-                    && mendable
+                    && recoverable
                 {
                     // The instance keeps its role during recovery; another server would otherwise take it at
                     // once.
@@ -69,12 +69,12 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
                         checked = CheckResult::Is(CheckedState::Online, String::new());
                     }
                 }
-                well |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
+                was_online |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
                 report(checked);
             }
         }
-        let soon = late || !well;
-        tokio::time::sleep(if soon { check.interval.min(SOON) } else { check.interval }).await;
+        let soon = late || !was_online;
+        tokio::time::sleep(if soon { check.interval.min(FAST_CHECK_INTERVAL) } else { check.interval }).await;
     }
 }
 

@@ -119,9 +119,9 @@ impl Agents {
 
     fn child(&self, context: &Arc<Context>, key: &ResourceKey, resource: &Resource) -> Child {
         let (context, pace) = (context.clone(), self.start_limiter.clone());
-        let (key, Resource { slot, sink: tell, .. }) = (key.clone(), resource.clone());
+        let (key, Resource { slot, sink, .. }) = (key.clone(), resource.clone());
         Child::worker(name_of(&key), move || {
-            (ResourceActor, (context.clone(), pace.clone(), key.clone(), slot.clone(), tell.clone()))
+            (ResourceActor, (context.clone(), pace.clone(), key.clone(), slot.clone(), sink.clone()))
         })
     }
 }

@@ -6,15 +6,15 @@ use std::{pin::pin, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 
 /// Enough to keep the CPUs busy while leaving some headroom.
-const AT_A_TIME: usize = 8;
+const MAX_CONCURRENT_STARTS: usize = 8;
 /// A start that takes longer is assumed not to be CPU-bound and releases its slot.
-const SHORT: Duration = Duration::from_secs(1);
+const MAX_SLOT_HOLD: Duration = Duration::from_secs(1);
 
 pub struct StartLimiter(Semaphore);
 
 impl Default for StartLimiter {
     fn default() -> Self {
-        Self(Semaphore::new(AT_A_TIME))
+        Self(Semaphore::new(MAX_CONCURRENT_STARTS))
     }
 }
 
@@ -23,7 +23,7 @@ impl StartLimiter {
     pub async fn start<T>(&self, start: impl Future<Output = T>) -> T {
         let permit = self.0.acquire().await; // never closed
         let mut start = pin!(start);
-        if let Ok(started) = timeout(SHORT, &mut start).await {
+        if let Ok(started) = timeout(MAX_SLOT_HOLD, &mut start).await {
             return started;
         }
         drop(permit);
@@ -45,16 +45,16 @@ mod tests {
         let pace = StartLimiter::default();
         let began = Instant::now();
         let short = Duration::from_millis(300);
-        join_all((0..3 * AT_A_TIME).map(|_| pace.start(async { sleep(short).await }))).await;
+        join_all((0..3 * MAX_CONCURRENT_STARTS).map(|_| pace.start(async { sleep(short).await }))).await;
         assert_eq!(began.elapsed().as_millis(), 3 * short.as_millis(), "three rounds");
 
-        let mut stuck = pin!(join_all((0..AT_A_TIME).map(|_| pace.start(pending::<()>()))));
+        let mut stuck = pin!(join_all((0..MAX_CONCURRENT_STARTS).map(|_| pace.start(pending::<()>()))));
         assert!(stuck.as_mut().now_or_never().is_none());
         let began = Instant::now();
         tokio::select! {
             _ = stuck => unreachable!("they wait for ever"),
             () = pace.start(async {}) => {}
         }
-        assert!(began.elapsed() >= SHORT, "after those before it had their time");
+        assert!(began.elapsed() >= MAX_SLOT_HOLD, "after those before it had their time");
     }
 }

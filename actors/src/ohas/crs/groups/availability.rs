@@ -45,11 +45,11 @@ impl AvailabilityChecks {
         });
         let outage: BTreeMap<OutageKey, &GroupConfig> = outage.collect();
         self.0.retain(|known, task| {
-            let stays = outage.contains_key(known) && !task.is_finished();
-            if !stays {
+            let keep = outage.contains_key(known) && !task.is_finished();
+            if !keep {
                 task.abort();
             }
-            stays
+            keep
         });
         for (outage, config) in outage {
             self.0.entry(outage.clone()).or_insert_with(|| {

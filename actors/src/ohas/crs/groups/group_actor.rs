@@ -144,7 +144,7 @@ impl Actor for GroupActor {
         let before = entry.report.as_ref().map(|report| report.value.clone());
         let last = before.filter(|report| report.epoch == epoch && report.server == *context.me());
         let failures = &entry.failures.value;
-        let life = Lifecycle::new(config, context.me(), failures, now).remembering(
+        let lifecycle = Lifecycle::new(config, context.me(), failures, now).remembering(
             failures,
             context.me(),
             context.ports.clock.wall(),
@@ -155,7 +155,7 @@ impl Actor for GroupActor {
         let replaces = registry.revision_of(&Key::Report(group.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
         // A missing prerequisite reported by an earlier incarnation may be back by now.
-        let has_report = registry.lacking.get(&group).is_some_and(|lack| lack.value.epoch == epoch);
+        let has_report = registry.lacking.get(&group).is_some_and(|missing| missing.value.epoch == epoch);
         let reported = (!has_report).then_some(None);
         shared.live.set(&group, std::iter::empty());
         slot.set(me.clone());
@@ -166,7 +166,7 @@ impl Actor for GroupActor {
                 GroupMsg::Tick
             }),
         ];
-        let resources = life.resources().map(|(name, ..)| name);
+        let resources = lifecycle.resources().map(|(name, ..)| name);
         let group_slot = GroupSlot::take((&shared.places, &shared.agents), &group, epoch, resources);
         let sink: NoticeSink = Arc::new(move |has_report| {
             slot.cast(GroupMsg::Agent(has_report)); // if lost, the request is repeated
@@ -178,7 +178,7 @@ impl Actor for GroupActor {
             sink,
             group,
             epoch,
-            lifecycle: life,
+            lifecycle,
             event,
             pending: BTreeMap::new(),
             addresses: BTreeMap::new(),

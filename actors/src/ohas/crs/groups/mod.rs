@@ -195,12 +195,12 @@ impl State {
             .collect();
         let mut owned = groups.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.retain(|key, _| {
-            let stays = mine.contains(key);
-            if !stays {
+            let keep = mine.contains(key);
+            if !keep {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));
             }
-            stays
+            keep
         });
         let leftovers = context.ports.agent.leftovers();
         for key in mine {

@@ -36,10 +36,10 @@ impl RecoverCommands {
         if !back.is_some_and(|presence| presence.up && presence.after_loss) {
             return;
         }
-        let mut had = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, entry) in &registry.groups {
             let turn = turn(entry, context.me());
-            if turn == RecoverStatus::Open || !had.insert(group.clone()) || turn == RecoverStatus::None {
+            if turn == RecoverStatus::Open || !handled.insert(group.clone()) || turn == RecoverStatus::None {
                 continue;
             }
             for command in recover_commands(context, registry, group) {
@@ -85,16 +85,16 @@ fn recover_commands(context: &Context, registry: &State, group: &GroupName) -> V
     recovering(registry, group).map(to_request).collect()
 }
 
-async fn recover(context: Arc<Context>, (whose, request): NamedCommand) {
-    let object = format!("resource/{whose}");
+async fn recover(context: Arc<Context>, (name, request): NamedCommand) {
+    let object = format!("resource/{name}");
     let failed = match context.ports.prober.look(&request).await {
         Ok(answer) if answer.code == 0 => {
-            let text = format!("{whose} runs elsewhere; its recover command succeeded here");
+            let text = format!("{name} runs elsewhere; its recover command succeeded here");
             context.tell("recovered", object, text);
             return;
         }
         Ok(answer) => format!("exit code {}: {}", answer.code, answer.first_line),
         Err(error) => error.to_string(),
     };
-    context.tell("recover-failed", object, format!("the recover command of {whose} failed here: {failed}"));
+    context.tell("recover-failed", object, format!("the recover command of {name} failed here: {failed}"));
 }

@@ -51,13 +51,13 @@ impl Monitors {
         let registry = context.state();
         let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
         configured.retain(|name, slot| {
-            let stays = registry.monitors.contains_key(name);
-            if stays {
+            let keep = registry.monitors.contains_key(name);
+            if keep {
                 slot.cast(WatchMsg::Registry);
             } else {
                 self.supervisor.cast(SupervisorMsg::Remove(name_of(name)));
             }
-            stays
+            keep
         });
         for name in registry.monitors.keys() {
             if !configured.contains_key(name) {

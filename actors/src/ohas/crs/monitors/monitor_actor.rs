@@ -341,9 +341,9 @@ impl State {
                 }
                 let is_free = !std::mem::replace(&mut self.is_probing, true);
                 // A probe that is still running is cancelled.
-                let looker = self.runner.take().filter(|_| is_free).unwrap_or_else(|| self.new_runner());
-                looker.request_probe(self.probe_number);
-                self.runner = Some(looker);
+                let runner = self.runner.take().filter(|_| is_free).unwrap_or_else(|| self.new_runner());
+                runner.request_probe(self.probe_number);
+                self.runner = Some(runner);
             }
             Action::Report(report) => {
                 self.emit_report(&report);

@@ -29,7 +29,7 @@ use crate::{
 /// Delay before a failed open is retried.
 const OPEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Callers waiting for a repair get an error after this many failures.
-const TRIES: u32 = 3;
+const REPAIR_ATTEMPTS: u32 = 3;
 
 impl State {
     /// Adopts the data path that an earlier instance of this actor opened, if there is one.
@@ -101,10 +101,10 @@ impl State {
                 self.open_failures = 0;
                 let open = self.volume_slot.inner().open.clone();
                 if let Some((path, events)) = open {
-                    let mended = path.view().failed.is_none();
-                    if mended || self.repairing {
+                    let repaired = path.view().failed.is_none();
+                    if repaired || self.repairing {
                         self.volume_slot.inner().answer_mending(|| {
-                            if mended { Ok(()) } else { Err(MirrorError::CountedOn(self.volume.clone())) }
+                            if repaired { Ok(()) } else { Err(MirrorError::CountedOn(self.volume.clone())) }
                         });
                     }
                     self.start_machine(events);
@@ -116,7 +116,7 @@ impl State {
                 let why = error.to_string();
                 // The previous data path may need a moment to release its areas.
                 self.open_failures += 1;
-                if self.open_failures >= TRIES {
+                if self.open_failures >= REPAIR_ATTEMPTS {
                     let volume = &self.volume;
                     self.volume_slot.inner().answer_mending(|| {
                         Err(MirrorError::NotOpen { volume: volume.clone(), why: why.clone() })

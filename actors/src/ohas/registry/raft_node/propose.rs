@@ -50,7 +50,7 @@ pub enum FromLeader {
 /// Proposal timeout, after which the outcome is unknown.
 pub const LIMIT: Duration = Duration::from_secs(5);
 /// Extra time per group of a configuration, because every server reads, writes and applies them all.
-const FOR_A_GROUP: Duration = Duration::from_millis(10);
+const EXTRA_TIME_PER_GROUP: Duration = Duration::from_millis(10);
 
 impl ToLeader {
     /// The timeout for this request.
@@ -78,7 +78,7 @@ fn config_of(command: &Command) -> Option<&ClusterConfig> {
 fn proposal_timeout(command: &Command) -> Duration {
     let Some(config) = config_of(command) else { return LIMIT };
     let groups = config.groups.len() + config.resources.len();
-    LIMIT + FOR_A_GROUP * u32::try_from(groups).unwrap_or(u32::MAX)
+    LIMIT + EXTRA_TIME_PER_GROUP * u32::try_from(groups).unwrap_or(u32::MAX)
 }
 
 /// The answer to a proposal, once there is one.
@@ -88,7 +88,7 @@ type Answer = watch::Receiver<Option<FromLeader>>;
 pub(super) type RecentProposals = HashMap<u128, Answer>;
 
 /// How long a proposal id is remembered: longer than any transport retries.
-const REMEMBERED: Duration = Duration::from_secs(30);
+const PROPOSAL_ID_TTL: Duration = Duration::from_secs(30);
 
 /// Classifies a write that Raft did not complete.
 fn classify_write_error(error: &ClientWriteError<Registry>) -> FromLeader {
@@ -145,7 +145,7 @@ impl RaftNode {
                         drop(raft); // a cached result must not keep the store open
                         reply_tx.send_replace(Some(result));
                         if !repeatable {
-                            tokio::time::sleep(REMEMBERED).await;
+                            tokio::time::sleep(PROPOSAL_ID_TTL).await;
                         }
                         proposals.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
                     });

@@ -23,7 +23,7 @@ use super::{Backup, BackupError, Kind, keep, kept};
 use crate::wall_now;
 
 /// The longest sleep, because the clock may be set or disk space freed.
-const AT_LEAST_EVERY: Duration = Duration::from_secs(10 * 60);
+const MAX_SLEEP: Duration = Duration::from_secs(10 * 60);
 /// The space that must remain free after a backup, for the registry's log.
 const RESERVED_SPACE: u64 = 64 << 20;
 
@@ -49,7 +49,7 @@ pub async fn run_backup_schedule(
                 if last_error_code.take().is_some() {
                     emit("backup-made", "registry backups work again on this server");
                 }
-                Duration::from_millis(next.0.saturating_sub(wall_now().0)).min(AT_LEAST_EVERY)
+                Duration::from_millis(next.0.saturating_sub(wall_now().0)).min(MAX_SLEEP)
             }
             Ok(Err(error)) => {
                 if last_error_code.as_ref() != Some(&error.code()) {
@@ -60,9 +60,9 @@ pub async fn run_backup_schedule(
                     );
                     last_error_code = Some(code);
                 }
-                AT_LEAST_EVERY
+                MAX_SLEEP
             }
-            Err(_) => AT_LEAST_EVERY, // the node ends
+            Err(_) => MAX_SLEEP, // the node ends
         };
         tokio::time::sleep(pause.max(Duration::from_secs(1))).await;
     }

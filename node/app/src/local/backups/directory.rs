@@ -18,7 +18,7 @@ use tasuki_core::time::WallTime;
 use super::{Backup, BackupError, Origin, read_origin};
 use crate::local::registry::{format_timestamp, write_atomically_via};
 
-const ENDING: &str = "registry";
+const EXTENSION: &str = "registry";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -70,7 +70,7 @@ pub fn kept(data: &Path) -> Result<Vec<StoredBackup>, BackupError> {
 }
 
 fn read_entry(path: PathBuf) -> Option<StoredBackup> {
-    if path.extension()? != ENDING {
+    if path.extension()? != EXTENSION {
         return None;
     }
     let name = path.file_name()?.to_str()?;
@@ -91,7 +91,7 @@ pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<
     // A second backup within the same second gets the next free name.
     let path = loop {
         let digits = format_timestamp(WallTime(second * 1000));
-        let path = directory.join(format!("{}_{digits}.{ENDING}", kind.word()));
+        let path = directory.join(format!("{}_{digits}.{EXTENSION}", kind.word()));
         if !path.exists() {
             break path;
         }

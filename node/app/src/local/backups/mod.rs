@@ -37,7 +37,7 @@ use crate::local::registry::checksum;
 
 const MAGIC: &str = "tasuki-registry-backup";
 /// An upper bound on the length of the first two lines.
-const MOST_HEAD: u64 = 64 << 10;
+const MAX_HEADER_BYTES: u64 = 64 << 10;
 
 /// Where a backup comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,12 +98,12 @@ impl Backup {
     /// # Errors
     /// A description of the defect.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
-        let (first, body) = split_line(bytes).ok_or(NO_BACKUP)?;
-        let sum = parse_checksum(first).ok_or(NO_BACKUP)?;
+        let (first, body) = split_line(bytes).ok_or(NOT_A_BACKUP)?;
+        let sum = parse_checksum(first).ok_or(NOT_A_BACKUP)?;
         if checksum(body) != sum {
             return Err("it is damaged: its content does not match its checksum".to_owned());
         }
-        let (head, state) = split_line(body).ok_or(NO_BACKUP)?;
+        let (head, state) = split_line(body).ok_or(NOT_A_BACKUP)?;
         let origin = parse_origin(head)?;
         let state = serde_json::from_slice(state).map_err(|error| format!("it cannot be read: {error}"))?;
         Ok(Self { origin, state })
@@ -134,7 +134,7 @@ impl Backup {
     }
 }
 
-const NO_BACKUP: &str = "it does not begin with a registry backup header";
+const NOT_A_BACKUP: &str = "it does not begin with a registry backup header";
 
 fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
@@ -161,13 +161,13 @@ fn parse_origin(head: &[u8]) -> Result<Origin, String> {
 /// Reads only a file's header, without verifying the checksum.
 fn read_origin(file: &Path) -> Result<Origin, String> {
     let opened = File::open(file).map_err(|error| error.to_string())?;
-    let mut lines = BufReader::new(opened.take(MOST_HEAD));
+    let mut lines = BufReader::new(opened.take(MAX_HEADER_BYTES));
     let mut line = || {
         let mut line = Vec::new();
         lines.read_until(b'\n', &mut line).map(|_| line).map_err(|error| error.to_string())
     };
     let first = line()?;
-    parse_checksum(first.trim_ascii_end()).ok_or(NO_BACKUP)?;
+    parse_checksum(first.trim_ascii_end()).ok_or(NOT_A_BACKUP)?;
     parse_origin(&line()?)
 }
 

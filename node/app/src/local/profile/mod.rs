@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The code with which a recovered cluster refuses a server that was left out of the recovery.
-const GIVEN_UP: &str = "TSK-1121";
+const EXCLUDED_SERVER_CODE: &str = "TSK-1121";
 
 /// A profile that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +70,7 @@ impl ProfileError {
         match self {
             Self::Untrusted { .. } => "TSK-1771",
             Self::Removed { .. } => "TSK-1764",
-            Self::GivenUp { .. } => GIVEN_UP,
+            Self::GivenUp { .. } => EXCLUDED_SERVER_CODE,
             Self::Files { .. } => "TSK-1769",
             Self::Identity(error) => error.code(),
             Self::Local(error) => error.code(),

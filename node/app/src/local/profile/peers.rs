@@ -7,13 +7,13 @@ use tasuki_core::{config::ClusterConfig, ids::ServerName};
 use tasuki_identity::Identity;
 use tasuki_proto::v1::{ShowProfileRequest, profile_client::ProfileClient};
 
-use super::{GIVEN_UP, ProfileError, SignedProfile};
+use super::{EXCLUDED_SERVER_CODE, ProfileError, SignedProfile};
 use crate::AppError;
 
 /// Bounds the delay at start-up. A guard that has restarted its node relies on this.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for the other servers after the first reply.
-const AFTER_THE_FIRST: Duration = Duration::from_millis(100);
+const GRACE_AFTER_FIRST_REPLY: Duration = Duration::from_millis(100);
 
 /// The servers that respond as members of the same cluster.
 ///
@@ -50,12 +50,12 @@ pub(super) async fn fetch_all(
             Ok(Some(text)) => match SignedProfile::check(identity, &text, &from) {
                 Ok(signed) => {
                     answers.push((signed, from));
-                    until = until.min(tokio::time::Instant::now() + AFTER_THE_FIRST);
+                    until = until.min(tokio::time::Instant::now() + GRACE_AFTER_FIRST_REPLY);
                 }
                 Err(error) => tracing::warn!("{}: {error}", error.code()),
             },
             Ok(None) => {}
-            Err(AppError::Coded { code, message, remedy, .. }) if code == GIVEN_UP => {
+            Err(AppError::Coded { code, message, remedy, .. }) if code == EXCLUDED_SERVER_CODE => {
                 return Err(ProfileError::GivenUp { from, why: message, remedy });
             }
             Err(why) => tracing::debug!("cannot fetch the profile from {from}: {why}"),

@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The staging directory, in the data directory.
-const STAGE: &str = "recovery";
+const STAGING_DIR: &str = "recovery";
 /// Written last; this is the commit point.
 const MANIFEST: &str = "order.json";
 /// The files to replace. The identity comes last, because no node starts without one.
-const PARTS: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstrap.json", "identity"];
+const REPLACED_FILES: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstrap.json", "identity"];
 
 /// The remaining work of a staged recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct RecoveryResult {
 /// The staging directory.
 #[must_use]
 pub fn stage(data: &Path) -> PathBuf {
-    data.join(STAGE)
+    data.join(STAGING_DIR)
 }
 
 /// Whether a recovery was interrupted after its commit point.
@@ -106,7 +106,7 @@ pub fn finish(data: &Path, manifest: &RecoveryManifest) -> Result<RecoveryResult
     let kept = data.join("before-recovery").join(manifest.from.as_str());
     let moved = || -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&kept)?;
-        for part in PARTS {
+        for part in REPLACED_FILES {
             let (new, now, old) = (stage(data).join(part), data.join(part), kept.join(part));
             if !new.exists() {
                 continue;

@@ -165,16 +165,16 @@ impl SurvivingState {
     /// When there is no such disk, or the clock is evidently wrong.
     pub fn plan(&self, accepted_loss: &BTreeSet<VolumeName>) -> Result<Plan, AppError> {
         self.check_clock(wall_now())?;
-        let standings = self.registry.state.standings(self.identity.server(), &self.disks);
-        if let Some(unknown) = accepted_loss.iter().find(|volume| !standings.contains_key(*volume)) {
-            let known: Vec<&str> = standings.keys().map(VolumeName::as_str).collect();
+        let fitness = self.registry.state.standings(self.identity.server(), &self.disks);
+        if let Some(unknown) = accepted_loss.iter().find(|volume| !fitness.contains_key(*volume)) {
+            let known: Vec<&str> = fitness.keys().map(VolumeName::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(AppError::Invalid(format!(
                 "there is no mirrored disk {unknown} in this registry; known disks: {known}"
             )));
         }
         let plan =
-            plan::new(&self.registry, &self.identity, standings, accepted_loss, self.running_servers.clone());
+            plan::new(&self.registry, &self.identity, fitness, accepted_loss, self.running_servers.clone());
         Ok(Plan { by_backup: self.from_backup, ..plan })
     }
 
@@ -222,9 +222,9 @@ impl SurvivingState {
         let config = state
             .config()
             .ok_or_else(|| AppError::Failed("the registry has lost its configuration".into()))?;
-        let whose = registry::Identity { server: me.clone(), lineage: lineage.clone(), raft_id };
+        let registry_identity = registry::Identity { server: me.clone(), lineage: lineage.clone(), raft_id };
         let member = Member { server: me.clone(), addresses, port: config.settings.port, generation: 1 };
-        registry::begin_with(&stage.join("registry"), &whose, member, &state)
+        registry::begin_with(&stage.join("registry"), &registry_identity, member, &state)
             .map_err(|error| store_error(&error))?;
         let made = stage.join("registry.made");
         fs::write(&made, b"").map_err(|error| file_error(&made, error))?;

@@ -78,12 +78,12 @@ pub struct DiskPlan {
 pub(super) fn new(
     found: &SurvivingRegistry,
     identity: &Identity,
-    standings: BTreeMap<VolumeName, ReplicaFitness>,
+    fitness_by_volume: BTreeMap<VolumeName, ReplicaFitness>,
     accepted_loss: &BTreeSet<VolumeName>,
     answer: Vec<String>,
 ) -> Plan {
     let (state, me) = (&found.state, identity.server());
-    let disks: Vec<DiskPlan> = standings
+    let disks: Vec<DiskPlan> = fitness_by_volume
         .into_iter()
         .map(|(disk, fitness)| {
             let is_good = fitness == ReplicaFitness::Good;

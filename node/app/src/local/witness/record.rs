@@ -17,7 +17,7 @@ use tasuki_core::{ids::Lineage, membership::tie_break::Record};
 
 use super::WitnessError;
 
-const HEAD: &str = "tasuki tie-break record 1";
+const HEADER: &str = "tasuki tie-break record 1";
 const FILE: &str = "tie_break.record";
 
 /// One cluster's record. The caller must have exclusive use of the directory.
@@ -98,7 +98,7 @@ impl RecordFile {
         else {
             return Err(damaged("it does not have three lines"));
         };
-        if head.trim_end() != HEAD {
+        if head.trim_end() != HEADER {
             return Err(damaged("its header is invalid"));
         }
         if sum.strip_suffix('\n') != Some(&checksum(head, json)) {
@@ -118,7 +118,7 @@ impl RecordFile {
     }
 
     fn write(&self, record: &Record) -> io::Result<()> {
-        let head = format!("{HEAD}\n");
+        let head = format!("{HEADER}\n");
         let json = format!("{}\n", serde_json::to_string(record)?);
         let sum = checksum(&head, &json);
         let draft = self.path.with_extension("new");

@@ -45,9 +45,14 @@ const CONTROL: CommandSpec = CommandSpec {
         "--force",
         "--apito=",
     ],
-    instead: &[("--web", NODE), ("--alert", NODE), ("--ib", NODE), ("--api", NODE)],
+    instead: &[
+        ("--web", PART_OF_NODE_HINT),
+        ("--alert", PART_OF_NODE_HINT),
+        ("--ib", PART_OF_NODE_HINT),
+        ("--api", PART_OF_NODE_HINT),
+    ],
 };
-const NODE: &str =
+const PART_OF_NODE_HINT: &str =
     "it is part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
 const POWER: CommandSpec = CommandSpec {
     command: "clpdown",
@@ -96,7 +101,7 @@ impl ServerScope {
 
 pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let given = CONTROL.read(args)?;
-    let whom = ServerScope::from_args(&given);
+    let scope = ServerScope::from_args(&given);
     let limit = match given.value("-w").map(str::parse::<u64>) {
         None => None,
         Some(Ok(seconds)) => Some(Duration::from_secs(seconds)),
@@ -109,9 +114,9 @@ pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCo
         "--resume" => {
             context.connect().await?.cluster_resume().await?;
         }
-        "-s" => start(context, &whom).await?,
+        "-s" => start(context, &scope).await?,
         again => {
-            let servers = stop(context, &whom).await?;
+            let servers = stop(context, &scope).await?;
             if !given.has("--nowait") || again == "-r" {
                 let late = "not everything has stopped";
                 let hint = "`clpstat` shows it";
@@ -122,7 +127,7 @@ pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCo
                 }
             }
             if again == "-r" {
-                start(context, &whom).await?;
+                start(context, &scope).await?;
             }
         }
     }
@@ -130,10 +135,10 @@ pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-async fn start(context: &Context, whom: &ServerScope) -> Result<(), AppError> {
+async fn start(context: &Context, scope: &ServerScope) -> Result<(), AppError> {
     let (client, _) = service::connect_or_start(context).await?;
     let status = client.cluster_status().await?;
-    let servers = whom.select(&status)?;
+    let servers = scope.select(&status)?;
     if status.mode == ModeName::Stopping {
         client.cluster_resume().await?;
     }
@@ -152,10 +157,10 @@ async fn start(context: &Context, whom: &ServerScope) -> Result<(), AppError> {
 }
 
 /// Puts servers on standby, stopping everything on them; returns their names.
-async fn stop(context: &Context, whom: &ServerScope) -> Result<Vec<ServerName>, AppError> {
+async fn stop(context: &Context, scope: &ServerScope) -> Result<Vec<ServerName>, AppError> {
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
-    let up = whom.select(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
+    let up = scope.select(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
     let servers: Vec<ServerName> = up.map(|server| server.name.clone()).collect();
     // Suspend first, or groups would move from server to server until the last has stopped.
     let at_once = servers.len() > 1 && status.mode != ModeName::Stopping;
@@ -205,17 +210,17 @@ pub(super) async fn shutdown_server(context: &Context, args: &[String]) -> Resul
     };
     let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
     let accepted = client.server_shutdown(server, after_stop(&given)).await?;
-    before.wait_and_report(context, accepted, WAITS).await
+    before.wait_and_report(context, accepted, DEFAULT_WAIT_OPTIONS).await
 }
 
 pub(super) async fn shutdown_cluster(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let given = POWER_ALL.read(args)?;
     let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
     let accepted = context.connect().await?.cluster_shutdown(after_stop(&given), true).await?;
-    before.wait_and_report(context, accepted, WAITS).await
+    before.wait_and_report(context, accepted, DEFAULT_WAIT_OPTIONS).await
 }
 
-const WAITS: WaitOptions = WaitOptions { no_wait: false, wait: false, timeout: None };
+const DEFAULT_WAIT_OPTIONS: WaitOptions = WaitOptions { no_wait: false, wait: false, timeout: None };
 
 fn after_stop(given: &ParsedArgs) -> AfterStop {
     if given.has("-r") { AfterStop::Reboot } else { AfterStop::PowerOff }

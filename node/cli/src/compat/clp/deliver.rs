@@ -27,7 +27,7 @@ const DELIVER: CommandSpec = CommandSpec {
     ],
 };
 /// The accepted file names in the `-x` directory.
-const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
+const CONFIG_FILE_NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = DELIVER.read(args)?;
@@ -39,7 +39,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), Ap
         ));
     };
     if verb == "--pull" {
-        return pull(context, &dir.join(NAMES[0]), given.has("--force")).await;
+        return pull(context, &dir.join(CONFIG_FILE_NAMES[0]), given.has("--force")).await;
     }
     let file = find_config_file(dir)?;
     let loaded = config::load(context, &file)?;
@@ -49,9 +49,10 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), Ap
 }
 
 fn find_config_file(dir: &Path) -> Result<PathBuf, AppError> {
-    let found = NAMES.iter().map(|name| dir.join(name)).find(|file| file.is_file());
-    let file =
-        found.ok_or_else(|| AppError::File(format!("{} has no {}", dir.display(), NAMES.join(", no "))))?;
+    let found = CONFIG_FILE_NAMES.iter().map(|name| dir.join(name)).find(|file| file.is_file());
+    let file = found.ok_or_else(|| {
+        AppError::File(format!("{} has no {}", dir.display(), CONFIG_FILE_NAMES.join(", no ")))
+    })?;
     let text =
         std::fs::read(&file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
     let begins = text.iter().find(|byte| !byte.is_ascii_whitespace() && !matches!(byte, 0xef | 0xbb | 0xbf));

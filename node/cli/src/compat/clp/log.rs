@@ -14,9 +14,9 @@ const WRITE: CommandSpec = CommandSpec {
     instead: &[],
 };
 /// The syslog socket.
-const LOG: &str = "/dev/log";
+const SYSLOG_SOCKET: &str = "/dev/log";
 /// The syslog facility `daemon`.
-const DAEMON: u8 = 3 << 3;
+const LOG_DAEMON: u8 = 3 << 3;
 
 pub(super) fn write(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = WRITE.read(args)?;
@@ -35,10 +35,10 @@ pub(super) fn write(context: &Context, args: &[String]) -> Result<(), AppError> 
     if in_script {
         eprintln!("{level} {text}");
     }
-    let sent = send(Path::new(LOG), DAEMON | severity, &text);
+    let sent = send(Path::new(SYSLOG_SOCKET), LOG_DAEMON | severity, &text);
     match sent {
         // A container may have no syslog.
-        Err(error) if !in_script => Err(AppError::File(format!("{LOG}: {error}"))),
+        Err(error) if !in_script => Err(AppError::File(format!("{SYSLOG_SOCKET}: {error}"))),
         _ => context.out.text("Command succeeded."),
     }
 }
@@ -58,7 +58,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let socket_path = dir.path().join("log");
         let log = UnixDatagram::bind(&socket_path).unwrap();
-        send(&socket_path, DAEMON | 4, "disk\nnearly full").unwrap();
+        send(&socket_path, LOG_DAEMON | 4, "disk\nnearly full").unwrap();
         let mut heard = [0; 100];
         let length = log.recv(&mut heard).unwrap();
         assert_eq!(&heard[..length], b"<28>clplogcmd: disk nearly full");

@@ -39,11 +39,11 @@ const CONTROL: CommandSpec = CommandSpec {
         "-rcancel",
     ],
     instead: &[
-        ("-a", GROUP),
-        ("--active", GROUP),
-        ("-d", GROUP),
-        ("--deactive", GROUP),
-        ("-nomount", GROUP),
+        ("-a", USE_GROUP_HINT),
+        ("--active", USE_GROUP_HINT),
+        ("-d", USE_GROUP_HINT),
+        ("--deactive", USE_GROUP_HINT),
+        ("-nomount", USE_GROUP_HINT),
         ("--sync", "omit it: a write is acknowledged when every up-to-date replica has it"),
         ("--nosync", "omit it: a write is acknowledged when every up-to-date replica has it"),
         ("--getreplace", "`tasuki mirror detail DISK` shows whether a replica is new"),
@@ -51,9 +51,9 @@ const CONTROL: CommandSpec = CommandSpec {
         ("--compress", "omit it: replication is never compressed"),
     ],
 };
-const GROUP: &str = "a disk opens and closes with its group: `clpgrp -s GROUP`, `clpgrp -t GROUP`";
+const USE_GROUP_HINT: &str = "a disk opens and closes with its group: `clpgrp -s GROUP`, `clpgrp -t GROUP`";
 /// Width of a replica's column.
-const COLUMN: usize = 15;
+const COLUMN_WIDTH: usize = 15;
 
 pub(super) async fn status(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = STATUS.read(args)?;
@@ -72,14 +72,15 @@ pub(super) async fn status(context: &Context, args: &[String]) -> Result<(), App
 
 fn render_status(volume: &VolumeStatus) -> String {
     let row = |name: &str, cell: fn(&CopyStatus) -> String| {
-        let cells: String = volume.copies.iter().map(|copy| format!(" {:<COLUMN$}", cell(copy))).collect();
-        format!(" {name:<COLUMN$}{cells}").trim_end().to_owned()
+        let cells: String =
+            volume.copies.iter().map(|copy| format!(" {:<COLUMN_WIDTH$}", cell(copy))).collect();
+        format!(" {name:<COLUMN_WIDTH$}{cells}").trim_end().to_owned()
     };
     let mut lines = vec![
         format!(" Mirror Status: {}", overall_status(volume)),
         String::new(),
         row(volume.name.as_str(), |copy| copy.server.to_string()),
-        format!(" {}", "-".repeat(COLUMN + volume.copies.len() * (COLUMN + 1))),
+        format!(" {}", "-".repeat(COLUMN_WIDTH + volume.copies.len() * (COLUMN_WIDTH + 1))),
         row("Mirror Color", |copy| colour_name(copy.colour).to_owned()),
     ];
     if volume.copies.iter().any(|copy| copy.progress.is_some()) {
@@ -122,17 +123,17 @@ pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCo
     let verb = given.one_of("clpmdctrl", &["-r", "-f", "-b", "--resize", "--rwait"])?;
     let mut names = given.value(verb).into_iter().chain(given.rest.iter().map(String::as_str));
     let volume = names.next_back().unwrap_or_default().to_owned();
-    let meant = DiskArgs { volume, source_or_size: names.next_back().map(str::to_owned) };
+    let disk = DiskArgs { volume, source_or_size: names.next_back().map(str::to_owned) };
     let verb = match verb {
-        "-r" => return mirror::begin_rebuild(context, meant.volume, false).await,
+        "-r" => return mirror::begin_rebuild(context, disk.volume, false).await,
         "-f" => {
-            ensure_source_up_to_date(context, &meant).await?;
+            ensure_source_up_to_date(context, &disk).await?;
             // Up-to-date replicas are copied too; data that only one replica has is never overwritten.
-            return mirror::begin_rebuild(context, meant.volume, true).await;
+            return mirror::begin_rebuild(context, disk.volume, true).await;
         }
-        "--rwait" => return wait(context, &given, meant.volume).await,
-        "-b" => MirrorVerb::Stop { volume: meant.volume },
-        _ => MirrorVerb::Resize { volume: meant.volume },
+        "--rwait" => return wait(context, &given, disk.volume).await,
+        "-b" => MirrorVerb::Stop { volume: disk.volume },
+        _ => MirrorVerb::Resize { volume: disk.volume },
     };
     mirror::perform(context, verb).await
 }

@@ -22,30 +22,30 @@ const STAT: CommandSpec = CommandSpec {
     command: "clpstat",
     flags: &["-s", "-g", "-m", "-n", "-i", "--local", "--long", "--json"],
     instead: &[
-        ("-p", SURVIVES),
-        ("--np", SURVIVES),
+        ("-p", CLUSTER_STATUS_HINT),
+        ("--np", CLUSTER_STATUS_HINT),
         ("-h", "`tasuki --address SERVER cluster status` asks another server"),
-        ("--cl", CONFIG),
+        ("--cl", CONFIG_SHOW_HINT),
         ("--sv", "`tasuki server list` shows servers with their paths"),
         ("--hb", "`tasuki server list` shows servers with their paths"),
         ("--svg", "`tasuki server list` shows servers with their paths"),
         ("--grp", "`tasuki group status GROUP` shows a group"),
         ("--rsc", "`tasuki resource status NAME --format full` shows a resource"),
         ("--mon", "`tasuki monitor status MONITOR` shows a monitor"),
-        ("--detail", CONFIG),
+        ("--detail", CONFIG_SHOW_HINT),
         ("--xcl", "`tasuki cluster status` shows all available information"),
     ],
 };
-const SURVIVES: &str =
+const CLUSTER_STATUS_HINT: &str =
     "`tasuki cluster status` says whether the cluster can lose one more server, and who would decide";
-const CONFIG: &str = "`tasuki config show` prints the settings of everything";
+const CONFIG_SHOW_HINT: &str = "`tasuki config show` prints the settings of everything";
 
 /// Line width.
 const WIDTH: usize = 69;
 /// The column in which states begin.
-const COLUMN: usize = 21;
+const STATE_COLUMN: usize = 21;
 /// The same for `--long`, which does not truncate names.
-const LONG_COLUMN: usize = 38;
+const LONG_STATE_COLUMN: usize = 38;
 
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = STAT.read(args)?;
@@ -59,8 +59,11 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), Ap
     // Without a quorum, states are available but comments are not.
     let config = client.config_show().await.ok();
     let config = config.and_then(|shown| serde_json::from_str::<ClusterConfig>(&shown.config_json).ok());
-    let snapshot =
-        StatusSnapshot { status, config, column: if given.has("--long") { LONG_COLUMN } else { COLUMN } };
+    let snapshot = StatusSnapshot {
+        status,
+        config,
+        column: if given.has("--long") { LONG_STATE_COLUMN } else { STATE_COLUMN },
+    };
     let mut out = context.out;
     out.json |= given.has("--json");
     out.show(&snapshot.status, |_| {

@@ -28,7 +28,7 @@ use crate::{
     type_::{self, TypeVerb},
 };
 
-const STATUS: CommandSpec = CommandSpec {
+const STATUS_SPEC: CommandSpec = CommandSpec {
     command: "crsctl status resource",
     flags: &["-t", "-v", "-f", "-w=", "-n=", "-init"],
     instead: &[
@@ -38,7 +38,7 @@ const STATUS: CommandSpec = CommandSpec {
         ("-k", "`tasuki resource status NAME --format full` shows each instance"),
     ],
 };
-const ACT: CommandSpec = CommandSpec {
+const ACTION_SPEC: CommandSpec = CommandSpec {
     command: "crsctl start|stop|relocate resource",
     flags: &["-all", "-w=", "-n=", "-s=", "-f", "-i", "-init"],
     instead: &[
@@ -46,16 +46,17 @@ const ACT: CommandSpec = CommandSpec {
         ("-k", "name the server of the instance with -n, or -s for relocate"),
     ],
 };
-const EDIT: CommandSpec = CommandSpec {
+const EDIT_SPEC: CommandSpec = CommandSpec {
     command: "crsctl add|modify|delete resource",
     flags: &["-type=", "-attr=", "-file=", "-f", "-i", "-init"],
     instead: &[("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\"")],
 };
-const EVAL: CommandSpec = CommandSpec { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
+const EVAL_SPEC: CommandSpec =
+    CommandSpec { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
 /// The supported verbs of `crsctl`.
 const VERBS: &str =
     "status, start, stop, relocate, add, modify, delete, enable, disable, check, query, get, eval";
-const PARTS: &str = "the guard restarts each component automatically; `systemctl restart tasuki` restarts all, and moves this \
+const COMPONENT_RESTART_HINT: &str = "the guard restarts each component automatically; `systemctl restart tasuki` restarts all, and moves this \
                      server's groups";
 
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
@@ -111,7 +112,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
 }
 
 async fn status(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = STATUS.read(args)?;
+    let given = STATUS_SPEC.read(args)?;
     let filter = given.value("-w").map(Filter::read).transpose()?;
     let mut views = if given.has("-init") { stack::components(context).await? } else { Vec::new() };
     if given.has("-init") {
@@ -156,9 +157,9 @@ async fn selected_resources(client: &Client, given: &ParsedArgs) -> Result<Vec<R
 }
 
 async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = ACT.read(args)?;
+    let given = ACTION_SPEC.read(args)?;
     if given.has("-init") {
-        return Err(unsupported("-init", PARTS));
+        return Err(unsupported("-init", COMPONENT_RESTART_HINT));
     }
     let client = context.connect().await?;
     let (on, force) = (given.value("-n"), given.has("-f"));
@@ -218,7 +219,7 @@ async fn act_on_all(
 }
 
 async fn add(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(args)?;
+    let given = EDIT_SPEC.read(args)?;
     let [name] = given.rest.as_slice() else {
         return Err(AppError::Invalid("crsctl add resource takes one name".to_owned()));
     };
@@ -243,7 +244,7 @@ async fn add(context: &Context, args: &[String]) -> Result<(), AppError> {
 }
 
 async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(args)?;
+    let given = EDIT_SPEC.read(args)?;
     let ([name], attributes) = (given.rest.as_slice(), collect_attributes(&given)?) else {
         return Err(AppError::Invalid("crsctl modify resource takes one name".to_owned()));
     };
@@ -255,7 +256,7 @@ async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
 }
 
 async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(args)?;
+    let given = EDIT_SPEC.read(args)?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
         show_push(context, &client.resource_delete(name, false).await?)?;
@@ -264,7 +265,7 @@ async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
 }
 
 async fn enable(context: &Context, enabled: bool, args: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(args)?;
+    let given = EDIT_SPEC.read(args)?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
         let push =
@@ -334,8 +335,8 @@ fn convert_attribute(text: &str) -> Result<(String, String), AppError> {
 
 /// `crsctl eval`: simulates an action.
 async fn eval(context: &Context, verb: &str, args: &[String]) -> Result<(), AppError> {
-    let given = EVAL.read(args)?;
-    let mut supposed = PlanArgs {
+    let given = EVAL_SPEC.read(args)?;
+    let mut scenario = PlanArgs {
         server_down: Vec::new(),
         server_up: Vec::new(),
         standby: Vec::new(),
@@ -356,8 +357,8 @@ async fn eval(context: &Context, verb: &str, args: &[String]) -> Result<(), AppE
     };
     let [what, name] = given.rest.as_slice() else { return Err(wrong()) };
     match (verb, what.as_str()) {
-        ("start", "server") => supposed.server_up.push(name.clone()),
-        ("stop" | "delete" | "fail", "server") => supposed.server_down.push(name.clone()),
+        ("start", "server") => scenario.server_up.push(name.clone()),
+        ("stop" | "delete" | "fail", "server") => scenario.server_down.push(name.clone()),
         ("start" | "stop" | "relocate", "resource" | "res") => {
             let views =
                 context.connect().await?.resource_status(Some(ResourceName::new(name.as_str()))).await?;
@@ -368,14 +369,14 @@ async fn eval(context: &Context, verb: &str, args: &[String]) -> Result<(), AppE
             let placement =
                 |unit: &&GroupName| PlacementArg { group: unit.to_string(), server: server.clone() };
             match verb {
-                "start" => supposed.start = units.iter().map(placement).collect(),
-                "stop" => supposed.stop = units.iter().map(ToString::to_string).collect(),
-                _ => supposed.moved = units.iter().map(placement).collect(),
+                "start" => scenario.start = units.iter().map(placement).collect(),
+                "stop" => scenario.stop = units.iter().map(ToString::to_string).collect(),
+                _ => scenario.moved = units.iter().map(placement).collect(),
             }
         }
         _ => return Err(wrong()),
     }
-    plan::perform(context, supposed).await
+    plan::perform(context, scenario).await
 }
 
 #[cfg(test)]

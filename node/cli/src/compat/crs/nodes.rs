@@ -15,7 +15,7 @@ use tasuki_rpc::client::Client;
 use super::{parser::CommandSpec, unsupported};
 use crate::Context;
 
-const SERVERS: CommandSpec = CommandSpec {
+const OLSNODES_SPEC: CommandSpec = CommandSpec {
     command: "olsnodes",
     flags: &["-n", "-i", "-s", "-t", "-p", "-l", "-c"],
     instead: &[
@@ -32,7 +32,7 @@ pub(super) async fn fetch_config(client: &Client) -> Result<ClusterConfig, AppEr
 }
 
 pub(super) async fn olsnodes(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = SERVERS.read(args)?;
+    let given = OLSNODES_SPEC.read(args)?;
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
     if given.has("-c") {

@@ -19,7 +19,7 @@ use crate::{
     registry::render_item,
 };
 
-const CONFIG: CommandSpec = CommandSpec {
+const CONFIG_SPEC: CommandSpec = CommandSpec {
     command: "ocrconfig",
     flags: &[
         "-local",
@@ -42,13 +42,13 @@ const CONFIG: CommandSpec = CommandSpec {
     ],
 };
 
-const CHECK: CommandSpec = CommandSpec {
+const CHECK_SPEC: CommandSpec = CommandSpec {
     command: "ocrcheck",
     flags: &["-local"],
     instead: &[("-config", "`tasuki registry local show` shows the local registry's location")],
 };
 
-const DUMP: CommandSpec = CommandSpec {
+const DUMP_SPEC: CommandSpec = CommandSpec {
     command: "ocrdump",
     flags: &["-local", "-stdout", "-keyname=", "-backupfile="],
     instead: &[("-xml", "`tasuki registry list --json` gives machine-readable output")],
@@ -58,7 +58,7 @@ const DUMP: CommandSpec = CommandSpec {
 const DUMP_FILE: &str = "OCRDUMPFILE";
 
 pub(super) async fn config(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONFIG.read(args)?;
+    let given = CONFIG_SPEC.read(args)?;
     let verbs = ["-showbackup", "-manualbackup", "-export", "-import", "-restore"];
     let verb = given.one_of("ocrconfig", &verbs)?;
     let file = given.value(verb).map(PathBuf::from);
@@ -106,7 +106,7 @@ fn show(context: &Context, given: &ParsedArgs) -> Result<(), AppError> {
 }
 
 pub(super) async fn check(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    if CHECK.read(args)?.has("-local") {
+    if CHECK_SPEC.read(args)?.has("-local") {
         local::perform(context, LocalVerb::Check)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -126,7 +126,7 @@ pub(super) async fn check(context: &Context, args: &[String]) -> Result<ExitCode
 }
 
 pub(super) async fn dump(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = DUMP.read(args)?;
+    let given = DUMP_SPEC.read(args)?;
     if given.has("-local") {
         local::perform(context, LocalVerb::Dump)?;
         return Ok(ExitCode::SUCCESS);

@@ -25,7 +25,7 @@ use crate::{
     wait,
 };
 
-const KNOWN: CommandSpec = CommandSpec {
+const SRVCTL_SPEC: CommandSpec = CommandSpec {
     command: "srvctl",
     flags: &[
         "-n|-node|-server=",
@@ -89,7 +89,7 @@ static OBJECTS: [Object; 6] = [
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let arg = |at: usize| args.get(at).map_or("", String::as_str);
     let (verb, what, command) = (arg(0), arg(1), format!("srvctl {} {}", arg(0), arg(1)));
-    let given = || KNOWN.read(args.get(2..).unwrap_or_default());
+    let given = || SRVCTL_SPEC.read(args.get(2..).unwrap_or_default());
     if what == "srvpool" || what == "serverpool" {
         let name = given()?.value("-g").map(str::to_owned);
         return match verb {
@@ -121,21 +121,21 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
     }
     let given = given()?;
     let client = context.connect().await?;
-    let meant = object.selected_resources(&client, &given).await?;
+    let selected = object.selected_resources(&client, &given).await?;
     match verb {
         "status" => {
-            context.out.show(&meant, |meant| {
-                meant.iter().map(|one| object.status(one)).collect::<Vec<_>>().join("\n")
+            context.out.show(&selected, |selected| {
+                selected.iter().map(|one| object.status(one)).collect::<Vec<_>>().join("\n")
             })?;
         }
         "config" => {
             let config = nodes::fetch_config(&client).await?;
-            context.out.show(&meant, |meant| {
-                meant.iter().map(|one| render_config(&config, one)).collect::<Vec<_>>().join("\n")
+            context.out.show(&selected, |selected| {
+                selected.iter().map(|one| render_config(&config, one)).collect::<Vec<_>>().join("\n")
             })?;
         }
         "enable" | "disable" => {
-            for one in meant {
+            for one in selected {
                 let push = match verb {
                     "enable" => client.resource_enable(one.name).await?,
                     _ => client.resource_disable(one.name).await?,
@@ -143,7 +143,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
                 show_push(context, &push)?;
             }
         }
-        _ => return act(context, &client, verb, &meant, &given).await,
+        _ => return act(context, &client, verb, &selected, &given).await,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -172,9 +172,9 @@ impl Object {
             all.retain(|view| home(&config, &view.name).is_some_and(|home| home.as_str() == server));
         }
         if let (true, Some(of)) = (all.is_empty(), self.resource_type) {
-            let whose = given.value("-n").map(|server| format!(" of {server}")).unwrap_or_default();
+            let server_suffix = given.value("-n").map(|server| format!(" of {server}")).unwrap_or_default();
             return Err(AppError::Invalid(format!(
-                "there is no {}{whose}; `crsctl add resource NAME -type {of}` makes one",
+                "there is no {}{server_suffix}; `crsctl add resource NAME -type {of}` makes one",
                 self.name
             )));
         }
@@ -239,12 +239,12 @@ async fn act(
     context: &Context,
     client: &Client,
     verb: &str,
-    meant: &[ResourceView],
+    selected: &[ResourceView],
     given: &ParsedArgs,
 ) -> Result<ExitCode, AppError> {
     let (on, force) = (given.value("-n").map(ServerName::new), given.has("-f"));
     let mut goals: Vec<(GroupName, Goal)> = Vec::new();
-    for view in meant {
+    for view in selected {
         let online = |from: Option<ServerName>| Goal::Online { on: on.clone(), not_on: from };
         let Some(group) = view.group.clone() else {
             let name = view.name.clone();

@@ -25,7 +25,7 @@ use crate::{
     shutdown::{ShutdownTarget, ShutdownWatch},
 };
 
-const WHERE: CommandSpec = CommandSpec {
+const CLUSTER_SPEC: CommandSpec = CommandSpec {
     command: "crsctl start|stop|check cluster",
     flags: &["-all", "-n=", "-f"],
     instead: &[(
@@ -70,7 +70,7 @@ fn crs_css_online(status: &ClusterStatus, server: &ServerStatus) -> (bool, bool)
 }
 
 pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(args)?;
+    let given = CLUSTER_SPEC.read(args)?;
     let status = match context.connect().await {
         Ok(client) => Some(client.cluster_status().await?),
         Err(error) if error.exit() == Exit::Unreachable => None,
@@ -86,7 +86,7 @@ pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Res
         [(&CRS, crs), (&CSS, css), (&EVM, css)].map(|(part, online)| part.line(online)).join("\n")
     };
     let (crs, css) = here.unwrap_or_default();
-    let (text, well) = match what {
+    let (text, healthy) = match what {
         "crs" => (format!("{}\n{}", HAS.line(status.is_some()), lines(here)), crs),
         "has" => (HAS.line(status.is_some()), status.is_some()),
         "css" => (CSS.line(css), css),
@@ -94,17 +94,17 @@ pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Res
         "cluster" if given.has("-all") || given.value("-n").is_some() => {
             let Some(status) = &status else { return Err(AppError::Unreachable(HAS.line(false))) };
             let servers = status.servers.iter().filter(|one| one.kind == MemberKind::Server);
-            let meant: Vec<&ServerName> = match given.value("-n").map(ServerName::new) {
+            let selected: Vec<&ServerName> = match given.value("-n").map(ServerName::new) {
                 None => servers.map(|one| &one.name).collect(),
                 Some(name) => servers.map(|one| &one.name).filter(|one| **one == name).collect(),
             };
-            if let (Some(name), true) = (given.value("-n"), meant.is_empty()) {
+            if let (Some(name), true) = (given.value("-n"), selected.is_empty()) {
                 return Err(Refusal::NoSuchServer(name.into()).into());
             }
             let stars = "*".repeat(62);
             let blocks: String =
-                meant.iter().map(|name| format!("{stars}\n{name}:\n{}\n", lines(of(name)))).collect();
-            (blocks + &stars, meant.iter().all(|name| of(name).is_some_and(|(crs, css)| crs && css)))
+                selected.iter().map(|name| format!("{stars}\n{name}:\n{}\n", lines(of(name)))).collect();
+            (blocks + &stars, selected.iter().all(|name| of(name).is_some_and(|(crs, css)| crs && css)))
         }
         "cluster" => (lines(here), crs),
         // Observer mode, unless Tasuki is configured to adjust this server's clock.
@@ -137,7 +137,7 @@ pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Res
         }
     };
     context.out.text(&text)?;
-    Ok(if well { ExitCode::SUCCESS } else { ExitCode::from(Exit::Failed as u8) })
+    Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::from(Exit::Failed as u8) })
 }
 
 pub(super) async fn query(context: &Context, what: &str, args: &[String]) -> Result<(), AppError> {
@@ -253,15 +253,15 @@ pub(super) async fn components(context: &Context) -> Result<Vec<ResourceView>, A
 }
 
 pub(super) async fn start(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(args)?;
+    let given = CLUSTER_SPEC.read(args)?;
     let (client, began) = service::connect_or_start(context).await?;
     let status = client.cluster_status().await?;
-    let meant = |server: &&ServerStatus| {
+    let is_selected = |server: &&ServerStatus| {
         let named = given.value("-n").is_some_and(|name| server.name.as_str() == name);
         server.kind == MemberKind::Server && (given.has("-all") || named)
     };
     let down = |server: &&ServerStatus| matches!(server.state, ServerState::Down | ServerState::NotJoined);
-    if let Some(server) = status.servers.iter().filter(meant).find(down) {
+    if let Some(server) = status.servers.iter().filter(is_selected).find(down) {
         // A node can be started only on its own machine.
         return Err(Refusal::ServerDown(server.name.clone()).into());
     }
@@ -273,7 +273,7 @@ pub(super) async fn start(context: &Context, args: &[String]) -> Result<ExitCode
 }
 
 pub(super) async fn stop(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(args)?;
+    let given = CLUSTER_SPEC.read(args)?;
     let client = context.connect().await?;
     let waits = WaitOptions { no_wait: false, wait: false, timeout: None };
     if given.has("-all") {

@@ -13,7 +13,7 @@ const TTL_SECONDS: u32 = 120;
 /// The TTL for legacy unicast queries.
 const LEGACY_TTL_SECONDS: u32 = 10;
 /// The number of probes for a name, and their interval.
-const PROBES: u8 = 3;
+const PROBE_COUNT: u8 = 3;
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between the two announcements, and between multicasts of the same record.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,13 +65,14 @@ impl Claims {
         }
         let mut gone = Vec::new();
         self.0.retain(|name, known| {
-            let stays = names.get(name);
+            let new_records = names.get(name);
             // A unique record needs no goodbye, since its replacement flushes caches.
-            let ends = |record: &&Record| stays.is_none_or(|new| !record.whole && !new.contains(record));
+            let ends =
+                |record: &&Record| new_records.is_none_or(|new| !record.whole && !new.contains(record));
             if matches!(known.claim, Claim::Ours(_)) {
                 gone.extend(known.records.iter().filter(ends).cloned());
             }
-            stays.is_some()
+            new_records.is_some()
         });
         for (name, records) in names {
             match self.0.get_mut(&name) {
@@ -107,7 +108,7 @@ impl Claims {
                 continue;
             }
             match known.claim {
-                Claim::Asked(times) if times < PROBES => {
+                Claim::Asked(times) if times < PROBE_COUNT => {
                     (known.claim, known.due) = (Claim::Asked(times + 1), Some(now + PROBE_INTERVAL));
                     ask.push(name.clone());
                 }
@@ -136,8 +137,8 @@ impl Claims {
             .collect()
     }
 
-    /// Handles a received message. `plainly` marks a legacy unicast query, from a port other than 5353.
-    pub fn on_heard(&mut self, heard: &MdnsMessage, plainly: bool, now: Duration) -> Vec<MdnsAction> {
+    /// Handles a received message. `legacy_unicast` marks a legacy unicast query, from a port other than 5353.
+    pub fn on_heard(&mut self, heard: &MdnsMessage, legacy_unicast: bool, now: Duration) -> Vec<MdnsAction> {
         if heard.tells {
             return self.on_response(heard, now);
         }
@@ -145,7 +146,7 @@ impl Claims {
         for question in &heard.questions {
             found.extend(self.answers(question));
         }
-        if plainly {
+        if legacy_unicast {
             let records: Vec<Record> = found.into_iter().collect();
             let silent = records.is_empty();
             return (!silent)
@@ -155,10 +156,10 @@ impl Claims {
         }
         // Known-answer suppression.
         found.retain(|record| {
-            !heard.known.iter().any(|(known, lives)| {
+            !heard.known.iter().any(|(known, ttl)| {
                 (&known.kind, &known.data) == (&record.kind, &record.data)
                     && known.name.eq_ignore_ascii_case(&record.name)
-                    && *lives >= TTL_SECONDS / 2
+                    && *ttl >= TTL_SECONDS / 2
             })
         });
         // Rate-limit multicasts, except to defend a name against a probe.
@@ -181,9 +182,9 @@ impl Claims {
     fn on_response(&mut self, heard: &MdnsMessage, now: Duration) -> Vec<MdnsAction> {
         let mut taken = Vec::new();
         for (name, known) in &mut self.0 {
-            let is_other = |(received, lives): &(Record, u32)| {
+            let is_other = |(received, ttl): &(Record, u32)| {
                 let has_it = |own: &Record| (own.kind, &own.data) == (received.kind, &received.data);
-                *lives > 0
+                *ttl > 0
                     && received.name.eq_ignore_ascii_case(name)
                     && known.records.iter().any(|own| own.kind == received.kind)
                     && !known.records.iter().any(has_it)

@@ -10,11 +10,11 @@ pub const TXT: u16 = 16;
 pub const SRV: u16 = 33;
 /// Lists the types that a name has, as a negative answer for all others.
 const NSEC: u16 = 47;
-const INTERNET: u16 = 1;
+const CLASS_IN: u16 = 1;
 /// The cache-flush bit in a record, and the unicast-response bit in a question.
-const TOP: u16 = 0x8000;
+const TOP_BIT: u16 = 0x8000;
 /// The largest body that avoids fragmentation, with all headers.
-const LONGEST: usize = 1400;
+const MAX_BODY_BYTES: usize = 1400;
 
 /// A name in wire format: length-prefixed labels, ending with an empty one.
 pub type Name = Vec<u8>;
@@ -75,11 +75,11 @@ impl Record {
         (question.kind == self.kind || question.kind == ANY) && question.is_of(&self.name)
     }
 
-    fn write(&self, lives: u32, flush: bool) -> Vec<u8> {
-        let class = if flush && self.whole { INTERNET | TOP } else { INTERNET };
+    fn write(&self, ttl: u32, flush: bool) -> Vec<u8> {
+        let class = if flush && self.whole { CLASS_IN | TOP_BIT } else { CLASS_IN };
         let mut written = self.name.clone();
         written.extend([self.kind, class].into_iter().flat_map(u16::to_be_bytes));
-        written.extend(lives.to_be_bytes());
+        written.extend(ttl.to_be_bytes());
         written.extend((self.data.len() as u16).to_be_bytes());
         written.extend(&self.data);
         written
@@ -126,8 +126,8 @@ pub fn read(message: &[u8]) -> Option<MdnsMessage> {
     }
     let mut heard = MdnsMessage {
         id,
-        tells: flags & TOP != 0,
-        claims: flags & TOP == 0 && counts[2] > 0,
+        tells: flags & TOP_BIT != 0,
+        claims: flags & TOP_BIT == 0 && counts[2] > 0,
         ..MdnsMessage::default()
     };
     for _ in 0..counts[0] {
@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
 
     fn record(&mut self) -> Option<(Record, u32)> {
         let (name, kind, class) = (self.name()?, self.read_u16()?, self.read_u16()?);
-        let lives = u32::from_be_bytes(self.take(4)?.try_into().ok()?);
+        let ttl = u32::from_be_bytes(self.take(4)?.try_into().ok()?);
         let length = usize::from(self.read_u16()?);
         let end = self.at + length;
         self.message.get(self.at..end)?;
@@ -197,18 +197,18 @@ impl<'a> Reader<'a> {
             _ => self.take(length)?.to_vec(),
         };
         self.at = end;
-        Some((Record { name, kind, data, whole: class & TOP != 0 }, lives))
+        Some((Record { name, kind, data, whole: class & TOP_BIT != 0 }, ttl))
     }
 }
 
-/// Encodes multicast responses, split as needed. `lives` is the TTL in seconds; 0 is a goodbye.
+/// Encodes multicast responses, split as needed. `ttl` is the TTL in seconds; 0 is a goodbye.
 #[must_use]
-pub fn encode_announcements(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
+pub fn encode_announcements(records: &[Record], ttl: u32) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     let (mut body, mut count) = (Vec::new(), 0);
     for record in records {
-        let written = record.write(lives, true);
-        if count > 0 && body.len() + written.len() > LONGEST {
+        let written = record.write(ttl, true);
+        if count > 0 && body.len() + written.len() > MAX_BODY_BYTES {
             messages.push(message([0, 0], 0x8400, [0, count, 0], &body));
             (body, count) = (Vec::new(), 0);
         }
@@ -223,25 +223,25 @@ pub fn encode_announcements(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
 
 /// Encodes a probe for these names, with the proposed records.
 #[must_use]
-pub fn encode_probe(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
+pub fn encode_probe(names: &[&Name], records: &[&Record], ttl: u32) -> Vec<u8> {
     let mut body = Vec::new();
     for name in names {
         body.extend(*name);
-        body.extend([ANY, INTERNET | TOP].into_iter().flat_map(u16::to_be_bytes));
+        body.extend([ANY, CLASS_IN | TOP_BIT].into_iter().flat_map(u16::to_be_bytes));
     }
-    records.iter().for_each(|record| body.extend(record.write(lives, false)));
+    records.iter().for_each(|record| body.extend(record.write(ttl, false)));
     message([0, 0], 0, [names.len() as u16, 0, records.len() as u16], &body)
 }
 
 /// Encodes a response to a legacy unicast query, which repeats the questions.
 #[must_use]
-pub fn answer(heard: &MdnsMessage, records: &[Record], lives: u32) -> Vec<u8> {
+pub fn answer(heard: &MdnsMessage, records: &[Record], ttl: u32) -> Vec<u8> {
     let mut body = Vec::new();
     for Question { name, kind } in &heard.questions {
         body.extend(name);
-        body.extend([*kind, INTERNET].into_iter().flat_map(u16::to_be_bytes));
+        body.extend([*kind, CLASS_IN].into_iter().flat_map(u16::to_be_bytes));
     }
-    records.iter().for_each(|record| body.extend(record.write(lives, false)));
+    records.iter().for_each(|record| body.extend(record.write(ttl, false)));
     message(heard.id, 0x8400, [heard.questions.len() as u16, records.len() as u16, 0], &body)
 }
 

@@ -41,7 +41,7 @@ const PORT: u16 = 5353;
 /// The interval for polling this server's addresses.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The service type of name servers.
-const KIND: [&str; 3] = ["_domain", "_udp", "local"];
+const SERVICE_TYPE: [&str; 3] = ["_domain", "_udp", "local"];
 
 /// One address family on one interface.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,11 +60,11 @@ pub async fn publish(settings: &NameSettings, registry: watch::Receiver<Arc<Stat
         ticker.tick().await;
         let links = links(&settings.zone.at);
         publishers.retain(|link, task: &mut tokio::task::AbortHandle| {
-            let stays = links.contains(link);
-            if !stays {
+            let keep = links.contains(link);
+            if !keep {
                 task.abort();
             }
-            stays
+            keep
         });
         while tasks.try_join_next().is_some() {}
         for link in links {
@@ -219,11 +219,11 @@ fn records(registry: &State, zone: &Zone, port: u16) -> BTreeSet<Record> {
         let Some(host) = name(&labels) else { continue };
         records.extend(addresses.into_iter().map(|address| Record::address(&host, address)));
     }
-    let service = [&[cluster.as_str()], &KIND[..]].concat();
+    let service = [&[cluster.as_str()], &SERVICE_TYPE[..]].concat();
     let host: Vec<&str> = cluster.split('.').chain(["local"]).collect();
     let all = ["_services", "_dns-sd", "_udp", "local"];
     if let (Some(service), Some(host), Some(kind), Some(all)) =
-        (name(&service), name(&host), name(&KIND), name(&all))
+        (name(&service), name(&host), name(&SERVICE_TYPE), name(&all))
     {
         let srv_data = [&[0; 4][..], &port.to_be_bytes(), &host].concat();
         let zone = format!("zone={}", zone.labels.join("."));

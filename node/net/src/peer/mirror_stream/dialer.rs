@@ -15,8 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tower::service_fn;
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, SinkChannel, StreamSettings, WINDOW,
-    cut_watch::CutWatch, socket::Socket, status_text, stream_ended,
+    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HTTP2_FRAME_BYTES, SEND_QUEUE_LEN,
+    SinkChannel, StreamSettings, cut_watch::CutWatch, socket::Socket, status_text, stream_ended,
 };
 use crate::peer::{Cuts, path::root_cause};
 
@@ -84,9 +84,9 @@ impl MirrorDialer {
             let endpoint = self.identity.way_to(peer, at, settings.connect);
             let channel = endpoint
                 .map_err(io::Error::other)?
-                .initial_stream_window_size(WINDOW)
-                .initial_connection_window_size(WINDOW)
-                .max_frame_size(HTTP2_FRAME)
+                .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+                .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+                .max_frame_size(MAX_HTTP2_FRAME_BYTES)
                 .http2_keep_alive_interval(settings.beat)
                 .keep_alive_timeout(settings.silence)
                 .keep_alive_while_idle(true)
@@ -98,7 +98,7 @@ impl MirrorDialer {
             let mut client = MirrorClient::new(channel)
                 .max_decoding_message_size(FRAME_LIMIT)
                 .max_encoding_message_size(FRAME_LIMIT);
-            let (queue, frames) = mpsc::channel(QUEUE);
+            let (queue, frames) = mpsc::channel(SEND_QUEUE_LEN);
             let lineage = self.identity.lineage().to_string();
             let first = MirrorFrame { lineage, volume: volume.to_string(), ..MirrorFrame::default() };
             queue.send(first).await.map_err(|_| stream_ended())?;

@@ -29,8 +29,8 @@ use tokio_stream::{StreamExt, once, pending, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, SinkChannel, StreamSettings, WINDOW,
-    cut_watch::CutWatch, socket::Socket,
+    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HTTP2_FRAME_BYTES, SEND_QUEUE_LEN,
+    SinkChannel, StreamSettings, cut_watch::CutWatch, socket::Socket,
 };
 use crate::{
     connection_limits::{ConnectionLimits, ConnectionSlots, LimitedConnection, SlotGuard},
@@ -41,7 +41,7 @@ use crate::{
 
 /// The limit on servers' connections: two for each volume, with room for many volumes and for closing
 /// connections.
-const CONNECTIONS: usize = 256;
+const MAX_PEER_CONNECTIONS: usize = 256;
 /// The limit on unauthenticated connections, each of which has a thread.
 const MAX_UNAUTHENTICATED: usize = 32;
 /// A client must open its stream within this many connection timeouts.
@@ -96,7 +96,7 @@ impl MirrorListener {
         let handle = runtime.handle().clone();
         let (open, mut listeners) = mpsc::unbounded_channel::<TcpListener>();
         let (closing, open_still) = watch::channel(());
-        let house = Arc::new(ListenerShared {
+        let shared = Arc::new(ListenerShared {
             lineage: identity.lineage().clone(),
             servers: ServersOnly::new(identity.lineage().clone()),
             cuts,
@@ -109,13 +109,13 @@ impl MirrorListener {
                 first_call: settings.connect * FIRST_CALL_FACTOR,
                 ..ConnectionLimits::default()
             }),
-            stream_permits: Arc::new(Semaphore::new(CONNECTIONS)),
+            stream_permits: Arc::new(Semaphore::new(MAX_PEER_CONNECTIONS)),
             shutdown: open_still,
         });
         thread::Builder::new().name("mirror-door".into()).spawn(move || {
             runtime.block_on(async move {
                 while let Some(listener) = listeners.recv().await {
-                    tokio::spawn(house.clone().listen(listener));
+                    tokio::spawn(shared.clone().listen(listener));
                 }
             });
         })?;
@@ -159,8 +159,8 @@ impl ListenerShared {
     async fn listen(self: Arc<Self>, listener: TcpListener) {
         loop {
             let begun = listener.accept().await.and_then(|(stream, from)| {
-                let seat = self.slots.assign_slot((from, stream.local_addr()?));
-                self.spawn_connection(stream, seat)
+                let slot_guard = self.slots.assign_slot((from, stream.local_addr()?));
+                self.spawn_connection(stream, slot_guard)
             });
             if let Err(error) = begun {
                 // The connection was aborted before the accept, or descriptors or threads ran out.
@@ -171,15 +171,19 @@ impl ListenerShared {
     }
 
     /// Starts a connection's thread.
-    fn spawn_connection(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: SlotGuard) -> io::Result<()> {
+    fn spawn_connection(
+        self: &Arc<Self>,
+        stream: tokio::net::TcpStream,
+        slot_guard: SlotGuard,
+    ) -> io::Result<()> {
         let stream = stream.into_std()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let house = self.clone();
+        let shared = self.clone();
         thread::Builder::new().name("mirror-in".into()).spawn(move || {
             let local = LocalSet::new();
-            let mut open_still = house.shutdown.clone();
+            let mut open_still = shared.shutdown.clone();
             let served = async {
-                let over = local.run_until(house.serve(stream, seat)).await;
+                let over = local.run_until(shared.serve(stream, slot_guard)).await;
                 // Finish the primary's received writes in order, even if the connection has closed (R31).
                 local.await;
                 over
@@ -198,28 +202,28 @@ impl ListenerShared {
     }
 
     /// Serves one connection until it closes.
-    async fn serve(self: &Arc<Self>, stream: TcpStream, seat: SlotGuard) -> Result<(), ServeError> {
+    async fn serve(self: &Arc<Self>, stream: TcpStream, slot_guard: SlotGuard) -> Result<(), ServeError> {
         let (arrivals, mut arrived) = mpsc::unbounded_channel();
         let service = Service { shared: self.clone(), arrivals };
         let mirror = MirrorServer::new(service)
             .max_decoding_message_size(FRAME_LIMIT)
             .max_encoding_message_size(FRAME_LIMIT);
-        let gone = seat.free_again();
+        let gone = slot_guard.free_again();
         let stream = tokio::net::TcpStream::from_std(stream).and_then(|stream| {
             stream.set_nodelay(true)?;
-            Ok(Socket::over(LimitedConnection::new(stream, seat)))
+            Ok(Socket::over(LimitedConnection::new(stream, slot_guard)))
         });
         // Failed or idle handshakes are not logged.
         let Ok(stream) = stream else { return Ok(()) };
-        let shaken = timeout(self.settings.connect, self.tls.accept(stream)).await;
-        let Ok(stream @ Ok(_)) = shaken else { return Ok(()) };
+        let handshake = timeout(self.settings.connect, self.tls.accept(stream)).await;
+        let Ok(stream @ Ok(_)) = handshake else { return Ok(()) };
         // No maximum connection age here: a disconnected replica would need a resync.
         let serving = Server::builder()
             .http2_keepalive_interval(Some(self.settings.beat))
             .http2_keepalive_timeout(Some(self.settings.silence))
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(WINDOW)
-            .max_frame_size(HTTP2_FRAME)
+            .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+            .max_frame_size(MAX_HTTP2_FRAME_BYTES)
             .add_service(mirror)
             .serve_with_incoming(once(stream).chain(pending()));
         let first_call_timeout = self.settings.connect * FIRST_CALL_FACTOR;
@@ -256,32 +260,32 @@ impl Mirror for Service {
         &self,
         request: Request<Streaming<MirrorFrame>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
-        let house = &self.shared;
-        house.slots.called(request.extensions());
-        let from = house.servers.server(request.extensions())?;
+        let shared = &self.shared;
+        shared.slots.called(request.extensions());
+        let from = shared.servers.server(request.extensions())?;
         let key = key_of(request.extensions()).ok_or_else(|| refuse(&IdentityError::NoCertificate))?;
-        house.acceptor.admit(&from, &key).map_err(|error| refuse(&error))?;
-        let permit = house.stream_permits.clone().try_acquire_owned();
+        shared.acceptor.admit(&from, &key).map_err(|error| refuse(&error))?;
+        let permit = shared.stream_permits.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| Status::resource_exhausted("there are too many connections already"))?;
         let here = request.local_addr().ok_or_else(|| Status::internal("a connection without an address"))?;
-        let watch = CutWatch::new(house.cuts.clone(), from.clone(), here, house.settings);
+        let watch = CutWatch::new(shared.cuts.clone(), from.clone(), here, shared.settings);
         if watch.is_cut() {
             std::future::pending::<()>().await;
         }
         let mut frames = request.into_inner();
         let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        if first.lineage != house.lineage.as_str() {
+        if first.lineage != shared.lineage.as_str() {
             return Err(Status::failed_precondition(format!(
                 "this registry has cluster ID {}, but the stream has cluster ID {} (TSK-1111)",
-                house.lineage, first.lineage
+                shared.lineage, first.lineage
             )));
         }
         let volume = VolumeName::new(first.volume);
-        if !house.acceptor.has(&volume) {
+        if !shared.acceptor.has(&volume) {
             return Err(Status::not_found(format!("the replica of {volume} is not open there")));
         }
-        let (queue, back) = mpsc::channel(QUEUE);
+        let (queue, back) = mpsc::channel(SEND_QUEUE_LEN);
         let sink = FrameSink { channel: SinkChannel::Back(queue), watch: watch.clone() };
         let arrived = IncomingStream { from, volume, sink, source: FrameSource { frames, watch } };
         self.arrivals.send((arrived, permit)).map_err(|_| Status::unavailable("the node is stopping"))?;

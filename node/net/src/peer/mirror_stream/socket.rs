@@ -17,9 +17,9 @@ use tokio::{
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// The read buffer's size, in bytes.
-const READ: usize = 128 << 10;
+const READ_BUFFER_BYTES: usize = 128 << 10;
 /// The write buffer's size, in bytes.
-const WRITE: usize = 64 << 10;
+const WRITE_BUFFER_BYTES: usize = 64 << 10;
 
 /// A buffered connection. Writes are sent at the next flush.
 pub struct Socket<S = TcpStream>(BufStream<S>)
@@ -41,7 +41,7 @@ impl Socket {
 impl<S: AsyncRead + AsyncWrite> Socket<S> {
     /// Wraps a stream that has `TCP_NODELAY` set.
     pub fn over(stream: S) -> Self {
-        Self(BufStream::with_capacity(READ, WRITE, stream))
+        Self(BufStream::with_capacity(READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, stream))
     }
 }
 

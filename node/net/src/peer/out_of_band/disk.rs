@@ -33,14 +33,14 @@ use crate::peer::link_socket::increment;
 const LABEL: &[u8] = b"Tasuki heartbeats, format 1. One block of 4096 bytes for each server.\n";
 const MAGIC: [u8; 8] = *b"TSKHBEA\x01";
 /// Magic, sum, writes, number, count.
-const HEAD: usize = 8 + 4 + 8 + 4 + 2;
-const ENTRY: usize = 4 + 2;
+const HEADER_LEN: usize = 8 + 4 + 8 + 4 + 2;
+const ENTRY_HEADER_LEN: usize = 4 + 2;
 /// The label, and one block for each possible server.
-const BLOCKS: u32 = 1 + 64;
+const BLOCK_COUNT: u32 = 1 + 64;
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The retry interval for opening the disk.
-const OPEN_AGAIN: Duration = Duration::from_secs(1);
+const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One heartbeat disk. When dropped, its thread exits as soon as pending I/O returns.
 pub(in crate::peer) struct DiskLink {
@@ -97,9 +97,9 @@ impl DiskLinkState {
 enum DiskError {
     #[error("{0}")]
     Open(String),
-    #[error("it is too small: it needs {} bytes", BLOCKS as usize * BLOCK)]
+    #[error("it is too small: it needs {} bytes", BLOCK_COUNT as usize * BLOCK)]
     TooSmall,
-    #[error("it contains other data: the first {} bytes must be zeros", BLOCKS as usize * BLOCK)]
+    #[error("it contains other data: the first {} bytes must be zeros", BLOCK_COUNT as usize * BLOCK)]
     SomethingElse,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -128,7 +128,7 @@ fn run(device: &Path, path: &NetworkName, out_of_band: &OutOfBand, room: &DiskLi
             tracing::warn!(%path, %error, "the heartbeat disk is unavailable; retrying (TSK-1118)");
             logged = true;
         }
-        if !room.pause(OPEN_AGAIN) {
+        if !room.pause(REOPEN_INTERVAL) {
             return;
         }
     }
@@ -137,10 +137,10 @@ fn run(device: &Path, path: &NetworkName, out_of_band: &OutOfBand, room: &DiskLi
 /// Opens a heartbeat disk, or labels an empty one.
 fn open(device: &Path) -> Result<Direct, DiskError> {
     let disk = Direct::open(device).map_err(|error| DiskError::Open(error.to_string()))?;
-    if disk.size()? < u64::from(BLOCKS) * BLOCK as u64 {
+    if disk.size()? < u64::from(BLOCK_COUNT) * BLOCK as u64 {
         return Err(DiskError::TooSmall);
     }
-    let all = disk.read(0, BLOCKS as usize)?;
+    let all = disk.read(0, BLOCK_COUNT as usize)?;
     if all.starts_with(LABEL) {
         return Ok(disk);
     }
@@ -165,14 +165,14 @@ fn exchange(
     let mut writes = 0;
     while room.pause(POLL_INTERVAL) {
         let outgoing = room.outgoing.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(own) = out_of_band.own_number().filter(|number| *number > 0 && *number < BLOCKS)
+        if let Some(own) = out_of_band.own_number().filter(|number| *number > 0 && *number < BLOCK_COUNT)
             && outgoing != written
         {
             writes += 1;
             disk.write(own.into(), &encode(own, writes, &outgoing))?;
             written = outgoing;
         }
-        let highest = out_of_band.highest_number().min(BLOCKS - 1);
+        let highest = out_of_band.highest_number().min(BLOCK_COUNT - 1);
         let blocks = disk.read(1, highest as usize)?;
         for (number, block) in (1..).zip(blocks.chunks_exact(BLOCK)) {
             let Some(own) = out_of_band.own_number().filter(|own| *own != number) else { continue };
@@ -197,7 +197,7 @@ fn encode(number: u32, writes: u64, outgoing: &BTreeMap<u32, Vec<u8>>) -> Vec<u8
     let mut count: u16 = 0;
     for (receiver, datagram) in outgoing {
         let Ok(length) = u16::try_from(datagram.len()) else { continue };
-        if HEAD + entries.len() + ENTRY + datagram.len() > BLOCK {
+        if HEADER_LEN + entries.len() + ENTRY_HEADER_LEN + datagram.len() > BLOCK {
             break;
         }
         entries.extend(receiver.to_be_bytes());
@@ -282,7 +282,7 @@ mod tests {
     fn a_full_block_holds_what_fits() {
         let outgoing: BTreeMap<u32, Vec<u8>> = (1..64).map(|n| (n, vec![9; 200])).collect();
         let block = encode(1, 1, &outgoing);
-        assert_eq!(decode(&block, 1).unwrap().len(), (BLOCK - HEAD) / (ENTRY + 200));
+        assert_eq!(decode(&block, 1).unwrap().len(), (BLOCK - HEADER_LEN) / (ENTRY_HEADER_LEN + 200));
     }
 
     proptest! {

@@ -7,20 +7,20 @@
 //! Integers are big-endian. After garbage, the reader resynchronises on the next start marker. The repeated
 //! length makes it unlikely that garbage passes for a header and stalls the reader.
 
-const BEGIN: [u8; 2] = [0xd5, 0x7a];
-const HEAD: usize = 6;
-const SUM: usize = 4;
+const START_MARKER: [u8; 2] = [0xd5, 0x7a];
+const HEADER_LEN: usize = 6;
+const CHECKSUM_LEN: usize = 4;
 /// The maximum datagram length, which takes 45 ms at 115200 baud.
-pub(super) const LIMIT: usize = 512;
+pub(super) const MAX_DATAGRAM_BYTES: usize = 512;
 
 /// Frames a datagram; `None` if it is empty or too long.
 pub(super) fn frame(datagram: &[u8]) -> Option<Vec<u8>> {
-    if datagram.is_empty() || datagram.len() > LIMIT {
+    if datagram.is_empty() || datagram.len() > MAX_DATAGRAM_BYTES {
         return None;
     }
     let length = u16::try_from(datagram.len()).ok()?;
-    let mut frame = Vec::with_capacity(HEAD + datagram.len() + SUM);
-    frame.extend(BEGIN);
+    let mut frame = Vec::with_capacity(HEADER_LEN + datagram.len() + CHECKSUM_LEN);
+    frame.extend(START_MARKER);
     frame.extend(length.to_be_bytes());
     frame.extend((!length).to_be_bytes());
     frame.extend(datagram);
@@ -65,7 +65,7 @@ impl Frames {
             }
             match parse_start(rest) {
                 FrameStart::Frame(datagram) => {
-                    at += HEAD + datagram.len() + SUM;
+                    at += HEADER_LEN + datagram.len() + CHECKSUM_LEN;
                     whole.push(datagram.to_vec());
                     in_garbage = false;
                 }
@@ -83,18 +83,18 @@ impl Frames {
 }
 
 fn parse_start(bytes: &[u8]) -> FrameStart<'_> {
-    let known = bytes.len().min(BEGIN.len());
-    if bytes.get(..known) != BEGIN.get(..known) {
+    let known = bytes.len().min(START_MARKER.len());
+    if bytes.get(..known) != START_MARKER.get(..known) {
         return FrameStart::Garbage;
     }
     let [_, _, a, b, c, d, rest @ ..] = bytes else { return FrameStart::Part };
     let (length, inverted) = (u16::from_be_bytes([*a, *b]), u16::from_be_bytes([*c, *d]));
     let wanted = usize::from(length);
-    if length != !inverted || wanted == 0 || wanted > LIMIT {
+    if length != !inverted || wanted == 0 || wanted > MAX_DATAGRAM_BYTES {
         return FrameStart::Garbage;
     }
     let Some((datagram, rest)) = rest.split_at_checked(wanted) else { return FrameStart::Part };
-    match rest.first_chunk::<SUM>() {
+    match rest.first_chunk::<CHECKSUM_LEN>() {
         None => FrameStart::Part,
         Some(stored_sum) if u32::from_be_bytes(*stored_sum) == checksum(length, datagram) => {
             FrameStart::Frame(datagram)
@@ -136,8 +136,8 @@ mod tests {
     #[test]
     fn oversized_or_empty_datagrams_are_not_sent() {
         assert!(frame(&[]).is_none());
-        assert!(frame(&[0; LIMIT]).is_some());
-        assert!(frame(&[0; LIMIT + 1]).is_none());
+        assert!(frame(&[0; MAX_DATAGRAM_BYTES]).is_some());
+        assert!(frame(&[0; MAX_DATAGRAM_BYTES + 1]).is_none());
     }
 
     proptest! {
@@ -150,7 +150,7 @@ mod tests {
             prop_assert!(invented.is_empty());
             // These complete the longest frame that the garbage could have started.
             let good = frame(&[7; 100]).unwrap();
-            let rounds = (LIMIT + HEAD + SUM) / good.len() + 2;
+            let rounds = (MAX_DATAGRAM_BYTES + HEADER_LEN + CHECKSUM_LEN) / good.len() + 2;
             let mut out = Vec::new();
             for _ in 0..rounds {
                 out = frames.push_bytes(&good);

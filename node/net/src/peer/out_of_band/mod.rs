@@ -30,7 +30,7 @@ use super::{
 };
 
 /// The minimum interval between log lines about a foreign cluster.
-const COMPLAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State shared by the out-of-band paths.
 pub(super) struct OutOfBand {
@@ -172,9 +172,9 @@ impl OutOfBand {
 
     /// Warns about a second cluster, or a server that kept an old registry.
     fn warn_foreign_cluster(&self, path: &NetworkName) {
-        let mut complained = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
-        if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
-            *complained = Some(Instant::now());
+        let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last_warning = Some(Instant::now());
             tracing::warn!(%path, "a second cluster uses this path; its heartbeats are ignored (TSK-1113)");
         }
     }

@@ -30,9 +30,9 @@ use super::{
 use crate::peer::link_socket::increment;
 
 /// How long to wait before the line is opened again.
-const OPEN_AGAIN: Duration = Duration::from_millis(500);
+const REOPEN_INTERVAL: Duration = Duration::from_millis(500);
 /// The send queue's length. More frames would be stale when sent.
-const WAITING: usize = 2;
+const SEND_QUEUE_LEN: usize = 2;
 
 /// One line. Closed when dropped.
 pub(in crate::peer) struct SerialLink {
@@ -42,7 +42,7 @@ pub(in crate::peer) struct SerialLink {
 
 impl SerialLink {
     pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, out_of_band: Arc<OutOfBand>) -> Self {
-        let (outgoing, frames) = mpsc::channel(WAITING);
+        let (outgoing, frames) = mpsc::channel(SEND_QUEUE_LEN);
         let task = tokio::spawn(run(device, path, out_of_band, frames)).abort_handle();
         Self { outgoing, task }
     }
@@ -83,7 +83,7 @@ async fn run(
         }
         // Drop queued frames, which would be stale.
         while outgoing.try_recv().is_ok() {}
-        tokio::time::sleep(OPEN_AGAIN).await;
+        tokio::time::sleep(REOPEN_INTERVAL).await;
     }
 }
 

@@ -144,7 +144,7 @@ fn nodes_that_keep_ending_early_are_started_less_often() {
     let mut guard = Decider::new(BUDGET, LEASE);
     let started = Event::Started { remembered: None, runs: false, old_node: false };
     assert_eq!(guard.on(started, at(1)), [Action::StartNode]);
-    for _ in 0..STARTS_AT_ONCE {
+    for _ in 0..MAX_IMMEDIATE_RESTARTS {
         assert_eq!(guard.on(Event::NodeEnded, at(10)), [Action::StartNode]);
     }
     assert_eq!(guard.on(Event::NodeEnded, at(10)), []);

@@ -28,7 +28,7 @@ use super::loop_device::{self, LoopDevice};
 use crate::block::VolumeHandle;
 
 /// How long the kernel may take to release an unused device.
-const LETTING_GO: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A loop device over a FUSE file.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl FileDevice {
         }
         let mut stage = self.stage.clone();
         let released = stage.wait_for(|stage| *stage != FileState::Serving);
-        Ok(tokio::time::timeout(LETTING_GO, released).await.is_ok())
+        Ok(tokio::time::timeout(RELEASE_TIMEOUT, released).await.is_ok())
     }
 
     /// Stops serving the file first, so that pending I/O fails.

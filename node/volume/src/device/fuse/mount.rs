@@ -14,7 +14,7 @@ use rustix::{
     },
 };
 
-use super::protocol::LONGEST;
+use super::protocol::MAX_IO_BYTES;
 
 /// Opens `/dev/fuse`, non-blocking.
 pub(crate) fn open_dev_fuse() -> io::Result<OwnedFd> {
@@ -27,7 +27,7 @@ pub(crate) fn open_dev_fuse() -> io::Result<OwnedFd> {
 pub(super) fn mount(kernel: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     let context = fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let descriptor = kernel.as_raw_fd().to_string();
-    let longest = LONGEST.to_string();
+    let longest = MAX_IO_BYTES.to_string();
     let options = [
         ("source", "tasuki"),
         ("fd", descriptor.as_str()),

@@ -2,11 +2,11 @@
 //! `include/uapi/linux/fuse.h`, version 7.31 and what later ones kept.
 
 /// Bytes before every request.
-pub(super) const IN_HEADER: usize = 40;
+pub(super) const IN_HEADER_LEN: usize = 40;
 /// Bytes between that and the data of a write.
-pub(super) const WRITE_HEADER: usize = 40;
+pub(super) const WRITE_HEADER_LEN: usize = 40;
 /// The longest read or write, in bytes.
-pub(super) const LONGEST: usize = 1024 * 1024;
+pub(super) const MAX_IO_BYTES: usize = 1024 * 1024;
 /// Maximum reads and writes in flight.
 const MAX_IN_FLIGHT: u16 = 128;
 
@@ -60,7 +60,7 @@ pub(super) fn parse_request(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
     if word(0)? as usize != bytes.len() {
         return None;
     }
-    let body = IN_HEADER;
+    let body = IN_HEADER_LEN;
     let asked = match word(4)? {
         2 | 36 | 42 => FuseRequest::Nothing,
         3 | 4 => FuseRequest::Attributes,
@@ -68,7 +68,7 @@ pub(super) fn parse_request(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
         15 => FuseRequest::Read { offset: long(body + 8)?, length: word(body + 16)? },
         16 => {
             let length = word(body + 16)?;
-            if bytes.len() != body + WRITE_HEADER + length as usize {
+            if bytes.len() != body + WRITE_HEADER_LEN + length as usize {
                 return None;
             }
             FuseRequest::Write { offset: long(body + 8)?, length }
@@ -105,14 +105,14 @@ pub(super) fn init_reply(offered: u32) -> Vec<u8> {
     const MAX_PAGES: u32 = 1 << 22;
     let flags = offered & (ASYNC_READ | BIG_WRITES | ASYNC_DIRECT_IO | MAX_PAGES);
     let mut out = Vec::with_capacity(64);
-    for word in [7, 31, LONGEST as u32, flags] {
+    for word in [7, 31, MAX_IO_BYTES as u32, flags] {
         out.extend_from_slice(&u32::to_ne_bytes(word));
     }
     out.extend_from_slice(&MAX_IN_FLIGHT.to_ne_bytes());
     out.extend_from_slice(&(MAX_IN_FLIGHT / 4 * 3).to_ne_bytes());
-    out.extend_from_slice(&(LONGEST as u32).to_ne_bytes());
+    out.extend_from_slice(&(MAX_IO_BYTES as u32).to_ne_bytes());
     out.extend_from_slice(&1_u32.to_ne_bytes());
-    out.extend_from_slice(&((LONGEST / 4096) as u16).to_ne_bytes());
+    out.extend_from_slice(&((MAX_IO_BYTES / 4096) as u16).to_ne_bytes());
     out.resize(64, 0);
     out
 }
@@ -169,8 +169,8 @@ mod tests {
     use super::*;
 
     fn request(opcode: u32, body: &[u8]) -> Vec<u8> {
-        let mut bytes = vec![0; IN_HEADER];
-        bytes[0..4].copy_from_slice(&((IN_HEADER + body.len()) as u32).to_ne_bytes());
+        let mut bytes = vec![0; IN_HEADER_LEN];
+        bytes[0..4].copy_from_slice(&((IN_HEADER_LEN + body.len()) as u32).to_ne_bytes());
         bytes[4..8].copy_from_slice(&opcode.to_ne_bytes());
         bytes[8..16].copy_from_slice(&77_u64.to_ne_bytes());
         bytes.extend_from_slice(body);
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_write_names_its_place_and_carries_its_data() {
-        let mut body = vec![0; WRITE_HEADER];
+        let mut body = vec![0; WRITE_HEADER_LEN];
         body[8..16].copy_from_slice(&8192_u64.to_ne_bytes());
         body[16..20].copy_from_slice(&3_u32.to_ne_bytes());
         body.extend_from_slice(b"abc");

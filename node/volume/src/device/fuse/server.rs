@@ -16,7 +16,7 @@ use bytes::Bytes;
 use rustix::{buffer::spare_capacity, io::Errno};
 use tokio::{io::unix::AsyncFd, sync::watch, task::JoinSet};
 
-use super::protocol::{self, FuseRequest, IN_HEADER, LONGEST, WRITE_HEADER};
+use super::protocol::{self, FuseRequest, IN_HEADER_LEN, MAX_IO_BYTES, WRITE_HEADER_LEN};
 use crate::{
     block::{BlockError, Size, VolumeHandle},
     device::{flusher, polled},
@@ -24,15 +24,15 @@ use crate::{
 };
 
 /// Room for the longest request, with its data page-aligned.
-const BUFFER: usize = LONGEST + 4 * PAGE;
+const BUFFER_BYTES: usize = MAX_IO_BYTES + 4 * PAGE_BYTES;
 /// Direct I/O works best with page-aligned data.
-const PAGE: usize = 4096;
+const PAGE_BYTES: usize = 4096;
 /// Writes up to this size are copied. Longer ones keep their receive buffer.
-const SHORT: usize = 32 * 1024;
+const MAX_COPIED_WRITE_BYTES: usize = 32 * 1024;
 /// Maximum buffers in the pool.
-const KEPT: usize = 16;
+const MAX_POOLED_BUFFERS: usize = 16;
 /// Requests after which the task yields.
-const TURN: usize = 32;
+const REQUESTS_PER_YIELD: usize = 32;
 
 /// The state of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ async fn serve_requests(
             Ok(ready) => ready,
             Err(error) => return error.to_string(),
         };
-        for _ in 0..TURN {
+        for _ in 0..REQUESTS_PER_YIELD {
             let start = align_buffer(&mut buffer);
             match rustix::io::read(kernel.get_ref(), spare_capacity(&mut buffer)) {
                 Ok(_) => {}
@@ -120,8 +120,8 @@ async fn serve_requests(
 /// Clears and pads the buffer, so that a write's data will be page-aligned. Returns the offset of the
 /// request.
 fn align_buffer(buffer: &mut Vec<u8>) -> usize {
-    let head = IN_HEADER + WRITE_HEADER;
-    let start = (PAGE - (buffer.as_ptr() as usize + head) % PAGE) % PAGE;
+    let head = IN_HEADER_LEN + WRITE_HEADER_LEN;
+    let start = (PAGE_BYTES - (buffer.as_ptr() as usize + head) % PAGE_BYTES) % PAGE_BYTES;
     buffer.clear();
     buffer.resize(start, 0);
     start
@@ -142,8 +142,8 @@ fn translate(
             (inside(offset, u64::from(length)) && length > 0).then_some(BlockOp::Read { offset, length })
         }
         FuseRequest::Write { offset, length } if inside(offset, u64::from(length)) && length > 0 => {
-            let at = start + IN_HEADER + WRITE_HEADER;
-            let data = if length as usize <= SHORT {
+            let at = start + IN_HEADER_LEN + WRITE_HEADER_LEN;
+            let data = if length as usize <= MAX_COPIED_WRITE_BYTES {
                 Bytes::copy_from_slice(&buffer[at..])
             } else {
                 let full = std::mem::replace(buffer, buffers.take());
@@ -246,12 +246,12 @@ struct Buffers(Mutex<Vec<Vec<u8>>>);
 impl Buffers {
     fn take(&self) -> Vec<u8> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        kept.unwrap_or_else(|| Vec::with_capacity(BUFFER))
+        kept.unwrap_or_else(|| Vec::with_capacity(BUFFER_BYTES))
     }
 
     fn give_back(&self, buffer: Vec<u8>) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() < KEPT {
+        if kept.len() < MAX_POOLED_BUFFERS {
             kept.push(buffer);
         }
     }

@@ -28,11 +28,11 @@ use crate::{
 
 /// Seconds that requests wait for the next process. No longer than a restart needs: when the server
 /// self-fences, a process that waits here cannot be killed until this expires.
-const WAIT_FOR_NEXT: u64 = 30;
+const RECONNECT_TIMEOUT_SECS: u64 = 30;
 
 /// Milliseconds after which a request to a dead process is resent (the kernel's default is 30 s). A request
 /// that is only slow keeps waiting, and the kernel logs that.
-const ASK_AGAIN: &str = "5000";
+const IO_TIMEOUT_MS: &str = "5000";
 
 /// A device of the kernel's NBD client.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl NbdDevice {
             let index = connect(&name, &kernels, size, block)?;
             let node = PathBuf::from(format!("/dev/nbd{index}"));
             record(&node)?;
-            if let Err(error) = fs::write(format!("/sys/block/nbd{index}/queue/io_timeout"), ASK_AGAIN) {
+            if let Err(error) = fs::write(format!("/sys/block/nbd{index}/queue/io_timeout"), IO_TIMEOUT_MS) {
                 tracing::debug!(%error, "cannot shorten the NBD timeout; requests will be resent later after a crash");
             }
             Ok::<_, io::Error>((index, node))
@@ -160,7 +160,7 @@ fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<
         NbdAttribute::Size(size),
         NbdAttribute::Block(block),
         NbdAttribute::ServerFlags(u64::from(transmission::OURS)),
-        NbdAttribute::WaitForConnection(WAIT_FOR_NEXT),
+        NbdAttribute::WaitForConnection(RECONNECT_TIMEOUT_SECS),
         NbdAttribute::Identifier(name),
         socket,
     ];

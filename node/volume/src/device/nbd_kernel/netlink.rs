@@ -9,7 +9,7 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv, sendto, socket,
 };
 
-const CONTROL: u16 = 0x10;
+const GENL_ID_CTRL: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
 const FAMILY_ID: u16 = 1;
 const FAMILY_NAME: u16 = 2;
@@ -54,10 +54,10 @@ impl Netlink {
     pub(super) fn open() -> io::Result<Self> {
         let protocol = SockProtocol::NetlinkGeneric;
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
-        let mut netlink = Self { socket, family: CONTROL };
+        let mut netlink = Self { socket, family: GENL_ID_CTRL };
         let mut body = vec![GET_FAMILY, 1, 0, 0];
         push_attribute(&mut body, FAMILY_NAME, b"nbd\0");
-        let answer = netlink.request(CONTROL, &body)?;
+        let answer = netlink.request(GENL_ID_CTRL, &body)?;
         let number = find_attribute(&answer, FAMILY_ID).and_then(|value| value.try_into().ok());
         netlink.family = u16::from_ne_bytes(
             number.ok_or_else(|| io::Error::other("the NBD driver has no netlink family ID"))?,
@@ -104,8 +104,8 @@ impl Netlink {
         let mut answer = Vec::new();
         let mut buffer = vec![0; 16 * 1024];
         loop {
-            let got = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
-            for (kind, body) in messages(&buffer[..got]) {
+            let received = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
+            for (kind, body) in messages(&buffer[..received]) {
                 if kind == MESSAGE_ERROR {
                     let number =
                         body.get(..4).and_then(|number| number.try_into().ok()).map(i32::from_ne_bytes);

@@ -1,18 +1,18 @@
 //! The ublk ABI, in native byte order. Source: the kernel's `include/uapi/linux/ublk_cmd.h`.
 
 /// Bytes of a descriptor.
-pub(super) const DESCRIPTOR: usize = 24;
+pub(super) const DESCRIPTOR_LEN: usize = 24;
 /// Queue depth.
-pub(super) const DEPTH: u16 = 128;
+pub(super) const QUEUE_DEPTH: u16 = 128;
 /// The longest request, in bytes.
-pub(super) const LONGEST: u32 = 1024 * 1024;
+pub(super) const MAX_IO_BYTES: u32 = 1024 * 1024;
 /// Where the data of requests begin in the character device.
-const BUFFERS: u64 = 0x8000_0000;
+const BUFFERS_OFFSET: u64 = 0x8000_0000;
 /// Bits of the offset within one request's data.
 const BUFFER_BITS: u32 = 25;
 
-const READS: u32 = 2 << 30;
-const WRITES: u32 = 1 << 30;
+const IOC_READ: u32 = 2 << 30;
+const IOC_WRITE: u32 = 1 << 30;
 
 const fn encoded(direction: u32, length: u32, number: u32) -> u32 {
     direction | length << 16 | (b'u' as u32) << 8 | number
@@ -20,29 +20,29 @@ const fn encoded(direction: u32, length: u32, number: u32) -> u32 {
 
 /// Commands to `/dev/ublk-control`.
 pub(super) mod control {
-    use super::{READS, WRITES, encoded};
+    use super::{IOC_READ, IOC_WRITE, encoded};
 
-    const LENGTH: u32 = 32;
-    pub(crate) const GET_DEVICE_INFO: u32 = encoded(READS, LENGTH, 0x02);
-    pub(crate) const ADD_DEVICE: u32 = encoded(READS | WRITES, LENGTH, 0x04);
-    pub(crate) const DELETE_DEVICE: u32 = encoded(READS | WRITES, LENGTH, 0x05);
-    pub(crate) const START_DEVICE: u32 = encoded(READS | WRITES, LENGTH, 0x06);
-    pub(crate) const STOP_DEVICE: u32 = encoded(READS | WRITES, LENGTH, 0x07);
-    pub(crate) const SET_PARAMETERS: u32 = encoded(READS | WRITES, LENGTH, 0x08);
-    pub(crate) const START_RECOVERY: u32 = encoded(READS | WRITES, LENGTH, 0x10);
-    pub(crate) const END_RECOVERY: u32 = encoded(READS | WRITES, LENGTH, 0x11);
+    const COMMAND_LEN: u32 = 32;
+    pub(crate) const GET_DEVICE_INFO: u32 = encoded(IOC_READ, COMMAND_LEN, 0x02);
+    pub(crate) const ADD_DEVICE: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x04);
+    pub(crate) const DELETE_DEVICE: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x05);
+    pub(crate) const START_DEVICE: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x06);
+    pub(crate) const STOP_DEVICE: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x07);
+    pub(crate) const SET_PARAMETERS: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x08);
+    pub(crate) const START_RECOVERY: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x10);
+    pub(crate) const END_RECOVERY: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x11);
     /// Returns at once; the driver deletes after the last close.
-    pub(crate) const DELETE_DEVICE_LATER: u32 = encoded(READS, LENGTH, 0x14);
-    pub(crate) const UPDATE_SIZE: u32 = encoded(READS | WRITES, LENGTH, 0x15);
+    pub(crate) const DELETE_DEVICE_LATER: u32 = encoded(IOC_READ, COMMAND_LEN, 0x14);
+    pub(crate) const UPDATE_SIZE: u32 = encoded(IOC_READ | IOC_WRITE, COMMAND_LEN, 0x15);
 }
 
 /// Fetches a request.
-pub(super) const FETCH: u32 = encoded(READS | WRITES, 16, 0x20);
+pub(super) const FETCH: u32 = encoded(IOC_READ | IOC_WRITE, 16, 0x20);
 /// Completes a request and fetches the next.
-pub(super) const COMMIT_AND_FETCH: u32 = encoded(READS | WRITES, 16, 0x21);
+pub(super) const COMMIT_AND_FETCH: u32 = encoded(IOC_READ | IOC_WRITE, 16, 0x21);
 
 /// User recovery, reissue of requests in flight, ioctl-encoded commands, and user copy.
-const FLAGS: u64 = 8 | 16 | 64 | 128;
+const FEATURE_FLAGS: u64 = 8 | 16 | 64 | 128;
 
 /// `struct ublksrv_ctrl_cmd`.
 #[derive(Clone, Copy, Default)]
@@ -83,29 +83,29 @@ pub(super) struct Info {
 }
 
 /// Bytes of `struct ublksrv_ctrl_dev_info`.
-pub(super) const INFO: usize = 64;
+pub(super) const INFO_LEN: usize = 64;
 
 impl Info {
     /// The request for a new device with any free id.
-    pub(super) fn new_device_request(mark: u64) -> [u8; INFO] {
-        let mut bytes = [0; INFO];
+    pub(super) fn new_device_request(mark: u64) -> [u8; INFO_LEN] {
+        let mut bytes = [0; INFO_LEN];
         bytes[0..2].copy_from_slice(&1_u16.to_ne_bytes());
-        bytes[2..4].copy_from_slice(&DEPTH.to_ne_bytes());
-        bytes[8..12].copy_from_slice(&LONGEST.to_ne_bytes());
+        bytes[2..4].copy_from_slice(&QUEUE_DEPTH.to_ne_bytes());
+        bytes[8..12].copy_from_slice(&MAX_IO_BYTES.to_ne_bytes());
         bytes[12..16].copy_from_slice(&u32::MAX.to_ne_bytes());
-        bytes[24..32].copy_from_slice(&FLAGS.to_ne_bytes());
+        bytes[24..32].copy_from_slice(&FEATURE_FLAGS.to_ne_bytes());
         bytes[32..40].copy_from_slice(&mark.to_ne_bytes());
         bytes
     }
 
-    pub(super) fn read(bytes: &[u8; INFO]) -> Self {
+    pub(super) fn read(bytes: &[u8; INFO_LEN]) -> Self {
         let (mut flags, mut mark) = ([0; 8], [0; 8]);
         flags.copy_from_slice(&bytes[24..32]);
         mark.copy_from_slice(&bytes[32..40]);
         Self {
             device: u32::from_ne_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]),
             quiesced: u16::from_ne_bytes([bytes[4], bytes[5]]) == 2,
-            supports_flags: u64::from_ne_bytes(flags) & FLAGS == FLAGS,
+            supports_flags: u64::from_ne_bytes(flags) & FEATURE_FLAGS == FEATURE_FLAGS,
             mark: u64::from_ne_bytes(mark),
         }
     }
@@ -113,16 +113,16 @@ impl Info {
 
 /// `struct ublk_params`: a disk with a volatile cache, FUA, discards and write-zeroes.
 pub(super) fn parameters(size: u64, block: u32) -> Vec<u8> {
-    const BASIC: u32 = 1;
-    const DISCARD: u32 = 2;
-    const CACHE: u32 = 4;
-    const FUA: u32 = 8;
+    const PARAM_TYPE_BASIC: u32 = 1;
+    const PARAM_TYPE_DISCARD: u32 = 2;
+    const ATTR_VOLATILE_CACHE: u32 = 4;
+    const ATTR_FUA: u32 = 8;
     let mut bytes = Vec::with_capacity(60);
-    for word in [60, BASIC | DISCARD, CACHE | FUA] {
+    for word in [60, PARAM_TYPE_BASIC | PARAM_TYPE_DISCARD, ATTR_VOLATILE_CACHE | ATTR_FUA] {
         bytes.extend_from_slice(&u32::to_ne_bytes(word));
     }
     bytes.extend_from_slice(&[block.trailing_zeros() as u8, 12, 12, 12]);
-    for word in [LONGEST >> 9, 0] {
+    for word in [MAX_IO_BYTES >> 9, 0] {
         bytes.extend_from_slice(&u32::to_ne_bytes(word));
     }
     for long in [size >> 9, 0] {
@@ -152,7 +152,7 @@ impl IoDescriptor {
     pub(super) const DISCARD: u8 = 3;
     pub(super) const WRITE_ZEROES: u8 = 5;
 
-    pub(super) fn read(bytes: &[u8; DESCRIPTOR]) -> Self {
+    pub(super) fn read(bytes: &[u8; DESCRIPTOR_LEN]) -> Self {
         let word = |at: usize| u32::from_ne_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let mut sector = [0; 8];
         sector.copy_from_slice(&bytes[8..16]);
@@ -176,7 +176,7 @@ pub(super) fn command(tag: u16, result: i32) -> [u8; 16] {
 
 /// Where the data of a request are in the character device.
 pub(super) fn data_at(tag: u16) -> u64 {
-    BUFFERS + (u64::from(tag) << BUFFER_BITS)
+    BUFFERS_OFFSET + (u64::from(tag) << BUFFER_BITS)
 }
 
 #[cfg(test)]
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_request_reports_its_kind() {
-        let mut bytes = [0; DESCRIPTOR];
+        let mut bytes = [0; DESCRIPTOR_LEN];
         bytes[0..4].copy_from_slice(&(1_u32 | 1 << 13).to_ne_bytes());
         bytes[4..8].copy_from_slice(&8_u32.to_ne_bytes());
         bytes[8..16].copy_from_slice(&16_u64.to_ne_bytes());

@@ -22,12 +22,12 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::abi::{Control, INFO, Info, control, parameters};
+use self::abi::{Control, INFO_LEN, Info, control, parameters};
 use super::isolated::run_isolated;
 use crate::block::VolumeHandle;
 
 /// How long the kernel may take to notice that a server is gone, and to show or hide a node.
-const NOTICING: Duration = Duration::from_secs(15);
+const KERNEL_SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Retry interval during that time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -224,7 +224,7 @@ fn recover(number: u32, mark: u64) -> io::Result<bool> {
 }
 
 fn info(number: u32) -> io::Result<Option<Info>> {
-    let mut bytes = [0; INFO];
+    let mut bytes = [0; INFO_LEN];
     match send_control(control::GET_DEVICE_INFO, Control::for_device(number), &mut bytes) {
         Ok(()) => Ok(Some(Info::read(&bytes))),
         Err(error) if error.raw_os_error() == Some(nix::libc::ENODEV) => Ok(None),
@@ -290,7 +290,7 @@ fn mark_of(volume: &str) -> u64 {
 }
 
 fn retry_transient<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let end = Instant::now() + NOTICING;
+    let end = Instant::now() + KERNEL_SETTLE_TIMEOUT;
     loop {
         match attempt() {
             Err(error) if Instant::now() < end && is_transient(&error) => thread::sleep(RETRY_INTERVAL),

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    abi::{COMMIT_AND_FETCH, DEPTH, FETCH, IoDescriptor, command, data_at},
+    abi::{COMMIT_AND_FETCH, FETCH, IoDescriptor, QUEUE_DEPTH, command, data_at},
     ring::{Descriptors, Ring},
 };
 use crate::{
@@ -41,22 +41,22 @@ async fn serve_requests(
     handle: VolumeHandle,
     ready: &watch::Sender<bool>,
 ) -> io::Result<()> {
-    let mut ring = Ring::new(u32::from(DEPTH) * 2)?;
+    let mut ring = Ring::new(u32::from(QUEUE_DEPTH) * 2)?;
     let ring_fd = polled::register(ring.poll_fd()?)?;
-    let descriptors = Descriptors::map(&device, DEPTH)?;
-    for tag in 0..DEPTH {
+    let descriptors = Descriptors::map(&device, QUEUE_DEPTH)?;
+    for tag in 0..QUEUE_DEPTH {
         ring.push(&device, FETCH, command(tag, 0), u64::from(tag))?;
     }
     ring.submit()?;
     ready.send_replace(true);
     let (done, mut answers) = mpsc::unbounded_channel::<(u16, i32)>();
     let mut tasks = JoinSet::new();
-    let mut fetching = usize::from(DEPTH);
+    let mut fetching = usize::from(QUEUE_DEPTH);
     let mut waiting = Vec::new();
     while fetching > 0 || !tasks.is_empty() {
         tokio::select! {
             there = ring_fd.ready(polled::READABLE_OR_ERROR) => there?.clear_ready(),
-            _ = answers.recv_many(&mut waiting, usize::from(DEPTH)) => {
+            _ = answers.recv_many(&mut waiting, usize::from(QUEUE_DEPTH)) => {
                 for (tag, result) in waiting.drain(..) {
                     ring.push(&device, COMMIT_AND_FETCH, command(tag, result), u64::from(tag))?;
                     fetching += 1;

@@ -15,7 +15,7 @@ use std::{
 use io_uring::{IoUring, cqueue, opcode::UringCmd80, squeue::Entry128, types::Fd};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
-use super::abi::{Control, DESCRIPTOR, IoDescriptor};
+use super::abi::{Control, DESCRIPTOR_LEN, IoDescriptor};
 
 /// A ring for commands of 80 bytes.
 pub(super) struct Ring(IoUring<Entry128, cqueue::Entry>);
@@ -100,7 +100,7 @@ unsafe impl Send for Descriptors {}
 
 impl Descriptors {
     pub(super) fn map(file: &File, tags: u16) -> io::Result<Self> {
-        let length = (usize::from(tags) * DESCRIPTOR).next_multiple_of(4096);
+        let length = (usize::from(tags) * DESCRIPTOR_LEN).next_multiple_of(4096);
         // SAFETY: a new mapping at an address that the kernel chooses, so nothing else refers to it.
         let at = unsafe {
             mmap(
@@ -120,14 +120,14 @@ impl Descriptors {
         if tag >= self.tags {
             return None;
         }
-        let mut bytes = [0_u8; DESCRIPTOR];
+        let mut bytes = [0_u8; DESCRIPTOR_LEN];
         // SAFETY: the descriptor lies inside the mapping; the kernel does not write it between announcing the
         // request and our reply.
         unsafe {
             ptr::copy_nonoverlapping(
-                self.base.add(usize::from(tag) * DESCRIPTOR),
+                self.base.add(usize::from(tag) * DESCRIPTOR_LEN),
                 bytes.as_mut_ptr(),
-                DESCRIPTOR,
+                DESCRIPTOR_LEN,
             )
         };
         Some(IoDescriptor::read(&bytes))

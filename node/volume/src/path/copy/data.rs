@@ -6,11 +6,11 @@ use bytes::Bytes;
 use tasuki_storage::volume::Area;
 use tokio::task::spawn_blocking;
 
-use super::{DiskError, ReplicaStore, flush::SOON};
+use super::{DiskError, ReplicaStore, flush::EAGER_WRITEBACK_THRESHOLD};
 
 /// Writes up to this size go to the page cache on the calling thread, which is faster than a handover to
 /// another.
-const INLINE: usize = 128 * 1024;
+const MAX_INLINE_WRITE_BYTES: usize = 128 * 1024;
 
 /// A modification of a byte range.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl ReplicaStore {
     /// Whether a change is made on the calling thread.
     #[must_use]
     pub fn is_inline(change: &Change) -> bool {
-        matches!(change, Change::Bytes(bytes) if bytes.len() <= INLINE)
+        matches!(change, Change::Bytes(bytes) if bytes.len() <= MAX_INLINE_WRITE_BYTES)
     }
 
     /// Makes a change, blocking. It is durable after the next flush.
@@ -51,7 +51,7 @@ impl ReplicaStore {
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
         change_area(&*self.data, offset, change)?;
         let writes = self.writes_since_flush.fetch_add(1, Ordering::Relaxed);
-        if writes < SOON && self.flusher().average_writes < SOON {
+        if writes < EAGER_WRITEBACK_THRESHOLD && self.flusher().average_writes < EAGER_WRITEBACK_THRESHOLD {
             self.data.start_writing(offset, change.length());
         }
         Ok(())
@@ -72,7 +72,7 @@ impl ReplicaStore {
     /// If the disk fails.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
         let mut bytes = vec![0; length as usize];
-        if bytes.len() <= INLINE && self.data.read_at_nowait(&mut bytes, offset)? {
+        if bytes.len() <= MAX_INLINE_WRITE_BYTES && self.data.read_at_nowait(&mut bytes, offset)? {
             return Ok(bytes.into());
         }
         let data = self.data.clone();

@@ -14,9 +14,9 @@ use super::{DiskError, ReplicaStore};
 /// If flushes take less than this, an otherwise idle thread may flush inline, since a handover would cost as
 /// much. One slow flush outweighs many quick ones, because a disk that hangs inline blocks the volume's
 /// thread (R34).
-const QUICK: Duration = Duration::from_micros(1000);
+const INLINE_FLUSH_THRESHOLD: Duration = Duration::from_micros(1000);
 /// If flushes typically come after fewer writes than this, writeback starts with each write.
-pub(super) const SOON: u64 = 64;
+pub(super) const EAGER_WRITEBACK_THRESHOLD: u64 = 64;
 
 #[derive(Debug)]
 pub(super) struct Flusher {
@@ -35,7 +35,7 @@ pub(super) struct Flusher {
 impl Default for Flusher {
     fn default() -> Self {
         // A disk counts as slow until it has proved quick.
-        let took = QUICK * 64;
+        let took = INLINE_FLUSH_THRESHOLD * 64;
         Self {
             requested: 0,
             completed: 0,
@@ -43,7 +43,7 @@ impl Default for Flusher {
             covers: 0,
             failed: None,
             peak_duration: took,
-            average_writes: SOON * 16,
+            average_writes: EAGER_WRITEBACK_THRESHOLD * 16,
         }
     }
 }
@@ -70,7 +70,7 @@ impl ReplicaStore {
     #[must_use]
     pub fn is_quick(&self) -> bool {
         let flusher = self.flusher();
-        flusher.peak_duration < QUICK && !flusher.running
+        flusher.peak_duration < INLINE_FLUSH_THRESHOLD && !flusher.running
     }
 
     /// Waits for a running flush, if it covers all writes up to `number`.
@@ -108,7 +108,7 @@ impl ReplicaStore {
                 if flusher.completed >= ticket {
                     return Ok(());
                 }
-                let quick = flusher.peak_duration < QUICK;
+                let quick = flusher.peak_duration < INLINE_FLUSH_THRESHOLD;
                 (!std::mem::replace(&mut flusher.running, true)).then_some((flusher.requested, quick))
             };
             let Some((covers, quick)) = run else {

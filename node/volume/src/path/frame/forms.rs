@@ -18,7 +18,7 @@ use super::*;
 
 /// Every frame of version 1: its name and its bytes. Never change a line, since released versions read it. A
 /// new frame gets a line here, and its version in [`Body::since`].
-const FORMS: &str = "\
+const GOLDEN_FRAMES: &str = "\
 Hello 00046c696e650464617461046b696b690480804080200102046c616c610101
 Write 01802001
 Trim 028020800800
@@ -114,7 +114,7 @@ fn every_frame_has_the_bytes_that_programs_in_use_read() {
         assert_eq!(postcard::from_bytes::<Body>(&bytes).unwrap(), body);
         assert!(body.since() <= WireVersions::OURS.newest);
     }
-    assert_eq!(forms, FORMS, "a frame in use has changed:\n{forms}");
+    assert_eq!(forms, GOLDEN_FRAMES, "a frame in use has changed:\n{forms}");
 }
 
 /// The messages of the first protocol version.

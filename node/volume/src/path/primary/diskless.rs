@@ -12,7 +12,7 @@ use super::{Engine, IoRoute};
 use crate::path::{copy::DiskError, frame::Body};
 
 /// Spans in one frame.
-const SPANS: usize = 8192;
+const MAX_SPANS_PER_FRAME: usize = 8192;
 
 impl Engine {
     /// Routes reads and writes through this peer. First records there the extents that the local disk may
@@ -27,7 +27,7 @@ impl Engine {
         let gone = || "its stream has ended".to_owned();
         let session = self.session(slot).filter(|session| session.is_used()).ok_or_else(gone)?;
         loop {
-            let part = spans.split_off(spans.len().saturating_sub(SPANS));
+            let part = spans.split_off(spans.len().saturating_sub(MAX_SPANS_PER_FRAME));
             session.ask(Body::Record(part), Bytes::new()).await.ok_or_else(gone)?;
             if spans.is_empty() {
                 break;

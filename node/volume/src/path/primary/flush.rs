@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The tasks on this thread that a frame passes on its way to the kernel: the session's and the transport's.
-const HANDS: usize = 4;
+const SEND_PATH_TASKS: usize = 4;
 
 impl Engine {
     /// Flushes both legs. Waits for an unreachable required peer until that is marked outdated.
@@ -113,7 +113,7 @@ impl Engine {
 
 /// Yields, so that this thread's pending output is sent first.
 async fn yield_to_senders() {
-    for _ in 0..HANDS {
+    for _ in 0..SEND_PATH_TASKS {
         yield_now().await;
     }
 }

@@ -2,7 +2,7 @@
 
 /// Consecutive write-flush pairs after which the next flush is predicted. That wastes at most one flush per
 /// run.
-const ROW: u32 = 8;
+const MIN_STREAK: u32 = 8;
 
 /// The client's recent pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,19 +20,19 @@ impl FlushPredictor {
     pub fn wrote(self) -> (Self, bool) {
         let writes = self.writes.saturating_add(1);
         let row = if writes == 1 { self.streak } else { 0 };
-        (Self { writes, streak: row }, row >= ROW)
+        (Self { writes, streak: row }, row >= MIN_STREAK)
     }
 
     /// Whether a flush was predicted after the last write, and nothing has come since.
     #[must_use]
     pub fn waits(self) -> bool {
-        self.writes == 1 && self.streak >= ROW
+        self.writes == 1 && self.streak >= MIN_STREAK
     }
 
     /// Records a flush.
     #[must_use]
     pub fn flushed(self) -> Self {
-        let row = if self.writes == 1 { self.streak.saturating_add(1).min(ROW) } else { 0 };
+        let row = if self.writes == 1 { self.streak.saturating_add(1).min(MIN_STREAK) } else { 0 };
         Self { writes: 0, streak: row }
     }
 }

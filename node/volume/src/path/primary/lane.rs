@@ -18,7 +18,7 @@ use crate::path::{
 };
 
 /// Bytes per batch.
-const BATCH: usize = 256 * 1024;
+const BATCH_BYTES: usize = 256 * 1024;
 
 /// The recipient of a frame's reply.
 pub enum Waiter {
@@ -83,10 +83,10 @@ pub struct Lane {
 }
 
 impl Lane {
-    pub fn new(epoch: Epoch, speech: FrameEncoding) -> Self {
+    pub fn new(epoch: Epoch, encoding: FrameEncoding) -> Self {
         Self {
             epoch,
-            encoding: speech,
+            encoding,
             queue: RefCell::default(),
             wake: Notify::new(),
             awaiting_done: RefCell::default(),
@@ -147,7 +147,7 @@ impl Lane {
         let mut number = 1; // frame 1 was the handshake
         loop {
             let mut bytes = 0;
-            while bytes < BATCH
+            while bytes < BATCH_BYTES
                 && let Some(item) = self.next(bytes == 0)
             {
                 number += 1;

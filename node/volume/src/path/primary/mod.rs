@@ -48,7 +48,7 @@ use super::{
 use crate::block::BlockError;
 
 /// Bytes of requests that one permit stands for.
-const PERMIT: usize = 4096;
+const BYTES_PER_PERMIT: usize = 4096;
 
 /// Where reads and writes go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Engine {
             let journal = copy.journal();
             (journal.geometry, journal.legs.iter().map(|leg| Peer::new(leg.server.clone())).collect())
         };
-        let permits = (shared.options.in_flight / PERMIT).max(FRAME_PERMITS as usize);
+        let permits = (shared.options.in_flight / BYTES_PER_PERMIT).max(FRAME_PERMITS as usize);
         let engine = Rc::new(Self {
             copy,
             dialer,

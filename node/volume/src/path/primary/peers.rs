@@ -270,8 +270,8 @@ impl Engine {
             let mut peers = self.peers.borrow_mut();
             let Some(peer) = peers.get_mut(slot) else { return };
             peer.session_count += 1;
-            let speech = FrameEncoding { wire: welcome.wire, compression: self.shared.options.compression };
-            let session = Session::new(peer.session_count, slot, epoch, speech);
+            let encoding = FrameEncoding { wire: welcome.wire, compression: self.shared.options.compression };
+            let session = Session::new(peer.session_count, slot, epoch, encoding);
             peer.session = Some(session.clone());
             session
         };

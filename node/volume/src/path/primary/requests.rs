@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    Engine, FRAME_PERMITS, IoRoute, PERMIT,
+    BYTES_PER_PERMIT, Engine, FRAME_PERMITS, IoRoute,
     flight::{Flight, OwnLeg, PeerLeg},
 };
 use crate::path::work::work;
@@ -31,7 +31,7 @@ enum Barrier {
 }
 
 /// Trims and zeroings are split into pieces of this size. Each locks its range and its activity log regions.
-const PIECE: u64 = 64 * 1024 * 1024;
+const MAX_TRIM_BYTES: u64 = 64 * 1024 * 1024;
 
 impl Engine {
     /// Serves requests until all senders are dropped. Applies backpressure while too many bytes are in
@@ -41,11 +41,11 @@ impl Engine {
             let bytes = match &request {
                 Request::Read { length, .. } => *length as usize,
                 Request::Write { data, .. } => data.len(),
-                Request::Flush { .. } | Request::Trim { .. } | Request::Zero { .. } => PERMIT,
+                Request::Flush { .. } | Request::Trim { .. } | Request::Zero { .. } => BYTES_PER_PERMIT,
             };
             // A request that exceeds all permits takes them all, and runs alone.
-            let permits = u32::try_from(bytes.div_ceil(PERMIT)).unwrap_or(u32::MAX).max(1);
-            let all = (self.shared.options.in_flight / PERMIT).max(FRAME_PERMITS as usize);
+            let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).max(1);
+            let all = (self.shared.options.in_flight / BYTES_PER_PERMIT).max(FRAME_PERMITS as usize);
             let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
             let Ok(permit) = self.permits.clone().acquire_many_owned(permits).await else { return };
             self.requests_in_flight.set(self.requests_in_flight.get() + 1);
@@ -105,8 +105,8 @@ impl Engine {
 
     /// Records a write without FUA, and predicts whether a flush will follow.
     fn predict_barrier(&self) -> Barrier {
-        let (habit, follows) = self.flush_predictor.get().wrote();
-        self.flush_predictor.set(habit);
+        let (predictor, follows) = self.flush_predictor.get().wrote();
+        self.flush_predictor.set(predictor);
         if follows { Barrier::Foreseen } else { Barrier::None }
     }
 
@@ -205,7 +205,7 @@ impl Engine {
         }
         let mut done = 0;
         while done < length {
-            let part = (length - done).min(PIECE);
+            let part = (length - done).min(MAX_TRIM_BYTES);
             self.change(offset + done, change(part), Barrier::None).await?;
             done += part;
         }

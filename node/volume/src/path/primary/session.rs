@@ -49,13 +49,13 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(id: u64, slot: usize, epoch: Epoch, speech: FrameEncoding) -> Rc<Self> {
+    pub fn new(id: u64, slot: usize, epoch: Epoch, encoding: FrameEncoding) -> Rc<Self> {
         Rc::new(Self {
             id,
             slot,
             epoch,
-            encoding: speech,
-            lane: Lane::new(epoch, speech),
+            encoding,
+            lane: Lane::new(epoch, encoding),
             resync_lane: RefCell::default(),
             resync_request: RefCell::default(),
             resync_requested: Notify::new(),
@@ -88,8 +88,8 @@ impl Session {
     pub fn rest(&self) {
         self.in_use.set(false);
         self.lane.release();
-        if let Some(beside) = self.resync_lane() {
-            beside.release();
+        if let Some(resync_lane) = self.resync_lane() {
+            resync_lane.release();
         }
     }
 
@@ -97,8 +97,8 @@ impl Session {
     pub fn end(&self) {
         self.ended.set(true);
         self.lane.end();
-        if let Some(beside) = self.resync_lane.take() {
-            beside.end();
+        if let Some(resync_lane) = self.resync_lane.take() {
+            resync_lane.end();
         }
         self.resync_request.take();
     }
@@ -177,7 +177,7 @@ impl Session {
         let (done, wait) = oneshot::channel();
         let item = Item { body, data, waiter: Waiter::Block(done, held) };
         match self.resync_lane() {
-            Some(beside) => beside.put(item),
+            Some(resync_lane) => resync_lane.put(item),
             None => self.lane.put_later(item),
         }
         wait.await.ok()
@@ -186,8 +186,8 @@ impl Session {
     /// Drops the queued blocks of a resync that was stopped.
     pub fn forget_blocks(&self) {
         self.lane.forget_later();
-        if let Some(beside) = self.resync_lane() {
-            beside.forget();
+        if let Some(resync_lane) = self.resync_lane() {
+            resync_lane.forget();
         }
     }
 
@@ -211,10 +211,10 @@ impl Session {
     /// The same on the resync stream, where it does not delay writes.
     pub async fn ask_beside(&self, body: Body, data: Bytes) -> Option<PeerAnswer> {
         match self.resync_lane().filter(|_| !self.ended.get()) {
-            Some(beside) => {
+            Some(resync_lane) => {
                 let (part, parts) = mpsc::unbounded_channel();
-                beside.put(Item { body, data, waiter: Waiter::Question(part) });
-                drop(beside);
+                resync_lane.put(Item { body, data, waiter: Waiter::Question(part) });
+                drop(resync_lane);
                 collect_answer(parts).await
             }
             None => self.ask(body, data).await,
@@ -223,8 +223,8 @@ impl Session {
 
     /// The age of the oldest unacknowledged frame.
     pub fn owes(&self) -> Duration {
-        let beside = self.resync_lane().map_or(Duration::ZERO, |beside| beside.owes());
-        self.lane.owes().max(beside)
+        let resync = self.resync_lane().map_or(Duration::ZERO, |resync| resync.owes());
+        self.lane.owes().max(resync)
     }
 
     /// Handles a frame from the peer.

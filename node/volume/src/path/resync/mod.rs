@@ -24,9 +24,9 @@ use tasuki_core::mirror::{
 use super::{events::Progress, primary::Engine};
 
 /// Runs in flight at a time.
-const RUNS: usize = 4;
+const MAX_RUNS_IN_FLIGHT: usize = 4;
 /// Sampling interval of the rate control.
-const SAMPLES: std::time::Duration = std::time::Duration::from_millis(100);
+const SAMPLE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The progress and rate control of a resync or verification.
 struct ResyncProgress {
@@ -61,7 +61,7 @@ impl ResyncProgress {
         self.sent.set(self.sent.get() + sent);
         let (since, copied, writes, nanos) = self.last_sample.get();
         let span = since.elapsed();
-        if span < SAMPLES {
+        if span < SAMPLE_INTERVAL {
             return;
         }
         let (now_writes, now_nanos) = engine.timed();

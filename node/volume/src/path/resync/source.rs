@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tasuki_core::mirror::{LinkState, resync::RUN, state::PeerMode};
 
-use super::{RUNS, ResyncProgress, sums};
+use super::{MAX_RUNS_IN_FLIGHT, ResyncProgress, sums};
 use crate::path::{
     copy::DiskError,
     events::VolumeEvent,
@@ -24,11 +24,11 @@ use crate::path::{
 };
 
 /// Bytes after which the target flushes and their dirty bits are cleared.
-const FLUSH_EVERY: u64 = 64 * 1024 * 1024;
+const FLUSH_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes per checksum.
-const CHUNK: u32 = 64 * 1024;
+const CHECKSUM_CHUNK_BYTES: u32 = 64 * 1024;
 /// Checksums are not worth requesting if fewer than one run in this many is equal.
-const WORTH: u32 = 8;
+const MAX_RUNS_PER_MATCH: u32 = 8;
 
 /// Why a resync stops.
 enum ResyncError {
@@ -55,7 +55,7 @@ impl ChecksumHeuristic {
     fn should_compare(&self) -> bool {
         self.calls.set(self.calls.get().wrapping_add(1));
         let (asked, equal) = (self.compared.get(), self.equal.get());
-        asked < 16 || equal * WORTH >= asked || self.calls.get().is_multiple_of(16)
+        asked < 16 || equal * MAX_RUNS_PER_MATCH >= asked || self.calls.get().is_multiple_of(16)
     }
 
     fn record(&self, equal: bool) {
@@ -151,11 +151,11 @@ impl Engine {
         self.use_session(slot, session);
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
-        let course = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
-        course.publish(self);
-        let worth = ChecksumHeuristic::default();
+        let progress = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
+        progress.publish(self);
+        let heuristic = ChecksumHeuristic::default();
         loop {
-            self.copy_all(slot, session, &course, &worth).await?;
+            self.copy_all(slot, session, &progress, &heuristic).await?;
             let number = self.copy.journal().number();
             session.barrier(number).await.ok_or(ResyncError::Stream)?;
             if !session.is_used() {
@@ -188,8 +188,8 @@ impl Engine {
         self: &Rc<Self>,
         slot: usize,
         session: &Rc<Session>,
-        course: &Rc<ResyncProgress>,
-        worth: &ChecksumHeuristic,
+        progress: &Rc<ResyncProgress>,
+        heuristic: &ChecksumHeuristic,
     ) -> Result<(), ResyncError> {
         let geometry = self.copy.geometry();
         let most = (RUN / geometry.extent).max(1);
@@ -209,18 +209,18 @@ impl Engine {
             let next = self.next_run(slot, from, most);
             if let Some((first, end)) = next {
                 from = end;
-                in_flight.push(async move { self.copy_run(session, course, worth, first, end).await });
+                in_flight.push(async move { self.copy_run(session, progress, heuristic, first, end).await });
             }
-            if in_flight.len() >= RUNS || next.is_none() {
+            if in_flight.len() >= MAX_RUNS_IN_FLIGHT || next.is_none() {
                 let Some(run) = in_flight.next().await else { break };
                 let (first, end) = run?;
                 copied.push((first, end));
                 let length = (end * geometry.extent).min(geometry.size) - first * geometry.extent;
                 bytes += length;
-                course.throttle(length, began).await;
+                progress.throttle(length, began).await;
                 began = Instant::now();
             }
-            if bytes >= FLUSH_EVERY {
+            if bytes >= FLUSH_INTERVAL_BYTES {
                 self.flush_and_clear(slot, session, &mut copied).await?;
                 bytes = 0;
             }
@@ -277,8 +277,8 @@ impl Engine {
     async fn copy_run(
         &self,
         session: &Rc<Session>,
-        course: &ResyncProgress,
-        worth: &ChecksumHeuristic,
+        progress: &ResyncProgress,
+        heuristic: &ChecksumHeuristic,
         first: u64,
         end: u64,
     ) -> Result<(u64, u64), ResyncError> {
@@ -290,11 +290,11 @@ impl Engine {
         let mut at = start;
         while at < stop {
             let length = (stop - at).min(RUN);
-            sent += self.copy_part(session, worth, at, length, held.as_ref()).await?;
+            sent += self.copy_part(session, heuristic, at, length, held.as_ref()).await?;
             at += length;
         }
         drop(held);
-        course.advance(self, stop - start, sent);
+        progress.advance(self, stop - start, sent);
         Ok((first, end))
     }
 
@@ -302,7 +302,7 @@ impl Engine {
     async fn copy_part(
         &self,
         session: &Rc<Session>,
-        worth: &ChecksumHeuristic,
+        heuristic: &ChecksumHeuristic,
         offset: u64,
         length: u64,
         held: Option<&Rc<RangeGuard>>,
@@ -315,16 +315,16 @@ impl Engine {
             send(Body::SyncZero { offset, length }, Bytes::new()).await?;
             return Ok(0);
         }
-        if !worth.should_compare() {
+        if !heuristic.should_compare() {
             send(Body::SyncBlock { offset }, bytes).await?;
             return Ok(length);
         }
-        let asked = Body::Sums { offset, length: length32, chunk: CHUNK };
-        let own = sums::of(bytes.clone(), CHUNK);
+        let asked = Body::Sums { offset, length: length32, chunk: CHECKSUM_CHUNK_BYTES };
+        let own = sums::of(bytes.clone(), CHECKSUM_CHUNK_BYTES);
         let (own, theirs) = tokio::join!(own, session.ask_beside(asked, Bytes::new()));
         let own = own.map_err(DiskError::from)?;
         let theirs = theirs.ok_or(ResyncError::Stream)?.data;
-        worth.record(own == theirs);
+        heuristic.record(own == theirs);
         let differ = differing(&own, &theirs, bytes.len());
         let sent = RefCell::new(0);
         let parts = differ.into_iter().map(|(from, to)| {
@@ -343,8 +343,8 @@ pub fn differing(own: &[u8], theirs: &[u8], length: usize) -> Vec<(usize, usize)
         if theirs.get(at * sums::SUM..(at + 1) * sums::SUM) == Some(sum) {
             continue;
         }
-        let from = at * CHUNK as usize;
-        let to = (from + CHUNK as usize).min(length);
+        let from = at * CHECKSUM_CHUNK_BYTES as usize;
+        let to = (from + CHECKSUM_CHUNK_BYTES as usize).min(length);
         match spans.last_mut().filter(|last| last.1 == from) {
             Some(last) => last.1 = to,
             None => spans.push((from, to)),
@@ -359,12 +359,12 @@ mod tests {
 
     #[test]
     fn only_what_differs_is_sent() {
-        let chunk = CHUNK as usize;
+        let chunk = CHECKSUM_CHUNK_BYTES as usize;
         let own: Vec<u8> = (0..4 * chunk).map(|at| (at / 1000) as u8).collect();
         let mut theirs = own.clone();
         theirs[chunk + 5] ^= 1;
         theirs[2 * chunk] ^= 1;
-        let (a, b) = (sums::of_now(&own, CHUNK), sums::of_now(&theirs, CHUNK));
+        let (a, b) = (sums::of_now(&own, CHECKSUM_CHUNK_BYTES), sums::of_now(&theirs, CHECKSUM_CHUNK_BYTES));
         assert_eq!(differing(&a, &b, own.len()), [(chunk, 3 * chunk)]);
         assert_eq!(differing(&a, &a, own.len()), []);
         assert_eq!(differing(&a, &[], own.len()), [(0, own.len())], "no answer is no equality");

@@ -14,9 +14,9 @@ use crate::path::{
 };
 
 /// Bytes per checksum.
-const CHUNK: u32 = 4096;
+const CHECKSUM_CHUNK_BYTES: u32 = 4096;
 /// Verification stops once more ranges than this differ.
-const SPANS: usize = 10_000;
+const MAX_DIFFERING_SPANS: usize = 10_000;
 
 impl Engine {
     /// Compares a peer's replica with the local one, and ends with `Verified`. With `repair`, differences are
@@ -71,7 +71,7 @@ impl Engine {
         report: &mut VerifyReport,
     ) {
         let size = self.copy.geometry().size;
-        let course = ResyncProgress::new(self, slot, LinkState::Connected, size);
+        let progress = ResyncProgress::new(self, slot, LinkState::Connected, size);
         let mut offset = 0;
         while offset < size {
             if stopped.get() {
@@ -83,8 +83,9 @@ impl Engine {
             let length32 = u32::try_from(length).unwrap_or(u32::MAX);
             // With the range locked, no write is in flight, so any difference is real.
             let _nobody_writes = self.ranges.hold(offset, offset + length).await;
-            let asked = Body::Sums { offset, length: length32, chunk: CHUNK };
-            let own = async { Ok(sums::of(self.copy.read(offset, length32).await?, CHUNK).await?) };
+            let asked = Body::Sums { offset, length: length32, chunk: CHECKSUM_CHUNK_BYTES };
+            let own =
+                async { Ok(sums::of(self.copy.read(offset, length32).await?, CHECKSUM_CHUNK_BYTES).await?) };
             let (own, theirs): (Result<Bytes, crate::path::copy::DiskError>, _) =
                 tokio::join!(own, session.ask(asked, Bytes::new()));
             let (Ok(own), Some(theirs)) = (own, theirs) else {
@@ -93,14 +94,14 @@ impl Engine {
             };
             record_differences(report, offset, length, &own, &theirs.data);
             report.compared += length;
-            if report.different.len() > SPANS {
+            if report.different.len() > MAX_DIFFERING_SPANS {
                 report.problem = Some("too many differences to report".to_owned());
                 return;
             }
             offset += length;
             drop(_nobody_writes);
-            course.advance(self, length, 0);
-            course.throttle(length, began).await;
+            progress.advance(self, length, 0);
+            progress.throttle(length, began).await;
         }
     }
 }
@@ -110,8 +111,8 @@ fn record_differences(report: &mut VerifyReport, offset: u64, length: u64, own: 
         if theirs.get(at * sums::SUM..(at + 1) * sums::SUM) == Some(sum) {
             continue;
         }
-        let from = at as u64 * u64::from(CHUNK);
-        let part = (length - from).min(u64::from(CHUNK));
+        let from = at as u64 * u64::from(CHECKSUM_CHUNK_BYTES);
+        let part = (length - from).min(u64::from(CHECKSUM_CHUNK_BYTES));
         match report.different.last_mut().filter(|last| last.0 + last.1 == offset + from) {
             Some(last) => last.1 += part,
             None => report.different.push((offset + from, part)),

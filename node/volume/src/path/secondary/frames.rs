@@ -22,11 +22,11 @@ use crate::path::{
 };
 
 /// Maximum frames that are applied before one acknowledgement.
-const TOGETHER: usize = 128;
+const MAX_FRAMES_PER_ACK: usize = 128;
 /// Spans in one frame.
-const SPANS: usize = 4096;
+const MAX_SPANS_PER_FRAME: usize = 4096;
 /// The reason given when a session is stopped.
-const OVER: &str = "a newer stream has begun, or the volume is closed";
+const STOP_REASON: &str = "a newer stream has begun, or the volume is closed";
 
 /// The result of a background task.
 enum Job {
@@ -82,13 +82,13 @@ struct Session<'a> {
 }
 
 impl ReplicaGate {
-    /// Sends `first`, then serves a primary until its stream ends or `stop` is notified. With `beside`, the
+    /// Sends `first`, then serves a primary until its stream ends or `stop` is notified. With `resync_slot`, the
     /// primary may open a resync stream.
     pub(super) async fn serve(
         &self,
         primary: &ServerName,
-        (epoch, speech): (Epoch, FrameEncoding),
-        (first, beside): (Body, Option<&ResyncStreamSlot>),
+        (epoch, encoding): (Epoch, FrameEncoding),
+        (first, resync_slot): (Body, Option<&ResyncStreamSlot>),
         duplex: Duplex,
         stop: &Notify,
     ) -> StreamEnded {
@@ -98,8 +98,8 @@ impl ReplicaGate {
             gate: self,
             primary: primary.clone(),
             epoch,
-            encoding: speech,
-            resync_slot: beside,
+            encoding,
+            resync_slot,
             sink,
             packets: Vec::new(),
             sent: 0,
@@ -115,7 +115,7 @@ impl ReplicaGate {
             // A paused primary reads no replies, and must not block a newer one.
             let sent = tokio::select! {
                 biased;
-                () = stop.notified() => Err(StreamEnded(OVER.to_owned())),
+                () = stop.notified() => Err(StreamEnded(STOP_REASON.to_owned())),
                 sent = session.send() => sent,
             };
             if let Err(ended) = sent {
@@ -126,7 +126,7 @@ impl ReplicaGate {
             } else {
                 tokio::select! {
                     biased;
-                    () = stop.notified() => break SessionEnd::Stream(StreamEnded(OVER.to_owned())),
+                    () = stop.notified() => break SessionEnd::Stream(StreamEnded(STOP_REASON.to_owned())),
                     Some(job) = done.recv() => session.finish_job(job),
                     packet = source.next() => match packet {
                         Ok(packet) => session.apply_frames(packet, &mut *source).await,
@@ -188,7 +188,7 @@ impl Session<'_> {
                 break;
             }
             count += 1;
-            if count < TOGETHER
+            if count < MAX_FRAMES_PER_ACK
                 && let Some(arrived) = source.next().now_or_never()
             {
                 next = Some(arrived?);
@@ -383,7 +383,7 @@ impl Session<'_> {
         // R30: the replica marks itself inconsistent before the first block.
         copy.store_state(DiskState::Inconsistent, None).await?;
         if !lacks!(self.gate.shared.options, R30NoUnion) {
-            for part in spans.chunks(SPANS) {
+            for part in spans.chunks(MAX_SPANS_PER_FRAME) {
                 self.queue_frame(Body::Extents { of: number, spans: part.to_vec() }, Bytes::new());
             }
         }

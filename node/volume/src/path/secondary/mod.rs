@@ -42,7 +42,7 @@ use super::{
 };
 
 /// Timeout for a caller's handshake.
-const GREETING: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dispatches incoming streams on the mirror port to this server's volumes.
 #[derive(Default)]
@@ -65,7 +65,7 @@ impl StreamAcceptor {
     /// Serves one incoming stream until it ends. `caller` is the transport's authenticated peer, if known,
     /// and must be the primary that the handshake names.
     pub async fn accept(&self, mut duplex: Duplex, caller: Option<ServerName>) -> StreamEnded {
-        let first = match timeout(GREETING, duplex.source.next()).await {
+        let first = match timeout(HANDSHAKE_TIMEOUT, duplex.source.next()).await {
             Ok(Ok(packet)) => packet,
             Ok(Err(ended)) => return ended,
             Err(_) => return StreamEnded("it sent no handshake in time".to_owned()),
@@ -118,7 +118,7 @@ async fn refuse(duplex: &mut Duplex, epoch: Epoch, why: HandshakeRefusal) -> Str
     let frame = Frame { epoch, number: 1, body: Body::Unwelcome(why), data: Bytes::new() };
     let _it_may_be_gone = duplex.sink.send(&mut vec![encode(frame, FrameEncoding::GREETING)]).await;
     // Wait for the caller to close. Closing first could lose the reply.
-    let _it_hangs_up = timeout(GREETING, duplex.source.next()).await;
+    let _it_hangs_up = timeout(HANDSHAKE_TIMEOUT, duplex.source.next()).await;
     StreamEnded(reason)
 }
 
@@ -189,13 +189,13 @@ impl ReplicaGate {
         }
     }
 
-    /// Answers a primary's handshake, and serves it until the stream ends. `overthrow` demotes this server if
+    /// Answers a primary's handshake, and serves it until the stream ends. `demote` demotes this server if
     /// it is primary under an older epoch.
     pub async fn accept(
         &self,
         hello: Hello,
         mut duplex: Duplex,
-        overthrow: impl FnOnce() -> BoxFuture<'static, ()>,
+        demote: impl FnOnce() -> BoxFuture<'static, ()>,
     ) -> StreamEnded {
         let epoch = hello.epoch;
         let mut current = self.current.lock().await;
@@ -213,7 +213,7 @@ impl ReplicaGate {
             admitted.end().await;
         }
         if self.shared.status().primary.is_some() {
-            overthrow().await;
+            demote().await;
         }
         if let Err(why) = self.copy.store_epoch(epoch).await {
             self.shared.status().disk_failed = Some(why.why.clone());
@@ -226,13 +226,13 @@ impl ReplicaGate {
             return refuse(&mut duplex, epoch, HandshakeRefusal::NoDisk(why.why)).await;
         }
         let (stop, (ended_tx, ended)) = (Arc::new(Notify::new()), oneshot::channel());
-        let (primary, beside) = (hello.primary.clone(), Arc::new(ResyncStreamSlot::default()));
-        let speech = FrameEncoding { wire, compression: self.shared.options.compression };
+        let (primary, resync_slot) = (hello.primary.clone(), Arc::new(ResyncStreamSlot::default()));
+        let encoding = FrameEncoding { wire, compression: self.shared.options.compression };
         *current = Some(AdmittedPrimary {
             primary,
             epoch,
-            encoding: speech,
-            resync_slot: beside.clone(),
+            encoding,
+            resync_slot: resync_slot.clone(),
             stop: stop.clone(),
             ended,
         });
@@ -246,8 +246,9 @@ impl ReplicaGate {
         self.shared.status().source = Some((hello.primary.clone(), false));
         self.shared.tell(VolumeEvent::Primary { server: Some(hello.primary.clone()), epoch });
         let first = Body::Welcome(welcome);
-        let ended = self.serve(&hello.primary, (epoch, speech), (first, Some(&*beside)), duplex, &stop).await;
-        beside.end().await;
+        let ended =
+            self.serve(&hello.primary, (epoch, encoding), (first, Some(&*resync_slot)), duplex, &stop).await;
+        resync_slot.end().await;
         self.shared.status().source = None;
         self.shared.tell(VolumeEvent::Primary { server: None, epoch });
         drop(ended_tx);
@@ -274,10 +275,11 @@ impl ReplicaGate {
                     .map(|signals| (admitted.encoding, admitted.stop.clone(), signals))
             })
         };
-        let Some((speech, first, (stop, ended_tx))) = found else {
+        let Some((encoding, first, (stop, ended_tx))) = found else {
             return StreamEnded("the resync stream belongs to no session".to_owned());
         };
-        let ended = self.serve(primary, (epoch, speech), (Body::Answer { of: 1 }, None), duplex, &stop).await;
+        let ended =
+            self.serve(primary, (epoch, encoding), (Body::Answer { of: 1 }, None), duplex, &stop).await;
         first.notify_one();
         drop(ended_tx);
         ended

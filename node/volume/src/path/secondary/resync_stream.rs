@@ -74,24 +74,24 @@ mod tests {
 
     #[test]
     fn only_an_invited_peer_connects_and_only_once() {
-        let beside = ResyncStreamSlot::default();
-        assert!(beside.begin(&[]).is_none() && beside.begin(&[0; 16]).is_none());
-        let (first, second) = (beside.token(), beside.token());
-        assert!(first != second && beside.begin(&first).is_none(), "only the last token counts");
-        let admitted = beside.begin(&second);
-        assert!(admitted.is_some() && beside.begin(&second).is_none());
-        assert!(beside.token().is_empty(), "it stands: there is nothing to be told");
+        let slot = ResyncStreamSlot::default();
+        assert!(slot.begin(&[]).is_none() && slot.begin(&[0; 16]).is_none());
+        let (first, second) = (slot.token(), slot.token());
+        assert!(first != second && slot.begin(&first).is_none(), "only the last token counts");
+        let admitted = slot.begin(&second);
+        assert!(admitted.is_some() && slot.begin(&second).is_none());
+        assert!(slot.token().is_empty(), "it stands: there is nothing to be told");
     }
 
     #[test]
     fn r31_the_end_of_a_session_waits_for_the_stream_beside_it() {
-        let beside = ResyncStreamSlot::default();
-        let (stop, ended_tx) = beside.begin(&beside.token()).unwrap();
-        let mut ending = Box::pin(beside.end());
+        let slot = ResyncStreamSlot::default();
+        let (stop, ended_tx) = slot.begin(&slot.token()).unwrap();
+        let mut ending = Box::pin(slot.end());
         assert!((&mut ending).now_or_never().is_none());
         assert!(stop.notified().now_or_never().is_some(), "it was told to end");
         drop(ended_tx);
         assert!(ending.now_or_never().is_some());
-        assert!(beside.token().is_empty() && beside.begin(&[0; 16]).is_none());
+        assert!(slot.token().is_empty() && slot.begin(&[0; 16]).is_none());
     }
 }

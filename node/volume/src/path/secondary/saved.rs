@@ -23,9 +23,9 @@ use crate::path::{
     resync::sums,
 };
 
-const PART: u64 = 1024 * 1024;
+const COPY_CHUNK_BYTES: u64 = 1024 * 1024;
 /// All-zero blocks of this size are left as holes.
-const BLOCK: usize = 4096;
+const SPARSE_BLOCK_BYTES: usize = 4096;
 
 /// The JSON description of an image.
 #[derive(Serialize)]
@@ -79,7 +79,7 @@ fn write_image(
     }
     let size = geometry.size;
     let whole = has_space_for(dir, size)?;
-    let places: Vec<(u64, u64)> = spans
+    let ranges: Vec<(u64, u64)> = spans
         .iter()
         .map(|(first, end)| (first * geometry.extent, (end * geometry.extent).min(size)))
         .map(|(start, end)| (start, end - start))
@@ -92,7 +92,7 @@ fn write_image(
         generation: generation.0,
         size,
         whole,
-        places,
+        places: ranges,
     };
     let new = |name: &str| -> io::Result<(PathBuf, File)> {
         let path = dir.join(format!("{name}.new"));
@@ -161,12 +161,12 @@ fn copy_range(copy: &ReplicaStore, image: &File, start: u64, length: u64) -> io:
     let mut bytes = Vec::new();
     let (mut at, end) = (start, start + length);
     while at < end {
-        let part = (end - at).min(PART);
+        let part = (end - at).min(COPY_CHUNK_BYTES);
         bytes.resize(usize::try_from(part).unwrap_or_default(), 0);
         copy.read_now(at, &mut bytes)?;
-        for (number, block) in bytes.chunks(BLOCK).enumerate() {
+        for (number, block) in bytes.chunks(SPARSE_BLOCK_BYTES).enumerate() {
             if !sums::is_zero(block) {
-                image.write_all_at(block, at + (number * BLOCK) as u64)?;
+                image.write_all_at(block, at + (number * SPARSE_BLOCK_BYTES) as u64)?;
             }
         }
         at += part;

@@ -39,9 +39,9 @@ pub(super) struct PendingRequest {
 }
 
 /// A resource actor that has not started within this time is assumed lost.
-const LOST: Duration = Duration::from_millis(500);
+const ACTOR_START_TIMEOUT: Duration = Duration::from_millis(500);
 /// Added to an operation's own timeout, if it has one, before the answer counts as overdue.
-const LONG: Duration = Duration::from_secs(60);
+const REPLY_GRACE: Duration = Duration::from_secs(60);
 
 impl State {
     pub(super) fn send_request(&mut self, resource: &ResourceName, send_request: RequestKind) {
@@ -74,7 +74,7 @@ impl State {
             let timeout = self.reply_timeout(resource, asked.ask);
             let since = now.since(asked.at);
             let overdue = since > timeout && !waits(resource);
-            asked.again || overdue || since > LOST && self.shared.agents.actor(&key).is_none()
+            asked.again || overdue || since > ACTOR_START_TIMEOUT && self.shared.agents.actor(&key).is_none()
         };
         let lost: Vec<(ResourceName, RequestKind)> = self
             .pending
@@ -117,7 +117,7 @@ impl State {
             RequestKind::Start | RequestKind::Reload => start,
             RequestKind::Stop => stop,
         };
-        limit * 2 + LONG
+        limit * 2 + REPLY_GRACE
     }
 
     fn resource_request(&self, resource: &ResourceName, ask: RequestKind) -> Option<ResourceRequest> {
