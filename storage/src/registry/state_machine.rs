@@ -216,7 +216,8 @@ fn apply_all(
 pub(super) fn apply(state: &mut State, proposal: &Proposal) -> Reply {
     let Command::Whole { of } = proposal.command else { return registry::apply(state, proposal) };
     let text = state.parts.take(of);
-    match text.and_then(|text| serde_json::from_str(&text).ok()) {
+    // `from_str` would compile every command's deserialiser a second time.
+    match text.and_then(|text| serde_json::from_slice(text.as_bytes()).ok()) {
         Some(command) => registry::apply(state, &Proposal { command, ..proposal.clone() }),
         None => registry::apply(state, proposal),
     }
