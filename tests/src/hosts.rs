@@ -50,7 +50,7 @@ pub const NAMES: [&str; 16] = [
 pub const GROUP: &str = "demo";
 /// A generous timeout for every wait; not a performance target.
 pub const LIMIT: Duration = Duration::from_secs(180);
-/// The polling interval.
+/// The shortest polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long the cluster took to form.
@@ -432,8 +432,13 @@ pub fn await_some<T>(what: &str, mut poll: impl FnMut() -> io::Result<Option<T>>
         if began.elapsed() > LIMIT {
             return Err(io::Error::other(format!("no {what} within {LIMIT:?}")));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(poll_interval(began));
     }
+}
+
+/// The pause between two polls of a wait: a fiftieth of the wait so far, so that long waits load no node.
+pub(crate) fn poll_interval(began: Instant) -> Duration {
+    (began.elapsed() / 50).clamp(POLL_INTERVAL, POLL_INTERVAL * 20)
 }
 
 fn read(path: &Path) -> String {

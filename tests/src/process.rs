@@ -287,7 +287,7 @@ impl Trio {
             match missing {
                 None => return Ok(()),
                 Some(what) if began.elapsed() > LIMIT => return Err(io::Error::other(what)),
-                Some(_) => std::thread::sleep(Duration::from_millis(10)),
+                Some(_) => std::thread::sleep(crate::hosts::poll_interval(began) * 2),
             }
         }
     }

@@ -82,7 +82,7 @@ fn two_with_a_witness(kind: &str) {
 
 #[test]
 fn two_servers_with_a_record_at_a_witness_fall_apart() {
-    let _turn = turn::alone(); // a claim, an election and a round have to fit into one lease
+    let _turn = turn::beside();
     two_with_a_witness("register");
 }
 

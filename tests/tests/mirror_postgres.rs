@@ -157,7 +157,7 @@ fn done<T>(outcome: io::Result<T>) -> T {
 
 #[test]
 fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
-    let _turn = turn::alone();
+    let _turn = turn::alone_on_disk();
     if let Some(why) = impossible() {
         println!("skipped, because {why}");
         return;
