@@ -42,7 +42,7 @@ vm-mirror:
     cargo test -p tasuki-volume --test device_vm -- --nocapture --include-ignored
 
 # Every partition pattern of three and five real servers; takes minutes.
-pictures:
+partitions:
     cargo build -p tasuki
     cargo test -p tasuki-tests --test hosts -- fault_partitions fault_paused --nocapture --include-ignored --test-threads=1
 

@@ -1,7 +1,10 @@
 //! Serialises tests within a test binary. Cargo runs one test per CPU at once, but some tests measure time or
 //! need the whole host.
 
-use std::{env, sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard}};
+use std::{
+    env,
+    sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+};
 
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 

@@ -3,8 +3,8 @@
 //! that one faulty server is excluded without affecting the rest, and that the cluster recovers unaided.
 //! Times are printed, not asserted.
 //!
-//! Runs a subset by default, all patterns with `--ignored` (`just pictures`), or the comma-separated diagrams
-//! in `TASUKI_PICTURES`. `TASUKI_DETECT` sets `detect` in milliseconds.
+//! Runs a subset by default, all patterns with `--ignored` (`just partitions`), or the comma-separated diagrams
+//! in `TASUKI_PARTITIONS`. `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{
     fs,
@@ -180,7 +180,7 @@ fn frozen_groups_resume_unless_another_server_owned_them() {
 }
 
 #[test]
-#[ignore = "minutes: just pictures"]
+#[ignore = "minutes: just partitions"]
 fn three_servers_fall_apart_in_every_way() {
     let _turn = turn::beside();
     if possible() {
@@ -189,7 +189,7 @@ fn three_servers_fall_apart_in_every_way() {
 }
 
 #[test]
-#[ignore = "minutes: just pictures"]
+#[ignore = "minutes: just partitions"]
 fn five_servers_fall_apart_in_every_way() {
     let _turn = turn::beside();
     if possible() {

@@ -209,7 +209,7 @@ fn r36_operations_of_a_frozen_owner_do_not_interfere_after_its_thaw() {
 
 /// Without fencing tokens or fencing, R36 makes no promise: measured, not asserted.
 #[test]
-#[ignore = "a measurement: just pictures"]
+#[ignore = "a measurement: just partitions"]
 fn a_frozen_owner_still_writes_where_nothing_checks() {
     let _turn = turn::beside();
     if possible(&["python3"]) {
@@ -300,7 +300,7 @@ fn starve(cluster: &Cluster, server: usize) {
 
 /// Finds the shortest safe `detect` when the kernel grants no priority.
 #[test]
-#[ignore = "a measurement of minutes: just pictures"]
+#[ignore = "a measurement of minutes: just partitions"]
 fn the_shortest_detect_that_survives_the_least_share_of_busy_cores() {
     let _turn = turn::beside();
     if !possible(&["nice", "chrt", "renice"]) {

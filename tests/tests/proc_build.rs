@@ -20,7 +20,8 @@ use tasuki_tests::{
 fn browse(part: &str, link: &str, dir: &Path) -> bool {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return false };
     let begin = |python: &Path| Ok(Command::new(python));
-    let seen = browser.look("build.py", (link, &dir.join("pictures")), &[part.to_owned()], begin, |_, _| {});
+    let seen =
+        browser.look("build.py", (link, &dir.join("screenshots")), &[part.to_owned()], begin, |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}"));
     true
 }

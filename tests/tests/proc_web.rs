@@ -24,7 +24,7 @@ fn a_browser_acts_by_a_plan_and_goes_on_when_its_server_dies() {
                 recovery = { target = \"demo\", restarts = 0, failovers = 1, final = \"none\" }\n";
     let more = format!("{}\n{gate}\n[web]\nfloating_ip = \"{floating}\"\n", web(trio.subnet).unwrap());
     trio.found_all(&trio.subnet.config("web", &more)).unwrap();
-    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("screenshots"));
     let begin = |python: &Path| Ok(Command::new(python));
     let seen =
         browser.look("browse.py", (&link, &screenshots), &[floating.to_string()], begin, |line, browsing| {
@@ -55,7 +55,7 @@ fn pages_of_four_hundred_resources_are_seen_soon() {
         }
     }
     trio.found(&config).unwrap();
-    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("screenshots"));
     let seen =
         browser.look("many.py", (&link, &screenshots), &[], |python| Ok(Command::new(python)), |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));
@@ -97,7 +97,7 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     // Long enough for a loaded host; timing is not under test.
     let config = trio.subnet.config("disk", &disk).replace("detect = \"3s\"", "detect = \"10s\"");
     trio.found_all(&config).unwrap();
-    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("screenshots"));
     let begin = |python: &Path| Ok(Command::new(python));
     let seen = browser.look("mirror.py", (&link, &screenshots), &["md".to_owned()], begin, |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));

@@ -98,10 +98,10 @@ impl PartitionPattern {
         ]
     }
 
-    /// Filters `all` by the diagram in `TASUKI_PICTURES`, if it is set.
+    /// Filters `all` by the diagram in `TASUKI_PARTITIONS`, if it is set.
     #[must_use]
     pub fn wanted(all: Vec<Self>) -> Vec<Self> {
-        match std::env::var("TASUKI_PICTURES") {
+        match std::env::var("TASUKI_PARTITIONS") {
             Ok(wanted) => {
                 all.into_iter().filter(|it| wanted.split(',').any(|name| name == it.name)).collect()
             }
