@@ -61,7 +61,8 @@ async fn recovers_from_full_disk(reserve: u64) {
         }
     }
 
-    fs::remove_file(&filler).unwrap();
+    // Removing it would free nothing while a child that another test is starting still has its descriptor.
+    fs::write(&filler, []).unwrap();
     let store = open(&dir, &options).unwrap();
     expect_all_in(&store, acknowledged).await;
     let state = openraft::storage::RaftLogStorage::get_log_state(&mut store.log.clone()).await.unwrap();
