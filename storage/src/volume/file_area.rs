@@ -42,6 +42,13 @@ pub struct FileArea {
     size: AtomicU64,
 }
 
+impl Drop for FileArea {
+    /// Closing would keep the lock while a child that another thread is starting has a copy of the descriptor.
+    fn drop(&mut self) {
+        let _closing_unlocks_too = flock(&self.file, FlockOperation::Unlock);
+    }
+}
+
 impl FileArea {
     /// Opens a data area. `size` applies to a file, which is created and preallocated if it is missing.
     ///
@@ -277,4 +284,20 @@ fn create_if_missing(
         let _it_may_be_gone = fs::remove_file(&half);
         error(failure)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_area_can_be_reopened_while_a_copy_of_its_descriptor_lives() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("data");
+        let area = FileArea::data(&path, Some(1 << 20)).unwrap();
+        let _inherited = area.file.try_clone().unwrap();
+        assert_eq!(FileArea::data(&path, None).unwrap_err().code(), "TSK-1821");
+        drop(area);
+        FileArea::data(&path, None).unwrap();
+    }
 }
