@@ -111,7 +111,7 @@ async fn raft_goes_on_when_the_store_is_opened_again() {
     assert!(raft.client_write(proposal(9000, 1)).await.is_err(), "Raft stays fatal");
     stop(raft, store).await;
 
-    fs::remove_file(&filler).unwrap();
+    fs::write(&filler, []).unwrap();
     let (raft, store) = start(&dir).await;
     raft.client_write(proposal(9001, 1)).await.unwrap();
     let state = store.state.borrow().clone();

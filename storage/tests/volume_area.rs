@@ -9,7 +9,7 @@ use std::{
 
 use tasuki_storage::volume::{Area, AreaError, Content, Fault, FileArea, MANAGEMENT_FILE, occupant};
 
-use crate::common::{Mount, run};
+use crate::common::{Mount, is_in_own_process, run};
 
 /// A loop device over a file; detached at its end.
 struct Loop(PathBuf);
@@ -157,7 +157,10 @@ fn trimmed_or_zeroed_ranges_read_as_zeroes_in_a_device() {
 }
 
 #[test]
-fn devices_are_had_alone_and_refused_when_mounted() {
+fn a_device_is_opened_exclusively_and_refused_when_mounted() {
+    if !is_in_own_process() {
+        return;
+    }
     let work = tempfile::tempdir().unwrap();
     let image = work.path().join("disk.img");
     sparse(&image, 400 << 20);

@@ -228,6 +228,22 @@ pub fn run(program: &str, args: &[&str]) -> Result<(), String> {
     }
 }
 
+/// Runs the calling test again in a process of its own, and returns whether the caller is that process. A child
+/// that another test is starting would keep this test's exclusive descriptors open.
+pub fn is_in_own_process() -> bool {
+    const MARK: &str = "TASUKI_OWN_PROCESS";
+    if std::env::var_os(MARK).is_some() {
+        return true;
+    }
+    let mut again = Command::new(std::env::current_exe().unwrap());
+    again.args(["--exact", thread::current().name().unwrap(), "--nocapture"]).env(MARK, "1");
+    let out = again.output().unwrap();
+    let printed = String::from_utf8_lossy(&out.stdout);
+    assert!(printed.contains("ok. 1 passed"), "{}", String::from_utf8_lossy(&out.stderr));
+    printed.lines().filter(|line| line.contains("skipped, because")).for_each(|line| println!("{line}"));
+    false
+}
+
 /// A mounted file system; unmounted at the end of the test.
 pub struct Mount(pub tempfile::TempDir);
 
