@@ -10,7 +10,7 @@ use crate::time::Timestamp;
 
 /// Consecutive lost datagrams before falling back to RPC.
 const MISSES_BEFORE_FALLBACK: u32 = 3;
-/// After a fallback, datagrams are retried after this many times `patience`.
+/// After a fallback, datagrams are retried after this many times `rpc_interval`.
 const DATAGRAM_RETRY_INTERVALS: u32 = 20;
 
 /// How long after a successful RPC heartbeats may use datagrams. Failing RPCs do no harm until entries are
@@ -36,7 +36,7 @@ pub enum HeartbeatOutcome {
 /// The heartbeat transport for one follower.
 ///
 /// ```text
-/// RPC <------- an RPC succeeded -------> Datagrams, for `patience`
+/// RPC <------- an RPC succeeded -------> Datagrams, for `rpc_interval`
 ///  ^------ three lost in a row, for long ---/
 /// ```
 #[derive(Clone, Copy, Debug, Default)]

@@ -127,8 +127,9 @@ pub struct Watch {
     consecutive_failures: u32,
     /// The last probe could not run.
     probe_could_not_run: bool,
-    /// The servers that ask for a cross-check. `owes`: they have no answer yet.
+    /// The servers that ask for a cross-check.
     cross_check_from: BTreeSet<ServerName>,
+    /// They have no answer yet.
     cross_check_pending: bool,
     /// How the process of a `pid` monitor ended.
     process_exit: Option<String>,

@@ -131,7 +131,7 @@ struct OwnedCommand {
     environment: BTreeMap<String, String>,
 }
 
-/// A spawned program. The field order matters: `leash` must be dropped first.
+/// A spawned program. The field order matters: `kill_on_drop` must be dropped first.
 struct GuardedChild {
     kill_on_drop: KillOnDrop,
     spawned: SpawnedChild,

@@ -64,7 +64,7 @@ struct Inner {
 struct OpenPipes {
     /// Set once the thread runs.
     epoll: Option<Arc<Epoll>>,
-    /// Indices into `all`.
+    /// Indices into `streams`.
     names: BTreeMap<String, usize>,
     streams: Vec<Stream>,
 }

@@ -1,4 +1,4 @@
-//! Adapts the failure detection timeout on the leader, following the core's [`knob`].
+//! Adapts the failure detection timeout on the leader, following the core's [`adaptive_detect`].
 
 use tasuki_core::{
     membership::adaptive_detect::{self, DetectSetting},

@@ -1,4 +1,4 @@
-//! Schedules this server's lease requests and heartbeats, following the core's [`exchange`].
+//! Schedules this server's lease requests and heartbeats, following the core's [`lease_heartbeat`].
 
 use std::{sync::atomic::Ordering, time::Duration};
 

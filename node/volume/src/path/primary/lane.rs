@@ -66,7 +66,7 @@ pub struct Item {
 struct Queue {
     /// Writes, flushes and requests.
     high_priority: VecDeque<Item>,
-    /// Low priority: sent only when `first` is empty.
+    /// Sent only when `high_priority` is empty.
     low_priority: VecDeque<Item>,
 }
 
