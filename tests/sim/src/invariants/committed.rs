@@ -43,7 +43,7 @@ fn digest(value: &impl Serialize) -> Result<u64, String> {
 
 impl Invariant for Committed {
     fn name(&self) -> &'static str {
-        "committed means kept"
+        "committed entries survive"
     }
 
     fn rules(&self) -> &'static str {

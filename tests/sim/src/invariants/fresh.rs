@@ -27,7 +27,7 @@ impl FreshReads {
 
 impl Invariant for FreshReads {
     fn name(&self) -> &'static str {
-        "what was read has not moved"
+        "no decision on stale reads"
     }
 
     fn rules(&self) -> &'static str {

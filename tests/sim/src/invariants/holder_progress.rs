@@ -34,7 +34,7 @@ impl HolderProgress {
 
 impl Invariant for HolderProgress {
     fn name(&self) -> &'static str {
-        "who holds a lease obeys"
+        "lease holders make progress"
     }
 
     fn rules(&self) -> &'static str {

@@ -13,7 +13,7 @@ pub struct OneSole {
 
 impl Invariant for OneSole {
     fn name(&self) -> &'static str {
-        "one may go on alone"
+        "one tie-break winner"
     }
 
     fn rules(&self) -> &'static str {

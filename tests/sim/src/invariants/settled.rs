@@ -11,7 +11,7 @@ pub struct Settled;
 
 impl Invariant for Settled {
     fn name(&self) -> &'static str {
-        "what can run runs"
+        "runnable groups run"
     }
 
     fn rules(&self) -> &'static str {
