@@ -136,9 +136,8 @@ mod tests {
     #[tokio::test]
     async fn a_socket_that_was_used_before_notices_who_does_not_answer() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let at = listener.local_addr().unwrap();
         ask(&listener, b"well").await;
-        drop(listener);
+        let (_reserved, at) = crate::dialogue::mock::closed_port();
         for _ in 0..2 {
             let refused = Connection::connect(at).await.unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);

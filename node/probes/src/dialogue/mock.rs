@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
     sync::watch,
     task::{JoinHandle, yield_now},
     time::{Instant, timeout},
@@ -149,6 +149,15 @@ pub(crate) async fn seen(
     seen.map(drop).map_err(|error| error.to_string())
 }
 
+/// A port that refuses connections while the socket lives. A dropped listener would not do: a child that another
+/// test is starting may still have its descriptor.
+pub(crate) fn closed_port() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let at = socket.local_addr().unwrap();
+    (socket, at)
+}
+
 /// Checks the failures that every probe type must report: silence, a partial reply, another protocol, an
 /// endless reply, a closed port.
 pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
@@ -173,11 +182,7 @@ pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
     let why = seen(kind, endless.at, own, LIMIT).await.unwrap_err();
     assert!(why.contains("220-more") && why.len() < 400 && began.elapsed() < LIMIT, "{why}");
 
-    let (at, task) = (silent.at, &silent.task);
-    task.abort();
-    while !task.is_finished() {
-        yield_now().await;
-    }
+    let (_reserved, at) = closed_port();
     let why = seen(kind, at, own, LIMIT).await.unwrap_err();
     assert!(why.starts_with(&format!("connecting to {at}: ")) && why.contains("refused"), "{why}");
 }

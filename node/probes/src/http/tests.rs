@@ -136,8 +136,7 @@ async fn a_silent_absent_or_non_http_server_is_named() {
     let strange = serve("220 mail.example ESMTP\r\n", None).await;
     let why = seen(&[("url", &format!("http://{}/", strange.at))]).await.unwrap_err();
     assert!(why.starts_with(&format!("the response from {}: ", strange.at)), "{why}");
-    // A closed port: the listener is dropped at the end of this statement.
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_reserved, gone) = crate::dialogue::mock::closed_port();
     let why = seen(&[("url", &format!("http://{gone}/"))]).await.unwrap_err();
     assert!(why.contains("refused"), "{why}");
 }
