@@ -33,6 +33,8 @@ struct Lab {
     dir: PathBuf,
     /// The markers that identify its servers' processes.
     instances: Vec<String>,
+    /// Its servers' cgroups, with their ids: the names come from inode numbers, which other tests reuse.
+    cgroups: Vec<(PathBuf, u64)>,
     _parent: tempfile::TempDir,
     _alone: MutexGuard<'static, ()>,
 }
@@ -62,7 +64,15 @@ impl Lab {
                 let _ = tx.send(line);
             }
         });
-        let mut lab = Self { child, lines, dir, instances: Vec::new(), _parent: parent, _alone: alone };
+        let mut lab = Self {
+            child,
+            lines,
+            dir,
+            instances: Vec::new(),
+            cgroups: Vec::new(),
+            _parent: parent,
+            _alone: alone,
+        };
         lab.line("serves  http://127.");
         lab.line("lab --dir");
         assert_eq!(fs::metadata(&lab.dir).unwrap().permissions().mode() & 0o777, 0o700);
@@ -70,6 +80,11 @@ impl Lab {
             .map(|server| fs::metadata(lab.dir.join(server)).unwrap())
             .map(|dir| format!("{:x}-{:x}", dir.dev(), dir.ino()))
             .to_vec();
+        let hierarchies = ["/sys/fs/cgroup/tasuki", "/sys/fs/cgroup/unified/tasuki"].map(Path::new);
+        let paths = hierarchies.iter().flat_map(|root| lab.instances.iter().map(move |name| root.join(name)));
+        // Without privileges the lab has none.
+        let own = paths.filter(|_| uid.is_none());
+        lab.cgroups = own.filter_map(|path| Some((path.clone(), fs::metadata(path).ok()?.ino()))).collect();
         lab
     }
 
@@ -153,10 +168,8 @@ impl Lab {
     fn nothing_is_left(&self) {
         assert_eq!(self.processes(), Vec::<String>::new());
         assert!(!self.dir.exists(), "its folder is left");
-        for hierarchy in ["/sys/fs/cgroup/tasuki", "/sys/fs/cgroup/unified/tasuki"] {
-            for instance in &self.instances {
-                assert!(!Path::new(hierarchy).join(instance).exists(), "a control group is left");
-            }
+        for (path, id) in &self.cgroups {
+            assert!(!fs::metadata(path).is_ok_and(|found| found.ino() == *id), "{} is left", path.display());
         }
     }
 }
