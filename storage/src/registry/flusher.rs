@@ -5,12 +5,14 @@
 //! completions keep the order of the writes.
 
 use std::{
-    io,
+    fs, io,
     sync::{Arc, mpsc},
     thread,
+    time::{Duration, Instant},
 };
 
 use openraft::storage::IOFlushed;
+use rustix::process::{Pid, setpriority_process};
 use tokio::sync::oneshot;
 
 use super::{Flush, engine::Engine};
@@ -18,6 +20,10 @@ use crate::{StoreError, error::clone_io_error, raft_types::Registry};
 
 /// The flusher's nice value: every acknowledgement and vote waits for this thread.
 const NICE: i32 = -15;
+/// The name prefix of the threads that do sled's writes.
+const SLED_THREADS: &str = "sled-io-";
+/// A sync that takes longer may have waited for a new thread of sled, which starts at its creator's priority.
+const SLOW_SYNC: Duration = Duration::from_millis(50);
 
 /// A completion that waits for the next sync.
 pub(crate) enum Waiter {
@@ -53,7 +59,8 @@ impl Flusher {
             .name("registry-flush".to_owned())
             .spawn(move || {
                 // The same priority as the threads that wait for it.
-                let _may_be_forbidden = rustix::process::setpriority_process(None, NICE);
+                let _may_be_forbidden = setpriority_process(None, NICE);
+                set_nice_of_threads(SLED_THREADS, NICE);
                 flush_groups(&syncing, &waiting);
             })
             .map_err(|e| StoreError::io("start the flusher of", engine.dir(), e))?;
@@ -83,6 +90,19 @@ impl Flusher {
     }
 }
 
+/// Sets the nice value of this process's threads with this name prefix. Every sync waits for sled's threads, so on a
+/// busy server they would otherwise delay commits, and with them leases, by hundreds of milliseconds.
+fn set_nice_of_threads(prefix: &str, nice: i32) {
+    for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
+        let is_named =
+            fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.starts_with(prefix));
+        let id = task.file_name().to_str().and_then(|id| Pid::from_raw(id.parse().ok()?));
+        if let Some(id) = id.filter(|_| is_named) {
+            let _may_be_forbidden = setpriority_process(Some(id), nice);
+        }
+    }
+}
+
 fn flusher_ended() -> io::Error {
     io::Error::other("the registry's flusher has ended")
 }
@@ -93,6 +113,7 @@ fn flush_groups(engine: &Engine, waiting: &mpsc::Receiver<Waiter>) {
     let mut failed: Option<io::Error> = None;
     while let Ok(first) = waiting.recv() {
         let group: Vec<Waiter> = std::iter::once(first).chain(waiting.try_iter()).collect();
+        let began = Instant::now();
         if failed.is_none()
             && let Err(error) = engine.sync()
         {
@@ -102,5 +123,31 @@ fn flush_groups(engine: &Engine, waiting: &mpsc::Receiver<Waiter>) {
         for waiter in group {
             waiter.complete(failed.as_ref().map_or(Ok(()), |error| Err(clone_io_error(error))));
         }
+        if began.elapsed() > SLOW_SYNC {
+            set_nice_of_threads(SLED_THREADS, NICE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use rustix::process::getpriority_process;
+
+    use super::*;
+
+    /// Lowers the priority, which needs no privilege.
+    #[test]
+    fn only_the_named_threads_get_the_priority() {
+        let own = getpriority_process(None).unwrap();
+        let nice_after = |name: &str| {
+            let named = thread::Builder::new().name(name.to_owned()).spawn(|| {
+                set_nice_of_threads("chosen-", 19);
+                getpriority_process(None).unwrap()
+            });
+            named.unwrap().join().unwrap()
+        };
+        assert_eq!((nice_after("chosen-1"), nice_after("other-1")), (19, own));
     }
 }
