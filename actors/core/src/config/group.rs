@@ -1,11 +1,14 @@
 //! A failover group's configuration.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{InstanceOf, QuorumLoss, ResourceConfig, StartDependency, StopDependency};
-use crate::ids::{PoolName, ResourceName, ServerName};
+use crate::{
+    ids::{PoolName, ResourceName, ServerName},
+    time::millis,
+};
 
 /// One failover group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +48,10 @@ pub struct GroupConfig {
     /// The action when its server loses its lease.
     #[serde(default)]
     pub on_quorum_loss: QuorumLoss,
+    /// How long it waits for a server whose lease has expired; `None` selects
+    /// [the default](crate::membership::lease::takeover::failover_delay). Needs feature level 12.
+    #[serde(default, with = "millis::optional", skip_serializing_if = "Option::is_none")]
+    pub failover_delay: Option<Duration>,
 }
 
 fn one() -> u32 {
@@ -53,6 +60,14 @@ fn one() -> u32 {
 
 fn yes() -> bool {
     true
+}
+
+impl GroupConfig {
+    /// The policy in effect from feature level 12 on. A standalone resource has no key for it.
+    #[must_use]
+    pub fn quorum_loss(&self) -> QuorumLoss {
+        if self.instance.is_some() { QuorumLoss::Isolate } else { self.on_quorum_loss }
+    }
 }
 
 impl Default for GroupConfig {
@@ -64,7 +79,8 @@ impl Default for GroupConfig {
             failover: Automatic::Auto,
             failback: Automatic::Manual,
             resources: BTreeMap::new(),
-            on_quorum_loss: QuorumLoss::Stop,
+            on_quorum_loss: QuorumLoss::Stop, // every feature level can store it, unlike the default of a file
+            failover_delay: None,
             exclusive: Exclusive::No,
             placement: Placement::Ordered,
             pools: Vec::new(),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Cardinality, ClusterConfig, Exclusive, GroupConfig, InstanceOf, PlacementPolicy, ResourceDefinition,
+    Cardinality, ClusterConfig, Exclusive, GroupConfig, InstanceOf, PlacementPolicy, QuorumLoss,
+    ResourceDefinition,
 };
 use crate::ids::{GroupName, ResourceName, ServerName};
 
@@ -47,7 +48,9 @@ fn instances(
         let servers = bound.as_ref().map_or_else(|| allowed.clone(), |server| vec![server.clone()]);
         let local = definition.cardinality == Cardinality::Local;
         let group = GroupConfig {
-            on_quorum_loss: Default::default(),
+            // Every version derives this value, so it cannot change. See `GroupConfig::quorum_loss`.
+            on_quorum_loss: QuorumLoss::Stop,
+            failover_delay: None,
             comment: definition.resource.comment.clone(),
             servers,
             startup: definition.auto_start,

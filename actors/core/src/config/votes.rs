@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterConfig, ServerConfig};
-use crate::{ids::ServerName, time::millis};
+use crate::{ids::ServerName, registry::Level, time::millis};
 
 /// Votes besides those of the servers (`[votes]`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +99,16 @@ impl Role {
 }
 
 impl ClusterConfig {
+    /// The configuration as a registry at `level` can store it: below level 12, groups stop instead of isolating.
+    #[must_use]
+    pub fn at_level(mut self, level: Level) -> Self {
+        let isolating = self.groups.values_mut().filter(|group| group.on_quorum_loss == QuorumLoss::Isolate);
+        isolating
+            .filter(|_| level < Level::ISOLATION)
+            .for_each(|group| group.on_quorum_loss = QuorumLoss::Stop);
+        self
+    }
+
     /// The ports of the witnesses.
     #[must_use]
     pub fn own_ports(&self) -> BTreeMap<ServerName, u16> {
@@ -119,7 +129,10 @@ impl ClusterConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QuorumLoss {
+    /// Each resource is isolated in the way of its type, and resumes unless another server has taken over (R43).
+    /// Needs feature level 12.
     #[default]
+    Isolate,
     Stop,
     /// Its processes are frozen and its addresses dropped. They resume if the lease returns under the same
     /// ownership, and are killed if another server owns the group by then.
@@ -129,25 +142,32 @@ pub enum QuorumLoss {
 }
 
 impl QuorumLoss {
-    /// The action on one resource of the group.
+    /// The action on one resource of the group when the guard kills the node. While the node survives, the
+    /// [isolation policy](crate::group::isolation) applies instead.
     #[must_use]
     pub fn of(self, read_only: bool) -> AtLeaseEnd {
         match self {
             Self::Freeze => AtLeaseEnd::Freeze,
             Self::ReadOnly if read_only => AtLeaseEnd::RunOn,
-            Self::Stop | Self::ReadOnly => AtLeaseEnd::Stop,
+            Self::Isolate | Self::Stop | Self::ReadOnly => AtLeaseEnd::Stop,
         }
+    }
+
+    /// Whether the operator wants programs to survive even the node.
+    #[must_use]
+    pub fn spares_programs(self) -> bool {
+        matches!(self, Self::Freeze | Self::ReadOnly)
     }
 }
 
-/// The guard's action on one resource at lease expiry. Addresses are always dropped.
+/// The guard's action on one resource at lease expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AtLeaseEnd {
     /// It is killed.
     #[default]
     Stop,
-    /// It is frozen: nothing of it runs until a lease is held again.
+    /// Until a lease is held again, its processes are frozen, its address is removed and its I/O is held.
     Freeze,
     /// It keeps running.
     RunOn,

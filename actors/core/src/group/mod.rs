@@ -4,6 +4,7 @@ pub mod changes;
 pub mod cleanup;
 pub mod end_points;
 pub mod environment;
+pub mod isolation;
 pub mod lifecycle;
 pub mod notifications;
 pub mod order;

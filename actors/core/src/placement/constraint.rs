@@ -37,6 +37,8 @@ pub enum Rejection {
     NoLease,
     /// It could not stop a resource of the group when its lease expired (R42).
     Leftover,
+    /// The group needed no lease on a server that is down now, and may still be running there (R44).
+    MayStillRun { on: ServerName },
     /// It is in another server pool.
     OtherPool { pool: PoolName },
     /// An exclusive group is there or moving there, and the two cannot share a server.
@@ -74,6 +76,12 @@ impl fmt::Display for Rejection {
             Self::Standby => f.write_str("it is on standby"),
             Self::NoLease => f.write_str("its lease is not being renewed"),
             Self::Leftover => f.write_str("it has not stopped all of the group's resources yet (TSK-1506)"),
+            Self::MayStillRun { on } => {
+                write!(
+                    f,
+                    "the group may still be running on {on}, which must return, be fenced or be removed"
+                )
+            }
             Self::OtherPool { pool } => {
                 write!(f, "it is in server pool {pool}, which is not one of the group's pools")
             }
@@ -116,13 +124,14 @@ pub(super) fn join_names(servers: &BTreeSet<ServerName>) -> String {
 type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const ELIGIBILITY_CONSTRAINTS: [Constraint; 11] = [
+const ELIGIBILITY_CONSTRAINTS: [Constraint; 12] = [
     joined,
     up,
     not_leaving,
     not_on_standby,
     lease_renewed,
     no_leftovers,
+    not_retained,
     in_pool,
     exclusive,
     not_held_by_others,
@@ -255,6 +264,13 @@ fn no_leftovers(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(),
             Err(Rejection::Leftover)
         }
         _ => Ok(()),
+    }
+}
+
+fn not_retained(board: &Board<'_>, unit: UnitId, _: ServerId) -> Result<(), Rejection> {
+    match board.snapshot.units[unit].entry.ownership.value.retained_on() {
+        Some(on) => Err(Rejection::MayStillRun { on: on.clone() }),
+        None => Ok(()),
     }
 }
 

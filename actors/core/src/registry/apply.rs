@@ -23,6 +23,7 @@ mod claims;
 mod configuration;
 mod facts;
 mod fencing;
+mod isolation;
 mod joining;
 mod keys;
 mod lease_bounds;
@@ -154,7 +155,15 @@ impl Change<'_> {
             Command::ServerGone { server, incarnation } => {
                 self.server_gone(server, *incarnation, proposal.reason.as_ref())
             }
-            Command::ServerStopped { server, incarnation } => self.server_stopped(server, *incarnation),
+            Command::ServerStopped { server, incarnation } => {
+                self.server_stopped(server, *incarnation, proposal.reason.as_ref())
+            }
+            Command::RevokeGroups { server, incarnation, groups } => {
+                self.revoke_groups(server, *incarnation, groups)
+            }
+            Command::ServerPause { server, until } => self.server_pause(server, *until),
+            Command::RodeThrough { server, incarnation, .. } => self.rode_through(server, *incarnation),
+            Command::EndExemption { group, epoch } => self.end_exemption(group, *epoch),
             Command::NoteTieBreak { record, made, place } => self.note_tie_break(record, *made, place),
             Command::RequestFence { server, incarnation, because } => {
                 self.request_fence(server, *incarnation, because)

@@ -152,6 +152,24 @@ pub enum Command {
         /// Which incarnation; refused for any but the current one.
         incarnation: Incarnation,
     },
+    /// The leader takes some groups, and all locks, from a server whose lease has provably expired, while other
+    /// groups still wait for it (R45). Needs level 12.
+    RevokeGroups { server: ServerName, incarnation: Incarnation, groups: BTreeMap<GroupName, Epoch> },
+    /// Announces that a server will be silent, so that nothing is taken from it meanwhile. Needs level 12.
+    ServerPause {
+        server: ServerName,
+        /// The end, by the leader's clock; `None` ends the pause.
+        until: Option<WallTime>,
+    },
+    /// A server has resumed its groups after an isolation. Needs level 12.
+    RodeThrough {
+        server: ServerName,
+        incarnation: Incarnation,
+        #[serde(with = "millis")]
+        isolated_for: Duration,
+    },
+    /// The owner's guard isolates a group again that was exempt, so it may fail over (R44). Needs level 12.
+    EndExemption { group: GroupName, epoch: Epoch },
     /// A server has stopped everything and released its lease (R7).
     ServerStopped { server: ServerName, incarnation: Incarnation },
     /// A server should hand its groups over and stop.
@@ -453,6 +471,21 @@ impl fmt::Display for Command {
             Self::ServerStopped { server, incarnation } => {
                 write!(f, "server {server} (incarnation {incarnation}) has stopped")
             }
+            Self::RevokeGroups { server, groups, .. } if groups.is_empty() => {
+                write!(f, "server {server} loses its locks")
+            }
+            Self::RevokeGroups { server, groups, .. } => {
+                let names: Vec<&str> = groups.keys().map(GroupName::as_str).collect();
+                write!(f, "server {server} loses {}", names.join(", "))
+            }
+            Self::ServerPause { server, until: Some(until) } => {
+                write!(f, "server {server} may pause until {until}")
+            }
+            Self::ServerPause { server, until: None } => write!(f, "the pause of server {server} has ended"),
+            Self::RodeThrough { server, isolated_for, .. } => {
+                write!(f, "server {server} rode through {} ms without a lease", isolated_for.as_millis())
+            }
+            Self::EndExemption { group, .. } => write!(f, "{group} needs a lease again"),
             Self::ServerLeave { server, .. } => write!(f, "server {server} leaves"),
             Self::ServerStandby { server, until, force } => {
                 write!(f, "server {server} is on standby")?;

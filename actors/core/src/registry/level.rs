@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Key, Refusal, State, keys::KeysCommand, mirror::VolumeCommand, state::FailureKind};
 use crate::{
-    config::ClusterConfig,
+    config::{ClusterConfig, QuorumLoss},
     ids::{Revision, ServerName},
     reason::Reason,
 };
@@ -53,11 +53,13 @@ impl Level {
     pub const KNOB: Self = Self(10);
     /// What a lost incarnation may still do: lease bounds, leftover resources and pinned locks.
     pub const INCARNATIONS: Self = Self(11);
+    /// Isolation instead of a stop at lease expiry, failover delays, announced pauses and exempt groups.
+    pub const ISOLATION: Self = Self(12);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::INCARNATIONS;
+pub const KNOWN: Level = Level::ISOLATION;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
@@ -160,6 +162,10 @@ fn of_command(command: &Command) -> Level {
         Command::SetKnob { .. } => Level::KNOB,
         Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
         Command::Leftovers { .. } => Level::INCARNATIONS,
+        Command::RevokeGroups { .. }
+        | Command::ServerPause { .. }
+        | Command::RodeThrough { .. }
+        | Command::EndExemption { .. } => Level::ISOLATION,
         Command::Claim { command: super::claims::ClaimCommand::Pin { .. } } => Level::INCARNATIONS,
         Command::Claim { .. } => Level::SHARED,
         Command::Volume { command, .. } => of_volume(command),
@@ -176,7 +182,11 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let promoters = promoters.map(|_| Level::ACCESS);
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
     let least = config.settings.least_detect.map(|_| Level::KNOB);
-    monitors.chain(resources).chain(promoters).chain(notices).chain(least).fold(Level::BASE, Level::max)
+    let groups = config.groups.values();
+    let isolates =
+        groups.filter(|group| group.on_quorum_loss == QuorumLoss::Isolate || group.failover_delay.is_some());
+    let all = monitors.chain(resources).chain(promoters).chain(notices).chain(least);
+    all.chain(isolates.map(|_| Level::ISOLATION)).fold(Level::BASE, Level::max)
 }
 
 impl FailureKind {

@@ -259,7 +259,8 @@ impl State {
         let servers = self.servers.values().filter_map(|entry| entry.presence.as_ref());
         let left = |why: &Option<Reason>| matches!(why, Some(Reason::SaidSo));
         let is_lost = |presence: &Presence| {
-            !presence.up && presence.incarnation > Incarnation::default() && !left(&presence.down_because)
+            let died = presence.incarnation > Incarnation::default() && !left(&presence.down_because);
+            if presence.up { presence.revoked.is_some() } else { died }
         };
         event == StartEvent::Failover && servers.map(|item| &item.value).any(is_lost)
     }

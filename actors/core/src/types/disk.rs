@@ -9,7 +9,7 @@ use super::{
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, Preset, attribute},
 };
 use crate::{
-    config::{FenceKind, HeartbeatPath, QuorumLoss, TypedConfig},
+    config::{FenceKind, HeartbeatPath, TypedConfig},
     ids::{FenceName, ServerName},
 };
 
@@ -69,11 +69,11 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
 
 /// Processes that are frozen or keep reading after lease expiry would keep the disk mounted.
 fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
-    (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
+    given.group.on_quorum_loss.spares_programs().then(|| Fault {
         attribute: "mount",
         message: format!("disk {} would stay mounted when its server has lost its lease", given.name),
         found: "`on_quorum_loss` of its group, which leaves programs using it".to_owned(),
-        expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
+        expected: "on_quorum_loss = \"isolate\", which is the default, or \"stop\"".to_owned(),
         remedy: "remove `on_quorum_loss` or the disk from the group".to_owned(),
     })
 }
@@ -257,7 +257,7 @@ mod tests {
         alone.groups.values_mut().for_each(|group| group.servers.truncate(1));
         assert_eq!(found(&alone), Vec::<String>::new(), "nobody takes over");
         let mut frozen = config(&[&["off"]], &[]);
-        frozen.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Freeze);
+        frozen.groups.values_mut().for_each(|group| group.on_quorum_loss = crate::config::QuorumLoss::Freeze);
         assert_eq!(found(&frozen), ["mount: `on_quorum_loss` of its group, which leaves programs using it"]);
     }
 

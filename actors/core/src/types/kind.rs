@@ -183,6 +183,7 @@ impl ResourceKind {
             Self::FloatingIp(address) if !address.extras.is_none() || address.is_labelled() => Level::ROLES,
             Self::MirrorDisk(disk) if disk.mount_users != MountUsers::default() => Level::PATIENCE,
             Self::Exec(_) | Self::FloatingIp(_) | Self::MirrorDisk(_) => Level::BASE,
+            Self::Typed(_) if self.configured_isolation().is_some() => Level::ISOLATION,
             Self::Typed(_) if self.is_promotable() || self.promotes().is_some() => Level::ROLES,
             Self::Typed(_) => Level::TYPES,
         }

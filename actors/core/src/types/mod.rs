@@ -30,6 +30,7 @@ mod attribute;
 mod common;
 mod disk;
 mod floating_ip;
+mod isolation;
 mod kind;
 mod listener;
 mod mirror_disk;

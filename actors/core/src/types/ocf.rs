@@ -12,11 +12,11 @@ use std::{
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, attribute},
-    disk,
+    disk, isolation,
     program::Call,
 };
 use crate::{
-    config::{CheckConfig, ExecConfig, QuorumLoss, ResourceKind, TypedConfig, Value},
+    config::{CheckConfig, ExecConfig, ResourceKind, TypedConfig, Value},
     ids::ResourceName,
 };
 
@@ -71,6 +71,10 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute("stop_timeout", DURATION, "The timeout for its stop.")
             .default(Preset::Seconds(120))
             .range(100, DAY_MS),
+        isolation::key(
+            "The action at lease expiry. `freeze` is safe only if the service consists of the agent's processes. \
+             By default known daemons are frozen, and other agents are stopped.",
+        ),
     ],
 };
 
@@ -79,13 +83,13 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     device.into_iter().chain(check_quorum_loss(given)).collect()
 }
 
-/// An agent must be stopped at lease expiry; it cannot be frozen or left running.
+/// An agent cannot be left frozen or running once the guard has killed the node.
 fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
-    (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
+    given.group.on_quorum_loss.spares_programs().then(|| Fault {
         attribute: "parameters",
         message: format!("{} has to be stopped by its agent when its server has lost its lease", given.name),
         found: "`on_quorum_loss` of its group, which does not stop its programs".to_owned(),
-        expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
+        expected: "on_quorum_loss = \"isolate\", which is the default, or \"stop\"".to_owned(),
         remedy: "remove `on_quorum_loss` or the agent from the group".to_owned(),
     })
 }
@@ -132,6 +136,29 @@ impl<'a> OcfAgent<'a> {
     /// the address, so the agent has to stop first.
     pub(crate) fn sets_source_address(self) -> bool {
         self.name == "IPsrcaddr"
+    }
+
+    /// Whether its service does nothing while its processes are frozen. Other agents may have changed the kernel,
+    /// or started the service through another daemon.
+    pub(super) fn is_daemon(self) -> bool {
+        matches!(
+            self.name,
+            "anything"
+                | "apache"
+                | "dnsmasq"
+                | "haproxy"
+                | "mariadb"
+                | "mysql"
+                | "named"
+                | "nginx"
+                | "pgsql"
+                | "pgsqlms"
+                | "redis"
+                | "slapd"
+                | "tomcat"
+                | "unbound"
+                | "varnish"
+        )
     }
 
     /// Whether the resource is fully stopped once its processes have exited. `pgsqlms` refuses to stop or

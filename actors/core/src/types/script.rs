@@ -47,6 +47,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
              to another service manager is refused.",
         )
         .default(Preset::Flag(false)),
+        super::isolation::key("The action at lease expiry; by default `freeze`."),
     ],
 };
 

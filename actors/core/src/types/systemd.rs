@@ -5,7 +5,7 @@ use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
 };
-use crate::config::{QuorumLoss, ResourceKind};
+use crate::config::ResourceKind;
 
 pub const SYSTEMD: &str = "systemd";
 /// The unit that runs Tasuki itself.
@@ -46,6 +46,10 @@ pub(super) const TYPE: ResourceType = ResourceType {
         )
         .default(Preset::Seconds(1800))
         .range(100, DAY_MS),
+        super::isolation::key(
+            "The action at lease expiry; by default `stop`. With `freeze`, set no WatchdogSec, and do not let \
+             systemd stop or reload the unit while it is frozen.",
+        ),
     ],
 };
 
@@ -118,13 +122,13 @@ fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
     None
 }
 
-/// The guard always stops a systemd service at lease expiry; it cannot be frozen or left running.
+/// A systemd service cannot be left frozen or running once the guard has killed the node.
 fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
-    (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
+    given.group.on_quorum_loss.spares_programs().then(|| Fault {
         attribute: "unit",
         message: format!("{} can only be stopped when its server has lost its lease", given.name),
         found: "`on_quorum_loss` of its group, which asks for something else".to_owned(),
-        expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
+        expected: "on_quorum_loss = \"isolate\", which is the default, or \"stop\"".to_owned(),
         remedy: "remove `on_quorum_loss` from the group, or give the service a group of its own".to_owned(),
     })
 }
@@ -210,7 +214,7 @@ mod tests {
     #[test]
     fn r10_a_stop_only_unit_is_refused_in_a_group_that_requires_more() {
         let mut config = config(&[("db", "x.service", &["kiki"])]);
-        config.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Freeze);
+        config.groups.values_mut().for_each(|group| group.on_quorum_loss = crate::config::QuorumLoss::Freeze);
         let found: Vec<String> = faults(&config).into_iter().map(|fault| fault.found).collect();
         assert_eq!(found, ["`on_quorum_loss` of its group, which asks for something else"]);
     }

@@ -27,6 +27,8 @@ fn presence(text: &str) -> Presence {
         watchdog: None,
         leftovers: Default::default(),
         speaks: None,
+        paused_until: None,
+        revoked: None,
         after_loss: false,
     }
 }

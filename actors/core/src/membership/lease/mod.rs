@@ -16,6 +16,7 @@ mod grantor;
 mod holder;
 pub mod leader_contacts;
 pub mod quorum_check;
+pub mod takeover;
 
 pub use grantor::{Grantor, GrantorAction, GrantorEvent};
 pub use holder::{Holder, HolderAction, HolderEvent};

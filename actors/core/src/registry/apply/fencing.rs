@@ -105,6 +105,10 @@ impl Change<'_> {
             let why = Reason::Fenced { server: server.clone(), by: devices };
             self.mark_down(server, why, &Reason::ServerGone { server: server.clone() });
         }
+        // A reservation or a watchdog leaves exempt groups running. An operator confirms that the machine is off.
+        if by.is_empty() || by.iter().any(|device| self.proves_off(device)) {
+            self.end_exemptions_of(server);
+        }
         Ok(())
     }
 
@@ -127,16 +131,18 @@ impl Change<'_> {
         let entry = self.state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
         let Some(mut fencing) = entry.map(|entry| entry.value.clone()) else { return };
         let FencingState::Confirmed { by } = &fencing.state else { return };
-        let fences = self.state.settings.as_ref().map(|settings| &settings.value.fences);
-        let proves = |device: &&FenceName| {
-            fences.and_then(|fences| fences.get(*device)).is_some_and(|config| config.kind.proves_off())
-        };
+        let proves = |device: &&FenceName| self.proves_off(device);
         let Some(device) = by.iter().find(proves).filter(|_| !rebooted).cloned() else { return };
         let error = format!("{server} came back without having booted: this device did not switch it off");
         fencing.tries.push(FenceTry { device, at: self.at, error: Some(error) });
         let surplus = fencing.tries.len().saturating_sub(TRIES_LIMIT);
         fencing.tries.drain(..surplus);
         self.set_fencing(server, fencing);
+    }
+
+    fn proves_off(&self, device: &FenceName) -> bool {
+        let fences = self.state.settings.as_ref().map(|settings| &settings.value.fences);
+        fences.and_then(|fences| fences.get(device)).is_some_and(|config| config.kind.proves_off())
     }
 
     /// Abandons a fencing whose target stopped or restarted before it was confirmed.

@@ -88,6 +88,7 @@ impl Change<'_> {
             return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
         }
         self.check_no_member_omitted(config, Some(server))?;
+        self.end_exemptions_of(server);
         self.touch(Key::Presence(server.clone()));
         if let Some(entry) = self.state.servers.get_mut(server) {
             (entry.presence, entry.fencing) = (None, None);
@@ -115,6 +116,8 @@ impl Change<'_> {
                 down_because: None,
                 watchdog: None,
                 speaks: None,
+                paused_until: None,
+                revoked: None,
                 after_loss: false,
                 leftovers: Default::default(),
             },

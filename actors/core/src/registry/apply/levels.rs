@@ -38,7 +38,11 @@ impl Change<'_> {
         if level <= self.state.level() || !self.state.below(level).is_empty() {
             return Err(self.state.not_yet(level));
         }
+        let begins_isolation = self.state.level() < Level::ISOLATION && level >= Level::ISOLATION;
         self.state.level = Some(self.updated_item(level, Key::Level, |s| s.level.as_ref()));
+        if begins_isolation {
+            self.begin_isolation();
+        }
         Ok(())
     }
 }

@@ -24,7 +24,7 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         let ownership = &self.group(group)?.ownership.value;
         // R13: a new owner only after the old one has released the group or provably ended.
-        if let Some(owner) = &ownership.owner {
+        if let Some(owner) = ownership.owner.as_ref().or(self.state.retained_on(group)) {
             return Err(Refusal::StillOwned { group: group.clone(), owner: owner.clone() });
         }
         if epoch != ownership.epoch.next() {
@@ -36,8 +36,10 @@ impl Change<'_> {
             event,
             at: proposal.at,
         };
+        let exempt = self.may_be_exempt(group, server);
         self.change_ownership(group, |o| {
             o.epoch = epoch;
+            o.exempt = exempt;
             o.owner = Some(server.clone());
             o.assigned = Some(assigned);
             o.release = None;
@@ -89,7 +91,7 @@ impl Change<'_> {
         self.clear_held(group);
         self.change_ownership(group, |o| {
             o.previous = o.owner.take();
-            o.assigned = None;
+            (o.assigned, o.exempt) = (None, false);
             o.vacated = o.release.take();
         });
         Ok(())
@@ -98,20 +100,25 @@ impl Change<'_> {
     /// The server has provably ended: its groups become unowned.
     pub(super) fn vacate_all_of(&mut self, server: &ServerName, reason: &Reason) {
         let groups: Vec<GroupName> = self.state.owned_by(server).map(|(name, _)| name.clone()).collect();
-        for group in groups {
-            self.note_lost(&group);
-            self.clear_held(&group);
-            self.change_ownership(&group, |o| {
-                o.previous = o.owner.take();
-                o.assigned = None;
-                // A move in progress keeps its destination.
-                o.vacated = Some(o.release.take().unwrap_or_else(|| Vacate {
-                    to: None,
-                    reason: reason.clone(),
-                    event: StartEvent::Failover,
-                }));
-            });
+        groups.iter().for_each(|group| self.vacate(group, reason));
+    }
+
+    /// Takes a group from an owner that can no longer act on it, unless it is exempt (R44).
+    pub(super) fn vacate(&mut self, group: &GroupName, reason: &Reason) {
+        self.note_lost(group);
+        if self.group(group).is_ok_and(|entry| !entry.ownership.value.exempt) {
+            self.clear_held(group);
         }
+        self.change_ownership(group, |o| {
+            o.previous = o.owner.take();
+            o.assigned = None;
+            // A move in progress keeps its destination.
+            o.vacated = Some(o.release.take().unwrap_or_else(|| Vacate {
+                to: None,
+                reason: reason.clone(),
+                event: StartEvent::Failover,
+            }));
+        });
     }
 
     /// The final action, which is the last escalation step.

@@ -52,6 +52,7 @@ impl Change<'_> {
             p.watchdog = None; // until the new incarnation reports it
             p.speaks = None; // it may be another version
             p.after_loss = after_loss;
+            (p.paused_until, p.revoked) = (None, None);
         });
         self.restart_lease_bound(server, inherited);
         self.end_claims(server); // their connections ended with the previous node
@@ -59,7 +60,9 @@ impl Change<'_> {
         if rebooted {
             self.clear_attributes_of(server, false);
             self.vacate_all_of(server, &Reason::ServerGone { server: server.clone() });
+            self.end_exemptions_of(server);
         }
+        self.restore_exempt(server);
         let starts_cluster = self.end_cluster_stop() || (fresh_start && alone);
         if starts_cluster {
             self.start_with_cluster();
@@ -100,9 +103,14 @@ impl Change<'_> {
         &mut self,
         server: &ServerName,
         incarnation: Incarnation,
+        reason: Option<&Reason>,
     ) -> Result<(), Refusal> {
         self.check_incarnation(server, incarnation)?;
         self.mark_down(server, Reason::SaidSo, &Reason::ServerLeaving { server: server.clone() });
+        // The leader proposes this for a server that self-fenced, which spares exempt groups.
+        if !matches!(reason, Some(Reason::LeaseRanOut { .. })) {
+            self.end_exemptions_of(server);
+        }
         Ok(())
     }
 
@@ -150,6 +158,7 @@ impl Change<'_> {
         self.change_presence(server, |p| {
             p.up = false;
             p.down_because = Some(why);
+            (p.paused_until, p.revoked) = (None, None);
         });
         self.state.lease_bounds.remove(server);
         self.abandon_fencing(server);

@@ -27,7 +27,7 @@ impl Change<'_> {
         }
     }
 
-    fn set_unit(&mut self, name: &GroupName, unit: &GroupConfig) {
+    pub(super) fn set_unit(&mut self, name: &GroupName, unit: &GroupConfig) {
         let known = self.state.groups.get(name).and_then(|g| g.config.as_ref());
         if known.is_some_and(|known| known.value == *unit) {
             return;
@@ -63,11 +63,11 @@ impl Change<'_> {
     fn remove_unit(&mut self, name: &GroupName) {
         self.touch(Key::GroupConfig(name.clone()));
         let owned = self.state.groups.get(name).is_some_and(|g| g.ownership.value.owner.is_some());
+        self.retain_held(name, None);
         if !owned {
             self.retire(name);
             return;
         }
-        self.retain_held(name, None);
         self.change_target(name, Target::Offline);
         self.change_ownership(name, |o| {
             o.release = Some(Vacate { to: None, reason: Reason::NotConfigured, event: StartEvent::Start });

@@ -110,7 +110,8 @@ impl Change<'_> {
             return; // older members do not track this
         }
         let Some(entry) = self.state.groups.get(group) else { return };
-        let (Some(owner), Some(config)) = (&entry.ownership.value.owner, &entry.config) else { return };
+        let owner = entry.ownership.value.owner.as_ref().or(self.state.retained_on(group));
+        let (Some(owner), Some(config)) = (owner, &entry.config) else { return };
         let mut held = ExclusiveHoldings::of(&config.value, owner);
         if let Some(known) = self.state.held.get(group) {
             held = held.and(known.clone());

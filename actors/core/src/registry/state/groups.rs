@@ -88,6 +88,18 @@ pub struct Ownership {
     pub vacated: Option<Vacate>,
     /// The previous owner.
     pub previous: Option<ServerName>,
+    /// The owner may keep running it without a lease. If that server is declared dead the flag stays, and no other
+    /// server gets the group (R44). Needs level 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exempt: bool,
+}
+
+impl Ownership {
+    /// The server that is down, and on which the unowned group may still be running (R44).
+    #[must_use]
+    pub fn retained_on(&self) -> Option<&ServerName> {
+        self.previous.as_ref().filter(|_| self.exempt && self.owner.is_none())
+    }
 }
 
 /// Why and when a group was assigned.

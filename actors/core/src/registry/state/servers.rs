@@ -63,6 +63,12 @@ pub struct Presence {
     /// The resources that it could not stop when a lease expired (R42). Needs level 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub leftovers: super::leftovers::Leftovers,
+    /// The end of an announced pause, by the leader's clock. Needs level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<WallTime>,
+    /// The change that last took groups from this incarnation, until it reports that it has resumed. Needs level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoked: Option<Revision>,
 }
 
 /// Whether a server takes part.

@@ -1,0 +1,172 @@
+//! The isolation policy: what the guard does to each resource when the lease expires (R43, R44).
+//!
+//! The node derives the policy from the registry and hands it to the guard in advance, because the guard must act
+//! without the node. Whatever the policy does not name is stopped.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{cleanup::Name, order::GroupOrder};
+use crate::{
+    config::{AtLeaseEnd, GroupConfig, QuorumLoss, ResourceConfig},
+    ids::{Epoch, GroupName, ResourceName, ServerName},
+    registry::{Level, State, state::GroupEntry},
+    time::Timestamp,
+};
+
+/// An isolation that lasts this long ends with a stop. It exceeds every failover delay and announced pause.
+pub const ISOLATION_LIMIT: Duration = Duration::from_secs(15 * 60);
+
+/// The policy of one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsolationPolicy {
+    pub groups: BTreeMap<GroupName, GroupPolicy>,
+}
+
+/// The policy of one ownership.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupPolicy {
+    pub epoch: Epoch,
+    /// No other server gets the group before this one has released it, so it also survives the node (R44).
+    pub exempt: bool,
+    pub resources: BTreeMap<ResourceName, AtLeaseEnd>,
+}
+
+/// The guard's reports about isolation, as the node's actors see them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IsolationStatus {
+    /// The guard has a policy, so the node survives lease expiry.
+    pub enabled: bool,
+    /// The number of the isolation in progress.
+    pub isolated: Option<u64>,
+    /// The last isolation that ended.
+    pub resumed: Option<Arc<Resumption>>,
+}
+
+/// The end of an isolation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resumption {
+    pub at: Timestamp,
+    pub isolated_for: Duration,
+    /// The resources that the guard stopped, which the node starts again.
+    pub stopped: BTreeSet<Name>,
+}
+
+impl IsolationPolicy {
+    /// The policy for the groups that `server` owns. `None` below the level at which every leader honours it.
+    #[must_use]
+    pub fn of(state: &State, server: &ServerName) -> Option<Self> {
+        let groups = state
+            .owned_by(server)
+            .filter_map(|(name, entry)| Some((name.clone(), GroupPolicy::of(state, entry)?)));
+        (state.level() >= Level::ISOLATION).then(|| Self { groups: groups.collect() })
+    }
+
+    #[must_use]
+    pub fn action(&self, (group, resource): &Name) -> AtLeaseEnd {
+        self.groups.get(group).and_then(|group| group.resources.get(resource)).copied().unwrap_or_default()
+    }
+
+    /// The action on an instance that is promoted by the resource `role`. It needs exclusion like any group, even
+    /// if it would keep running as a replica.
+    #[must_use]
+    pub fn action_as_promoted(&self, instance: &Name, role: &Name) -> AtLeaseEnd {
+        match self.action(instance) {
+            AtLeaseEnd::Stop => AtLeaseEnd::Stop,
+            AtLeaseEnd::Freeze | AtLeaseEnd::RunOn => self.action(role),
+        }
+    }
+
+    /// Whether a resource keeps running without a lease and without a node.
+    #[must_use]
+    pub fn is_exempt(&self, name: &Name) -> bool {
+        self.groups.get(&name.0).is_some_and(|group| group.exempt) && self.action(name) == AtLeaseEnd::RunOn
+    }
+
+    /// Whether the ownership of a group that `self` describes still holds in `later`.
+    #[must_use]
+    pub fn still_owns(&self, group: &GroupName, later: &Self) -> bool {
+        let epoch = |policy: &Self| policy.groups.get(group).map(|group| group.epoch);
+        epoch(self).is_some() && epoch(self) == epoch(later)
+    }
+}
+
+impl GroupPolicy {
+    /// `None` for a group that is no longer configured.
+    #[must_use]
+    pub fn of(state: &State, entry: &GroupEntry) -> Option<Self> {
+        let (config, ownership) = (&entry.config.as_ref()?.value, &entry.ownership.value);
+        let exempt =
+            ownership.exempt && ownership.owner.as_ref().is_some_and(|owner| is_pinned(config, owner));
+        Some(Self { epoch: ownership.epoch, exempt, resources: actions(state, config, exempt) })
+    }
+}
+
+/// Whether a group needs no exclusion on `server`: it can run nowhere else, and nothing that it uses can move.
+#[must_use]
+pub fn is_pinned(config: &GroupConfig, server: &ServerName) -> bool {
+    config.servers == std::slice::from_ref(server)
+        && config.quorum_loss() != QuorumLoss::Stop
+        && config.stop.is_empty()
+        && !is_stateful(config)
+}
+
+/// Whether a group has a disk or a promoted role, whose takeover costs more than a short pause.
+#[must_use]
+pub fn is_stateful(config: &GroupConfig) -> bool {
+    config.resources.values().any(|resource| resource.kind.is_storage() || resource.kind.promotes().is_some())
+}
+
+/// The action on each resource of a group.
+#[must_use]
+pub fn actions(state: &State, config: &GroupConfig, exempt: bool) -> BTreeMap<ResourceName, AtLeaseEnd> {
+    let of_type = |resource: &ResourceConfig| match resource.kind.promotes() {
+        Some(of) => {
+            let instance = state.definitions.get(&ResourceName::from(of));
+            instance.map_or(AtLeaseEnd::Stop, |instance| instance.value.resource.kind.isolation())
+        }
+        None => resource.kind.isolation(),
+    };
+    let action = |resource: &ResourceConfig| match config.quorum_loss() {
+        QuorumLoss::Isolate if exempt && resource.kind.configured_isolation() != Some(AtLeaseEnd::Stop) => {
+            AtLeaseEnd::RunOn
+        }
+        QuorumLoss::Isolate => of_type(resource),
+        policy => policy.of(resource.kind.only_reads()),
+    };
+    let mut actions: BTreeMap<_, _> =
+        config.resources.iter().map(|(name, resource)| (name.clone(), action(resource))).collect();
+    // An agent cannot unmount a file system under frozen programs.
+    let is_unmounted = |(name, resource): &(&ResourceName, &ResourceConfig)| {
+        config.quorum_loss() == QuorumLoss::Isolate
+            && resource.kind.is_storage()
+            && actions[*name] == AtLeaseEnd::Stop
+    };
+    let unmounted: Vec<_> =
+        config.resources.iter().filter(is_unmounted).map(|(name, _)| name.clone()).collect();
+    if !unmounted.is_empty() {
+        actions.extend(
+            GroupOrder::of(config)
+                .with_dependents(&unmounted)
+                .into_iter()
+                .map(|name| (name, AtLeaseEnd::Stop)),
+        );
+    }
+    actions
+}
+
+impl State {
+    /// See [`Ownership::retained_on`](crate::registry::state::Ownership::retained_on).
+    #[must_use]
+    pub fn retained_on(&self, group: &GroupName) -> Option<&ServerName> {
+        self.groups.get(group)?.ownership.value.retained_on()
+    }
+}
+
+#[cfg(test)]
+mod tests;

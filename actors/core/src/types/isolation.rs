@@ -1,0 +1,37 @@
+//! What isolation means for each type of resource (R43).
+
+use super::{
+    OcfAgent, SYSTEMD,
+    attribute::{AttributeKind, BuiltIn, attribute},
+};
+use crate::config::{AtLeaseEnd, ResourceKind};
+
+const KEY: &str = "isolation";
+
+/// The key that overrides a type's default.
+pub(super) const fn key(doc: &'static str) -> BuiltIn {
+    attribute(KEY, AttributeKind::Word(&["freeze", "stop"]), doc)
+}
+
+impl ResourceKind {
+    pub(crate) fn configured_isolation(&self) -> Option<AtLeaseEnd> {
+        let Self::Typed(typed) = self else { return None };
+        match typed.text(KEY) {
+            "" => None,
+            "freeze" => Some(AtLeaseEnd::Freeze),
+            _ => Some(AtLeaseEnd::Stop),
+        }
+    }
+
+    /// How it is kept from acting while its server has no lease. A promoted role is isolated through its instance.
+    #[must_use]
+    pub fn isolation(&self) -> AtLeaseEnd {
+        self.configured_isolation().unwrap_or(match OcfAgent::of(self.type_name()) {
+            Some(agent) if agent.is_daemon() => AtLeaseEnd::Freeze,
+            Some(_) => AtLeaseEnd::Stop,
+            // systemd waits for a command that it starts in a frozen cgroup, and that blocks the whole machine.
+            None if self.type_name() == SYSTEMD || self.resource_type().is_none() => AtLeaseEnd::Stop,
+            None => AtLeaseEnd::Freeze,
+        })
+    }
+}
