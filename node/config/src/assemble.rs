@@ -361,6 +361,7 @@ fn assemble_group(
     resources.values().for_each(|resource| add_promotion_dependencies(resource, &mut start, &mut stop));
     Some(GroupConfig {
         on_quorum_loss: group.on_quorum_loss.map(Spanned::into_inner).unwrap_or_default(),
+        failover_delay: group.failover_delay,
         comment: group.comment,
         servers: server_names(group.servers),
         startup: group.startup,

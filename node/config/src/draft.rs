@@ -191,6 +191,7 @@ pub(crate) struct GroupDraft {
     pub(crate) load: u32,
     pub(crate) enabled: bool,
     pub(crate) on_quorum_loss: Option<Spanned<QuorumLoss>>,
+    pub(crate) failover_delay: Option<Duration>,
     pub(crate) start: Vec<WithSpan<StartDependency>>,
     pub(crate) stop: Vec<WithSpan<StopDependency>>,
     pub(crate) resources: Vec<ResourceDraft>,

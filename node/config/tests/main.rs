@@ -8,6 +8,7 @@ mod fence;
 mod files;
 mod form;
 mod golden;
+mod isolation;
 mod limits;
 mod mirror_level;
 mod properties;

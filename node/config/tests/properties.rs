@@ -17,8 +17,8 @@ mod mirror;
 use tasuki_core::{
     config::{
         Automatic, CheckConfig, ClusterConfig, ClusterSettings, ExecConfig, FinalAction, FloatingIpConfig,
-        GroupConfig, HeartbeatPath, Network, NetworkUse, ProgramLimits, ResourceConfig, ResourceKind,
-        ServerConfig, StartFailurePolicy, Startup, StopFailurePolicy,
+        GroupConfig, HeartbeatPath, Network, NetworkUse, ProgramLimits, QuorumLoss, ResourceConfig,
+        ResourceKind, ServerConfig, StartFailurePolicy, Startup, StopFailurePolicy,
     },
     ids::ServerName,
     timing::Timing,
@@ -159,7 +159,7 @@ fn resource() -> impl Strategy<Value = Loose> {
     (option::of(exec()), any_text(), start, (0u32..9, final_action()), any::<bool>(), any::<bool>())
 }
 
-type LooseGroup = (String, usize, (Startup, Automatic, Automatic), Vec<Loose>);
+type LooseGroup = (String, usize, (Startup, Automatic, Automatic, QuorumLoss, Option<Duration>), Vec<Loose>);
 
 /// A cluster with groups, extended with every feature of the resource engine.
 fn whole() -> impl Strategy<Value = ClusterConfig> {
@@ -168,8 +168,12 @@ fn whole() -> impl Strategy<Value = ClusterConfig> {
 }
 
 fn config() -> impl Strategy<Value = ClusterConfig> {
-    let group =
-        (any_text(), 0usize..9, (startup(), automatic(), automatic()), collection::vec(resource(), 1..4));
+    // Mirrored disks and agents may be added later, and they restrict the other policies.
+    let quorum_loss = prop_oneof![Just(QuorumLoss::Isolate), Just(QuorumLoss::Stop)];
+    let delay =
+        option::of(prop_oneof![Just(0u64), Just(600_000u64), 0..600_000u64].prop_map(Duration::from_millis));
+    let modes = (startup(), automatic(), automatic(), quorum_loss, delay);
+    let group = (any_text(), 0usize..9, modes, collection::vec(resource(), 1..4));
     let cluster = ("[a-z][a-z0-9-]{0,10}[a-z0-9]", any_text(), timing(), duration(), 1u16.., 1u16..);
     let networks = collection::vec((any::<bool>(), any::<bool>()), 1..4);
     (cluster, networks, 1u16..7, any_text(), collection::vec(group, 0..4)).prop_map(
@@ -278,6 +282,8 @@ fn build(
                 startup: modes.0,
                 failover: modes.1,
                 failback: modes.2,
+                on_quorum_loss: modes.3,
+                failover_delay: modes.4,
                 resources,
                 ..GroupConfig::default()
             };

@@ -221,6 +221,7 @@ impl FormDocument<'_> {
                 ("load", Input::Number),
                 ("enabled", Input::Flag),
                 ("on_quorum_loss", one_of(&group::QUORUM_LOSS)),
+                ("failover_delay", Input::Time),
                 ("start_dependencies", Input::Any),
                 ("stop_dependencies", Input::Any),
             ],

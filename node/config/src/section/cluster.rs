@@ -46,7 +46,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| v
     key!(ClusterSettings.comment, TEXT, "Free text."),
     Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
         .default("`auto`").with_writer(detect),
-    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `10s`. With a tie-break the bound is at least `1s`.")
+    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.")
         .default("`500ms`"),
     key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
     key!(ClusterSettings.on_hang, hang_action(), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
@@ -184,7 +184,10 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
     (works || has_overrides).then_some(timing)
 }
 
-/// Whether `least_detect` is one of the steps of an automatic `detect`; reports it if not.
+const MAX_LEAST_DETECT: Duration = Duration::from_secs(60);
+
+/// Whether `least_detect` is one of the steps of an automatic `detect`, or lies between the highest step and
+/// [`MAX_LEAST_DETECT`]; reports it if not.
 fn check_least_detect(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -> bool {
     let span = section.value_span("least_detect");
     let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &span, message);
@@ -192,13 +195,19 @@ fn check_least_detect(section: &Section<'_>, least: Duration, timing: Option<&Ti
         problem("`least_detect` applies only when `detect` is automatic").remedy(format!(
             "remove it, or set detect = \"{AUTOMATIC}\" and override nothing but `watchdog` in `timing`"
         ))
-    } else if adaptive_detect::values().all(|value| value != least) {
-        let next = adaptive_detect::above(least)
-            .or(adaptive_detect::values().next_back())
-            .unwrap_or(adaptive_detect::LEAST);
+    } else if least > MAX_LEAST_DETECT {
+        let longest = format_duration(MAX_LEAST_DETECT);
+        problem("`least_detect` is too long")
+            .found(format!("`{}`", format_duration(least)))
+            .expected(format!("at most {longest}"))
+            .remedy(format!("use \"{longest}\", or remove it and set a fixed `detect`"))
+    } else if let Some(next) = adaptive_detect::above(least)
+        && adaptive_detect::values().all(|value| value != least)
+    {
+        let steps = adaptive_detect::values().map(format_duration).collect::<Vec<_>>().join(", ");
         problem("`least_detect` is not one of the steps of an automatic `detect`")
             .found(format!("`{}`", format_duration(least)))
-            .expected(adaptive_detect::values().map(format_duration).collect::<Vec<_>>().join(", "))
+            .expected(format!("{steps}, or a longer time up to {}", format_duration(MAX_LEAST_DETECT)))
             .remedy(format!("use \"{}\"", format_duration(next)))
     } else {
         return true;

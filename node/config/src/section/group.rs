@@ -13,11 +13,17 @@
 //! | `server_pools` | Restricts the group to servers in these pools | any |
 //! | `load` | The group's weight in load balancing | 1 |
 //! | `enabled` | If `false`, the group is never started | `true` |
-//! | `on_quorum_loss` | The action when the server loses its lease. `stop` kills the resources; `freeze` suspends them, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are always removed | `stop` |
+//! | `on_quorum_loss` | The action when the server loses its lease. `isolate` freezes or stops each resource as its type requires, and resumes the group unless another server has taken over; a group with one permitted server and no disk, promoted role or stop dependency keeps running. `stop` kills the resources; `freeze` suspends them all, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are removed, unless the whole group keeps running. Below feature level 12, `isolate` acts as `stop` | `isolate` |
+//! | `failover_delay` | How long the group waits for a server whose lease has expired before it fails over, from `0s` to `10m`. There is no delay after a reboot, a clean stop or a confirmed fence. If unset, it is `3s` for an `isolate` or `freeze` group with a disk, a promoted role or only one server, and `0s` otherwise. Needs feature level 12 | none |
 //! | `start_dependencies`, `stop_dependencies` | Dependencies on resources outside the group; see `dependencies` | none |
 //! | `resource` | The group's members, as `[[group.resource]]` sections | required |
 
-use tasuki_core::config::{Automatic, Exclusive, Placement, QuorumLoss, Startup};
+use std::time::Duration;
+
+use tasuki_core::{
+    config::{Automatic, Exclusive, Placement, QuorumLoss, Startup},
+    membership::lease::takeover::MAX_DELAY,
+};
 use toml::Spanned;
 
 use crate::{
@@ -25,6 +31,7 @@ use crate::{
     problem::Code,
     reader::Section,
     section::{dependencies, resource, types::Types},
+    units::format_duration,
 };
 
 pub(crate) const STARTUP: [(&str, Startup); 3] =
@@ -39,8 +46,12 @@ pub(crate) const EXCLUSIVE: [(&str, Exclusive); 3] =
 pub(crate) const PLACEMENT: [(&str, Placement); 2] =
     [("ordered", Placement::Ordered), ("balanced", Placement::Balanced)];
 
-pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 3] =
-    [("stop", QuorumLoss::Stop), ("freeze", QuorumLoss::Freeze), ("read_only", QuorumLoss::ReadOnly)];
+pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 4] = [
+    ("isolate", QuorumLoss::Isolate),
+    ("stop", QuorumLoss::Stop),
+    ("freeze", QuorumLoss::Freeze),
+    ("read_only", QuorumLoss::ReadOnly),
+];
 
 pub(crate) const MAX_LOAD: u32 = 1_000_000;
 
@@ -64,6 +75,7 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
         load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
         on_quorum_loss: section.choice("on_quorum_loss", &QUORUM_LOSS),
+        failover_delay: failover_delay(&section),
         start: dependencies::start(&section),
         stop: dependencies::stop(&section),
         resources: section
@@ -75,6 +87,22 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
     dependencies::add_implicit(&mut draft.start, &mut draft.stop, &draft.resources);
     section.finish();
     draft
+}
+
+fn failover_delay(section: &Section<'_>) -> Option<Duration> {
+    let delay = section.duration("failover_delay")?;
+    if *delay.get_ref() <= MAX_DELAY {
+        return Some(delay.into_inner());
+    }
+    let longest = format_duration(MAX_DELAY);
+    let problem = section
+        .reading
+        .problem(Code::BadDuration, &delay.span(), format!("{} is too long", section.label("failover_delay")))
+        .found(format!("`{}`", format_duration(*delay.get_ref())))
+        .expected(format!("a duration from 0s to {longest}"))
+        .remedy(format!("use at most \"{longest}\", or set failover = \"manual\" to wait for an operator"));
+    section.reading.add(problem);
+    None
 }
 
 fn servers(section: &Section<'_>) -> Vec<Spanned<String>> {

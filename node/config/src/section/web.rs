@@ -90,6 +90,7 @@ impl WebDraft {
             load: 0,
             enabled: true,
             on_quorum_loss: None,
+            failover_delay: None,
             start: Vec::new(),
             stop: Vec::new(),
             resources: vec![resource],

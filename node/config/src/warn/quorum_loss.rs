@@ -25,13 +25,15 @@ pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
                 .problem(Code::ReadOnlyMismatch, &policy.span(), message)
                 .found("on_quorum_loss = \"read_only\", and nothing marked `read_only`")
                 .expected("`read_only = true` on the resources that only read")
-                .remedy("mark a resource, or remove `on_quorum_loss`: the group is stopped either way"),
+                .remedy(
+                    "mark a resource, or remove `on_quorum_loss` to isolate the group instead of stopping it",
+                ),
         ];
     }
-    let stopped = marked.into_iter().filter(|_| !reads_on);
+    let ignored = marked.into_iter().filter(|_| !reads_on);
     let warning = |name: &crate::draft::Name| {
         let message = format!(
-            "{} is read-only, but is stopped with its group {} when the lease expires",
+            "{} is read-only, but that has no effect in its group {} when the lease expires",
             label(Some(name)),
             group.label()
         );
@@ -41,7 +43,7 @@ pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
             .expected("on_quorum_loss = \"read_only\" on the group")
             .remedy("set it, or remove `read_only`")
     };
-    stopped.filter_map(|resource| resource.name.as_ref()).map(warning).collect()
+    ignored.filter_map(|resource| resource.name.as_ref()).map(warning).collect()
 }
 
 /// Warns of groups with `on_quorum_loss = "freeze"` on a machine without the cgroup freezer, which stops them

@@ -24,7 +24,7 @@ use tasuki_core::{
 pub(crate) use sheet::{Item, TomlSection};
 
 use crate::section::group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP};
-use text::{keyword_for, quoted, string_list};
+use text::{keyword_for, quoted, string_list, time};
 
 /// The configuration as a file.
 #[must_use]
@@ -104,10 +104,13 @@ fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
     section.pair_unless_default("1", "load", group.load.to_string());
     section.pair_unless_default("true", "enabled", group.enabled.to_string());
     section.pair_unless_default(
-        "\"stop\"",
+        "\"isolate\"",
         "on_quorum_loss",
         quoted(keyword_for(&QUORUM_LOSS, group.on_quorum_loss)),
     );
+    if let Some(delay) = group.failover_delay {
+        section.pair("failover_delay", time(delay));
+    }
     let brought = group.resources.values().filter_map(|resource| resource.kind.brings());
     dependencies(&mut section, &group.start, &group.stop, brought);
     section
