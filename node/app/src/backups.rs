@@ -57,9 +57,10 @@ impl App {
             state = self.node.read().await?;
         }
         votes::ensure_same_files(&state, &config)?;
-        let diff = diff_configs(&current_config(&state)?, &config, "now", file);
+        let stored = config.clone().at_level(state.level());
+        let diff = diff_configs(&current_config(&state)?, &stored, "now", file);
         let scenario = PlanScenario {
-            config: Some(config.clone()),
+            config: Some(stored),
             wishes: Some(desired_state.clone()),
             ..PlanScenario::default()
         };

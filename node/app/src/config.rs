@@ -28,7 +28,7 @@ use super::{
 /// How long a server has to apply a configuration before it is shown as behind, and to report its feature
 /// level.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a push waits for the feature level that stores the operator's text.
+/// How long a push waits for an optional feature level: one that stores the operator's text, or isolates.
 const TEXT_LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bounds the text of remote problems, because errors are sent in gRPC headers.
 const MAX_PROBLEM_BYTES: usize = 2000;
@@ -93,7 +93,9 @@ impl App {
         by.must_be(Role::Viewer)?;
         Ok(match parse(text, file) {
             Ok((config, mut problems)) => {
-                if let Err(refused) = would_accept(&self.applied(), by, Command::SetConfig { config }) {
+                let state = self.applied();
+                let config = config.at_level(state.level());
+                if let Err(refused) = would_accept(&state, by, Command::SetConfig { config }) {
                     problems.push(refused_problem(&refused, file));
                 }
                 problems
@@ -149,9 +151,15 @@ impl App {
         read: Vec<(Key, Revision)>,
         wanted: text::ConfigSource<'_>,
     ) -> Result<Push, AppError> {
-        let mut wanted_levels = vec![(level::of_config(&config), APPLY_TIMEOUT)];
+        // The level may rise during the wait below, and an edit must not undo the new default.
+        let config = if state.level() < Level::ISOLATION { wanted.as_written(state, config) } else { config };
+        let required = level::of_config(&config.clone().at_level(state.level()));
+        let mut wanted_levels = vec![(required, APPLY_TIMEOUT)];
         if state.highest_spoken() >= Level::ROLES {
             wanted_levels.push((Level::ROLES, TEXT_LEVEL_TIMEOUT));
+        }
+        if state.highest_spoken() >= Level::ISOLATION && level::of_config(&config) > required {
+            wanted_levels.push((Level::ISOLATION, TEXT_LEVEL_TIMEOUT));
         }
         wanted_levels.retain(|(level, _)| state.is_soon_at(*level));
         let newer;
@@ -168,6 +176,7 @@ impl App {
             &newer
         };
         let command = wanted.command(state, &config);
+        let config = config.at_level(state.level());
         would_accept(state, by, command.clone())?;
         let consequences = consequences(state, &config, self.resources.as_deref()).await;
         let text = tasuki_config::to_toml(&config);

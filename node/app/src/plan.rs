@@ -104,10 +104,10 @@ pub struct MatrixRow {
 }
 
 impl PlanScenario {
-    fn changes(&self) -> Vec<Change> {
+    fn changes(&self, state: &State) -> Vec<Change> {
         let mut changes = Vec::new();
         changes.extend(self.config.iter().map(|config| {
-            let config = Box::new(config.clone());
+            let config = Box::new(config.clone().at_level(state.level()));
             match self.wishes.clone().map(Box::new) {
                 Some(wishes) => Change::Restore { config, wishes },
                 None => Change::Configure { config },
@@ -137,7 +137,7 @@ impl PlanScenario {
 /// When the scenario is impossible.
 pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
-        forecast::forecast(snapshot, &scenario.changes(), by).map_err(forecast_error)?;
+        forecast::forecast(snapshot, &scenario.changes(&snapshot.state), by).map_err(forecast_error)?;
     let steps = steps.into_iter().map(|step| PlanStep {
         after_ms: step.after_ms,
         kind: step.what.word().to_owned(),
@@ -155,7 +155,7 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
 /// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
 /// their text, so the commands are tried on a copy of the state, without the scenario's other events.
 fn needs_force(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> bool {
-    let mut commands = scenario.changes().into_iter().filter_map(|change| match change {
+    let mut commands = scenario.changes(&snapshot.state).into_iter().filter_map(|change| match change {
         Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
         Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
         Change::Stop { group } => Some(Command::StopGroup { group, force: false }),

@@ -5,7 +5,7 @@ use tasuki_core::{config::ClusterConfig, ids::Revision, registry::State};
 
 use super::{
     App, AppError, Caller, Role,
-    config::Push,
+    config::{Push, text::restore_defaults},
     difference::unified,
     error::Exit,
     plan::{Plan, PlanScenario},
@@ -58,9 +58,13 @@ impl App {
     ) -> Result<Rollback, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let config = config_at(&state, revision)?;
-        let diff = diff_configs(&current_config(&state)?, &config, "now", &format!("revision {revision}"));
+        let mut config = config_at(&state, revision)?;
+        if let Some(version) = state.version(revision) {
+            config = restore_defaults(config, version);
+        }
         let text = tasuki_config::to_toml(&config);
+        let config = config.at_level(state.level());
+        let diff = diff_configs(&current_config(&state)?, &config, "now", &format!("revision {revision}"));
         let scenario = PlanScenario { config: Some(config), ..PlanScenario::default() };
         let plan = self.plan_forecast(by, &scenario).await?;
         let file = format!("revision {revision}");

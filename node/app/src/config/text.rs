@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tasuki_config::{MOST_KEPT, Origin, rewrite, to_toml};
 use tasuki_core::{
-    config::ClusterConfig,
+    config::{ClusterConfig, QuorumLoss},
     ids::{Revision, ServerName},
     registry::{Command, Key, Level, State, desired_state::DesiredState, state::ConfigVersion},
 };
@@ -35,11 +35,19 @@ pub(crate) enum ConfigSource<'a> {
 }
 
 impl ConfigSource<'_> {
-    /// The command that applies the configuration. It includes the operator's text if the feature level
-    /// allows.
+    /// The configuration as the operator's text has it. An edit starts from the stored one, which may differ.
+    pub(super) fn as_written(self, state: &State, config: ClusterConfig) -> ClusterConfig {
+        match (self, state.versions.back()) {
+            (Self::Edit | Self::Without(_), Some(last)) => restore_defaults(config, last),
+            _ => config,
+        }
+    }
+
+    /// The command that applies the configuration, at the registry's feature level. It includes the operator's
+    /// text if that level allows.
     pub(crate) fn command(self, state: &State, config: &ClusterConfig) -> Command {
         let text = (state.level() >= Level::ROLES).then(|| self.text(state, config));
-        let mut config = config.clone();
+        let mut config = config.clone().at_level(state.level());
         // Members below this feature level would drop the setting.
         config.settings.timing.automatic &= state.level() >= Level::KNOB || state.is_soon_at(Level::KNOB);
         match (self, text) {
@@ -53,6 +61,7 @@ impl ConfigSource<'_> {
     }
 
     fn text(self, state: &State, config: &ClusterConfig) -> String {
+        let config = &self.as_written(state, config.clone());
         let written = to_toml(config);
         let own = match self {
             Self::File(text) | Self::Again(text, _) => {
@@ -64,10 +73,27 @@ impl ConfigSource<'_> {
         let text = own.or_else(|| {
             let last = state.versions.back()?;
             let text = last.text.as_deref().filter(|text| !text.is_empty())?;
-            rewrite(text, &last.config, config).or_else(|| Some(format!("{REGENERATED_HEADER}\n\n{written}")))
+            rewrite(text, &restore_defaults(last.config.clone(), last), config)
+                .or_else(|| Some(format!("{REGENERATED_HEADER}\n\n{written}")))
         });
         text.filter(|text| text.len() <= MOST_KEPT).unwrap_or_default()
     }
+}
+
+/// Undoes [`ClusterConfig::at_level`] for the groups that isolate according to the text of `version`. Otherwise
+/// the text would gain an explicit `stop`, which would outlast the upgrade to feature level 12.
+pub(crate) fn restore_defaults(mut config: ClusterConfig, version: &ConfigVersion) -> ClusterConfig {
+    if config.groups.values().all(|group| group.on_quorum_loss != QuorumLoss::Stop) {
+        return config;
+    }
+    let Ok(written) = tasuki_config::parse(stored_text(version), "") else { return config };
+    for (name, group) in &mut config.groups {
+        let in_text = written.config.groups.get(name).map(|group| group.on_quorum_loss);
+        if group.on_quorum_loss == QuorumLoss::Stop && in_text == Some(QuorumLoss::Isolate) {
+            group.on_quorum_loss = QuorumLoss::Isolate;
+        }
+    }
+    config
 }
 
 /// The current configuration as a file. Only administrators see the operator's text, because comments may
@@ -94,7 +120,7 @@ pub(super) fn check_no_lost_update(
     let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
     let base = state.version(origin.revision);
     let value = |config: &ClusterConfig| serde_json::to_value(config).unwrap_or_default();
-    let (mine, theirs) = (value(config), value(&now.config));
+    let (mine, theirs) = (value(&config.clone().at_level(state.level())), value(&now.config));
     let loses_nothing = base.map_or(mine == theirs, |base| {
         !reverts_change(&value(&base.config), &theirs, &mine)
             && !drops_comment(stored_text(base), stored_text(now), text)
@@ -185,8 +211,61 @@ fn truncate_diff(diff: &str) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tasuki_core::{
+        ids::Lineage,
+        registry::{Author, Item, Proposal, Reply, apply},
+        time::WallTime,
+    };
 
     use super::*;
+
+    const FILE: &str = include_str!("../../../config/tests/three_servers.toml");
+
+    fn parsed(text: &str) -> ClusterConfig {
+        tasuki_config::parse(text, "").unwrap().config
+    }
+
+    fn must_apply(state: &mut State, command: Command) {
+        let (author, lineage) = (Author::Operator("mei".into()), state.lineage.clone());
+        let proposal =
+            Proposal { id: None, author, at: WallTime(0), lineage, read: Vec::new(), reason: None, command };
+        let reply = apply(state, &proposal);
+        assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
+    }
+
+    fn founded_at(level: Level) -> State {
+        let config = parsed(FILE).at_level(level);
+        let founder = config.servers.keys().next().unwrap().clone();
+        let (lineage, text) = (Lineage::new("l1"), Some(FILE.to_owned()));
+        let mut state = State::default();
+        must_apply(&mut state, Command::Initialise { lineage, config, founder, text });
+        let created = state.revision;
+        state.level = Some(Item { value: level, created, modified: created, at: WallTime(0) });
+        state
+    }
+
+    #[test]
+    fn an_unchanged_file_changes_nothing_with_or_without_isolation() {
+        for level in [Level::INCARNATIONS, Level::ISOLATION] {
+            let mut state = founded_at(level);
+            let before = state.config();
+            let command = ConfigSource::File(FILE).command(&state, &parsed(FILE));
+            must_apply(&mut state, command);
+            assert_eq!((state.config(), state.versions.len()), (before, 1), "{level:?}");
+        }
+    }
+
+    #[test]
+    fn an_edit_below_level_12_keeps_the_comments_and_the_default() {
+        let mut state = founded_at(Level::INCARNATIONS);
+        let mut config = state.config().unwrap();
+        config.groups.values_mut().for_each(|group| group.load = 7);
+        let command = ConfigSource::Edit.command(&state, &config);
+        must_apply(&mut state, command);
+        let text = stored_text(state.versions.back().unwrap());
+        assert!(text.contains("# stays where it is") && !text.contains("on_quorum_loss"), "{text}");
+        assert_eq!(parsed(text).at_level(state.level()), config);
+    }
 
     #[test]
     fn only_what_others_changed_can_be_undone() {
