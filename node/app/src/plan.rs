@@ -9,9 +9,11 @@ use tasuki_core::{
     ids::{GroupName, NetworkName, ServerName},
     membership::view::{GossipState, PathState, View},
     placement::{
-        forecast::{self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption},
+        forecast::{
+            self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption, StepKind,
+        },
         matrix::{self, Loss},
-        survivors::spared,
+        survivors::{IsolatedGroups, spared},
     },
     registry::{Author, Command, Proposal, Refusal, Reply, State, apply, desired_state::DesiredState},
 };
@@ -138,6 +140,13 @@ impl PlanScenario {
 pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
         forecast::forecast(snapshot, &scenario.changes(&snapshot.state), by).map_err(forecast_error)?;
+    // A server that is lost without losing power is cut off by the scenario's links.
+    let cut_off = steps.iter().filter_map(|step| match &step.what {
+        StepKind::Lost { server } if !scenario.cable_cut.is_empty() => Some(server.clone()),
+        _ => None,
+    });
+    let cut_off: Vec<ServerName> = cut_off.collect();
+    let isolated = isolated_groups(snapshot, &ended, &cut_off, &scenario.server_down);
     let steps = steps.into_iter().map(|step| PlanStep {
         after_ms: step.after_ms,
         kind: step.what.word().to_owned(),
@@ -146,7 +155,7 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
         server: step.what.server().cloned(),
         reason: step.reason.map(|reason| reason.to_string()),
     });
-    let (settled, ending) = describe_outcome(&ended);
+    let (settled, ending) = describe_outcome(&ended, &isolated);
     let ending = ending + &describe_leftovers(snapshot, &ended, &[]);
     let needs_force = needs_force(snapshot, scenario, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
@@ -185,7 +194,12 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
             Loss::Cable { .. } => "cable",
             Loss::Network { .. } => "network",
         };
-        let (settled, ending) = describe_outcome(&row.ended);
+        let off = match &row.loss {
+            Loss::Server { server } => std::slice::from_ref(server),
+            Loss::Cable { .. } | Loss::Network { .. } => &[],
+        };
+        let isolated = isolated_groups(snapshot, &row.ended, &row.cut_off, off);
+        let (settled, ending) = describe_outcome(&row.ended, &isolated);
         let ending = ending + &describe_leftovers(snapshot, &row.ended, &row.cut_off);
         MatrixRow {
             kind: kind.to_owned(),
@@ -209,8 +223,22 @@ fn describe_leftovers(snapshot: &ClusterSnapshot, ended: &ForecastOutcome, cut_o
     spared.iter().map(|one| format!("; {one}")).collect()
 }
 
-fn describe_outcome(ended: &ForecastOutcome) -> (bool, String) {
-    match ended {
+/// The groups on the servers that lose their lease and are not powered `off`.
+fn isolated_groups(
+    snapshot: &ClusterSnapshot,
+    ended: &ForecastOutcome,
+    cut_off: &[ServerName],
+    off: &[ServerName],
+) -> IsolatedGroups {
+    let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
+    IsolatedGroups::of(&snapshot.state, |server| (all || cut_off.contains(server)) && !off.contains(server))
+}
+
+fn describe_outcome(ended: &ForecastOutcome, isolated: &IsolatedGroups) -> (bool, String) {
+    let (settled, ending) = match ended {
+        ForecastOutcome::NoQuorum { voters, left, needed } if isolated.spares_some() => {
+            (true, format!("no quorum: {left} of {voters} voters are left, {needed} are needed"))
+        }
         ForecastOutcome::Settled => (true, "then nothing more follows".to_owned()),
         ForecastOutcome::NoQuorum { voters, left, needed } => (
             true,
@@ -228,7 +256,8 @@ fn describe_outcome(ended: &ForecastOutcome) -> (bool, String) {
             (false, format!("{} should stop and wait for others that do not", names.join(", ")))
         }
         ForecastOutcome::Stuck { refusal } => (false, format!("what is decided next is refused: {refusal}")),
-    }
+    };
+    (settled, if isolated.spares_some() { format!("{ending}; {isolated}") } else { ending })
 }
 
 fn forecast_error(error: ForecastError) -> AppError {

@@ -3,7 +3,7 @@
 //!
 //! Starts and stops succeed and take as long as they did last time; those never measured count as zero and
 //! are listed. Only floating IP addresses and network resources fail, when their link is down. Without a
-//! quorum nothing is decided, and every server self-fences.
+//! quorum nothing is decided, and every server isolates or stops its groups.
 
 use std::collections::BTreeSet;
 

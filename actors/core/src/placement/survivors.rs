@@ -1,12 +1,13 @@
 //! Previews which resources survive lease expiry, in groups whose `on_quorum_loss` is not `stop`. For display
 //! only: the guard acts on its records alone (R10).
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use crate::{
-    config::AtLeaseEnd,
+    config::{AtLeaseEnd, QuorumLoss},
+    group::isolation::{GroupPolicy, actions, is_pinned},
     ids::{GroupName, ResourceName, ServerName},
-    registry::State,
+    registry::{Level, State, state::GroupEntry},
 };
 
 /// A group with resources that survive the expiry of its server's lease.
@@ -55,6 +56,97 @@ pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<Survivin
         (!spared.frozen.is_empty() || !spared.reading.is_empty()).then_some(spared)
     });
     groups.collect()
+}
+
+/// Whether a group is exempt on its owner or, if it has none, would be on its only server (R44).
+#[must_use]
+pub fn is_exempt(entry: &GroupEntry) -> bool {
+    let (ownership, config) = (&entry.ownership.value, entry.config.as_ref().map(|config| &config.value));
+    if ownership.owner.is_some() {
+        return ownership.exempt;
+    }
+    config.is_some_and(|config| config.servers.first().is_some_and(|server| is_pinned(config, server)))
+}
+
+/// The action on each resource of a group at lease expiry. `None` below feature level 12, and for a group that
+/// is no longer configured.
+#[must_use]
+pub fn lease_expiry_actions(state: &State, entry: &GroupEntry) -> Option<BTreeMap<ResourceName, AtLeaseEnd>> {
+    let config = &entry.config.as_ref().filter(|_| state.level() >= Level::ISOLATION)?.value;
+    let Some(owner) = &entry.ownership.value.owner else {
+        return Some(actions(state, config, is_exempt(entry)));
+    };
+    let mut all = GroupPolicy::of(state, entry)?.resources;
+    for (name, action) in &mut all {
+        if *action != AtLeaseEnd::Stop && state.is_promoted(entry, name) {
+            *action = role_action(state, owner, name).unwrap_or(*action);
+        }
+    }
+    Some(all)
+}
+
+/// The action on the role that promotes `instance` on `server`, which also applies to that instance.
+fn role_action(state: &State, server: &ServerName, instance: &ResourceName) -> Option<AtLeaseEnd> {
+    state.owned_by(server).find_map(|(_, entry)| {
+        let mut resources = entry.config.as_ref()?.value.resources.iter();
+        let (role, _) =
+            resources.find(|(_, resource)| resource.kind.promotes() == Some(instance.as_str()))?;
+        GroupPolicy::of(state, entry)?.resources.get(role).copied()
+    })
+}
+
+/// The groups on servers that lose their lease, from feature level 12 on. [`spared`] has those whose
+/// `on_quorum_loss` is `freeze` or `read_only`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IsolatedGroups {
+    /// They resume with the lease, unless another server has taken them.
+    pub resuming: Vec<GroupName>,
+    /// They need no lease (R44).
+    pub running: Vec<GroupName>,
+    /// Their `on_quorum_loss` is `stop`.
+    pub stopped: Vec<GroupName>,
+}
+
+impl IsolatedGroups {
+    /// The groups on the servers that `lose` their lease.
+    #[must_use]
+    pub fn of(state: &State, lose: impl Fn(&ServerName) -> bool) -> Self {
+        let mut groups = Self::default();
+        for (name, entry) in &state.groups {
+            let affected = entry.ownership.value.owner.as_ref().is_some_and(&lose);
+            let Some(config) = entry.config.as_ref().filter(|_| affected) else { continue };
+            let Some(actions) = lease_expiry_actions(state, entry) else { continue };
+            let runs_on = is_exempt(entry) && actions.values().all(|action| *action == AtLeaseEnd::RunOn);
+            match config.value.quorum_loss() {
+                QuorumLoss::Isolate if runs_on => groups.running.push(name.clone()),
+                QuorumLoss::Isolate => groups.resuming.push(name.clone()),
+                QuorumLoss::Stop => groups.stopped.push(name.clone()),
+                QuorumLoss::Freeze | QuorumLoss::ReadOnly => {}
+            }
+        }
+        groups
+    }
+
+    /// Whether any group resumes or keeps running.
+    #[must_use]
+    pub fn spares_some(&self) -> bool {
+        !self.resuming.is_empty() || !self.running.is_empty()
+    }
+}
+
+impl fmt::Display for IsolatedGroups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lists = [
+            ("isolated, and resumed unless taken over", &self.resuming),
+            ("still running without a lease", &self.running),
+            ("stopped", &self.stopped),
+        ];
+        let clauses = lists.into_iter().filter(|(_, groups)| !groups.is_empty()).map(|(what, groups)| {
+            let names: Vec<&str> = groups.iter().map(GroupName::as_str).collect();
+            format!("{what}: {}", names.join(", "))
+        });
+        f.write_str(&clauses.collect::<Vec<_>>().join("; "))
+    }
 }
 
 // Former names.

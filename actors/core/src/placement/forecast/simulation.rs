@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Step, StepKind,
-    outage::{Outage, phase},
+    outage::{Outage, Phase, phase},
 };
 use crate::{
     config::{FinalAction, TieBreak, instances},
@@ -17,6 +17,7 @@ use crate::{
     placement::{
         dependency::waits_for,
         plan::{Decision, Input, decide},
+        survivors::IsolatedGroups,
     },
     reason::Reason,
     registry::{
@@ -28,6 +29,7 @@ use crate::{
     time::{Timestamp, WallTime},
 };
 
+mod failover_delay;
 mod hypothetical;
 mod link_failure;
 
@@ -40,7 +42,13 @@ const BATCH_WINDOW_MS: u64 = 250;
 
 /// A scheduled event.
 enum ScheduledEvent {
+    /// The takeover wait for a lost server is over.
     Gone(ServerName),
+    /// A failover delay or an announced pause ends. The takeover wait ended at `since`.
+    Overdue {
+        server: ServerName,
+        since: u64,
+    },
     Ends {
         group: GroupName,
         epoch: Epoch,
@@ -69,6 +77,8 @@ pub(super) struct Simulation<'a> {
     state: State,
     lease_renewed: BTreeSet<ServerName>,
     silent: BTreeSet<ServerName>,
+    /// Groups that keep running after the quorum is lost (R44).
+    running_on: BTreeSet<GroupName>,
     /// Links that are down.
     down_links: BTreeSet<(ServerName, NetworkName)>,
     base: WallTime,
@@ -100,6 +110,7 @@ impl<'a> Simulation<'a> {
             base: state.history.back().map(|change| change.at).max(last).unwrap_or_default().max(snapshot.at),
             lease_renewed: snapshot.fit.clone(),
             silent: BTreeSet::new(),
+            running_on: BTreeSet::new(),
             down_links: BTreeSet::new(),
             now: 0,
             event_queue: BTreeMap::new(),
@@ -154,9 +165,13 @@ impl<'a> Simulation<'a> {
     fn self_fence_all(&mut self) {
         let lease = self.state.timing().map(|timing| timing.lease);
         self.now += lease.map_or(0, millis);
-        self.record_step(StepKind::StandDown, None);
+        let isolated = IsolatedGroups::of(&self.state, |server| !self.silent.contains(server));
+        self.record_step(if isolated.spares_some() { StepKind::Isolate } else { StepKind::StandDown }, None);
+        let is_up = |group: &GroupName| phase(group, &self.state, &self.silent) == Some(Phase::Up);
+        self.running_on = isolated.running.into_iter().filter(is_up).collect();
         self.silent.extend(self.state.servers.keys().cloned());
-        let all: Vec<GroupName> = self.state.groups.keys().cloned().collect();
+        let all: Vec<GroupName> =
+            self.state.groups.keys().filter(|group| !self.running_on.contains(*group)).cloned().collect();
         for group in all {
             self.update_outage(&group);
         }
@@ -269,7 +284,8 @@ impl<'a> Simulation<'a> {
             let ((at, _), due) = entry.remove_entry();
             self.now = self.now.max(at);
             match due {
-                ScheduledEvent::Gone(server) => self.declare_dead(&server),
+                ScheduledEvent::Gone(server) => self.begin_takeover(&server),
+                ScheduledEvent::Overdue { server, since } => self.take_over(&server, since),
                 ScheduledEvent::Ends { group, epoch, resource, start } => {
                     if self.owners.get(&group).is_none_or(|owner| owner.epoch != epoch) {
                         continue;
@@ -555,12 +571,14 @@ impl<'a> Simulation<'a> {
     }
 
     fn finish(self, ended: ForecastOutcome) -> Forecast {
-        let Self { state, outages, silent, steps, .. } = self;
+        let Self { state, outages, silent, running_on, steps, .. } = self;
         let wanted_and_not_up = state
             .groups
             .iter()
             .filter(|(_, entry)| entry.target.value == Target::Online && entry.config.is_some())
-            .filter(|(name, _)| phase(name, &state, &silent) != Some(super::outage::Phase::Up));
+            .filter(|(name, _)| {
+                phase(name, &state, &silent) != Some(Phase::Up) && !running_on.contains(*name)
+            });
         let down = wanted_and_not_up.map(|(name, _)| name.clone()).collect();
         let interruptions = outages
             .into_iter()

@@ -84,6 +84,14 @@ pub enum StepKind {
     Stopped { server: ServerName },
     /// Quorum is lost: every server self-fences when its lease expires.
     StandDown,
+    /// Like `StandDown`, but some groups resume later or keep running (R43, R44).
+    Isolate,
+    /// The server's lease has certainly expired, and a group waits for its failover delay (R45).
+    Delay { group: GroupName, server: ServerName, delay_ms: u64 },
+    /// An announced pause postpones the takeover.
+    Pause { server: ServerName, left_ms: u64 },
+    /// A group is taken from a silent server for which other groups still wait.
+    Revoke { group: GroupName, server: ServerName },
 }
 
 impl StepKind {
@@ -98,6 +106,8 @@ impl StepKind {
             | Self::Fails { group, .. }
             | Self::Released { group, .. }
             | Self::Online { group, .. }
+            | Self::Delay { group, .. }
+            | Self::Revoke { group, .. }
             | Self::Finally { group, .. } => Some(group),
             _ => None,
         }
@@ -117,6 +127,9 @@ impl StepKind {
             | Self::Start { server, .. }
             | Self::Fails { server, .. }
             | Self::Released { server, .. }
+            | Self::Delay { server, .. }
+            | Self::Pause { server, .. }
+            | Self::Revoke { server, .. }
             | Self::Online { server, .. } => Some(server),
             _ => None,
         }
@@ -142,7 +155,10 @@ impl StepKind {
             Self::Online { .. } => "online",
             Self::Finally { .. } => "finally",
             Self::Stopped { .. } => "stopped",
-            Self::StandDown => "stand_down",
+            Self::StandDown | Self::Isolate => "stand_down",
+            Self::Delay { .. } => "delay",
+            Self::Pause { .. } => "pause",
+            Self::Revoke { .. } => "revoke",
         }
     }
 }
@@ -203,6 +219,16 @@ impl fmt::Display for StepKind {
             Self::StandDown => {
                 f.write_str("too few voters are left: every server stops what it runs as its lease ends")
             }
+            Self::Isolate => {
+                f.write_str("quorum is lost: every server isolates its groups when its lease expires")
+            }
+            Self::Delay { group, server, delay_ms } => {
+                write!(f, "{group} waits for {server} (failover delay {delay_ms} ms)")
+            }
+            Self::Pause { server, left_ms } => {
+                write!(f, "nothing is taken from {server} during its announced pause ({left_ms} ms left)")
+            }
+            Self::Revoke { group, server } => write!(f, "{group} is taken from {server}"),
         }
     }
 }

@@ -137,6 +137,47 @@ fn about<'a>(forecast: &'a Forecast, group: &str) -> &'a Interruption {
     forecast.interruptions.iter().find(|one| one.group.as_str() == group).unwrap()
 }
 
+/// At level 12, all on kiki: `web` has no delay, `slow` waits 3 s, and `mail` is exempt.
+fn isolating() -> ClusterSnapshot {
+    let mut config = config(&THREE, &["lan"]);
+    config.groups.insert("slow".into(), group(&THREE));
+    config.groups.insert("mail".into(), group(&["kiki"]));
+    let mut snapshot = running_with(config, &THREE, &[("web", "kiki"), ("slow", "kiki"), ("mail", "kiki")]);
+    let (created, modified, at) = (Revision(1), Revision(1), WallTime(1));
+    snapshot.state.level = Some(Item { value: crate::registry::Level::ISOLATION, created, modified, at });
+    let mut config = snapshot.state.config().unwrap();
+    config.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Isolate);
+    config.groups.get_mut(&"slow".into()).unwrap().failover_delay = Some(Duration::from_secs(3));
+    submit(&mut snapshot.state, Command::SetConfig { config });
+    snapshot.state.groups.get_mut(&"mail".into()).unwrap().ownership.value.exempt = true;
+    snapshot
+}
+
+#[test]
+fn an_outage_includes_the_failover_delay_and_an_announced_pause() {
+    let mut snapshot = isolating();
+    let what_if = [Change::ServerDown { server: "kiki".into() }];
+    let waits = |snapshot: &ClusterSnapshot| {
+        let forecast = forecast(snapshot, &what_if, "aoi").unwrap();
+        (about(&forecast, "web").wait_ms, about(&forecast, "slow").wait_ms)
+    };
+    let (web, slow) = waits(&snapshot);
+    assert_eq!(slow, web + 3000);
+    submit(
+        &mut snapshot.state,
+        Command::ServerPause { server: "kiki".into(), until: Some(WallTime(30_001)) },
+    );
+    assert_eq!(waits(&snapshot), (30_000, 30_000));
+}
+
+#[test]
+fn an_exempt_group_keeps_running_without_a_quorum() {
+    let what_if = ["lala", "mimi"].map(|server| Change::ServerDown { server: server.into() });
+    let forecast = forecast(&isolating(), &what_if, "aoi").unwrap();
+    assert_eq!(forecast.steps.last().unwrap().what, StepKind::Isolate);
+    assert_eq!(forecast.down, [GroupName::new("slow"), GroupName::new("web")]);
+}
+
 #[test]
 fn a_lost_server_is_taken_over_after_the_wait_in_the_order_of_its_resources() {
     let snapshot = running(&THREE, &["lan"]);
