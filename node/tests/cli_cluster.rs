@@ -108,6 +108,36 @@ async fn a_server_on_standby_is_emptied_and_takes_groups_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pause_is_announced_shown_and_ended() {
+    let registry = Registry::running().at_newest_level();
+    let (data, _stop) = served(app(FakeNode::new(registry, true), willing())).await;
+    let run = |arguments: &'static [&'static str]| run(data.path(), arguments);
+    let paused = run(&["server", "pause", "kiki", "--for", "10m"]).await;
+    assert!(out(&paused).contains("nothing is taken from kiki until 20"), "{paused:?}");
+    let list = run(&["server", "list"]).await;
+    assert!(out(&list).contains("pause announced until 20"), "{list:?}");
+    let why = run(&["explain", "web"]).await;
+    assert!(out(&why).contains("kiki has an announced pause"), "{why:?}");
+
+    let ended = run(&["server", "pause", "kiki", "--end", "--json"]).await;
+    let answer: serde_json::Value = serde_json::from_slice(&ended.stdout).unwrap();
+    assert!(answer["revision"].is_u64() && answer["paused_until"].is_null(), "{ended:?}");
+    assert!(!out(&run(&["server", "list"]).await).contains("pause"));
+
+    let refused: [(&'static [&'static str], i32); 5] = [
+        (&["server", "pause", "kiki"], 2),
+        (&["server", "pause", "kiki", "--for", "0s"], 2),
+        (&["server", "pause", "kiki", "--for", "601s"], 2),
+        (&["server", "pause", "kiki", "--for", "1s", "--end"], 2),
+        (&["server", "pause", "momo", "--for", "1s"], 3),
+    ];
+    for (arguments, code) in refused {
+        let output = run(arguments).await;
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn waiting_ends_when_the_time_is_up() {
     let (data, _stop) = served(app(FakeNode::new(Registry::running(), false), willing())).await;
     let moved = run(data.path(), &["group", "move", "web", "--timeout", "100ms"]).await;

@@ -5,7 +5,7 @@ use tasuki_actors::handle::{NodeStatus, TieBreakReading};
 use tasuki_app::{explain::explain, health::health, plan, status, times};
 use tasuki_cli::check;
 use tasuki_core::{
-    config::{GroupConfig, Role as MemberRole, TieBreak},
+    config::{GroupConfig, QuorumLoss, Role as MemberRole, TieBreak},
     ids::{Epoch, Incarnation, RaftId},
     membership::{
         jitter::JitterWarning,
@@ -98,6 +98,48 @@ fn an_operators_comment_is_shown_with_the_action() {
     registry.must(Author::Operator("aoi".into()), Reason::said("new disks".to_owned()), stop);
     let group = status::group_in(&registry.0, &"web".into(), &registry.0.groups[&"web".into()]);
     assert_eq!(group.reason.as_deref(), Some("operator aoi stopped it: new disks"));
+}
+
+/// `web` isolates, and is online on lala.
+fn isolating_on_lala(servers: &[&str], failover_delay: Option<std::time::Duration>) -> Registry {
+    let mut registry = Registry::founded();
+    registry.join("lala");
+    registry.start("lala", 1);
+    let mut registry = registry.at_newest_level();
+    let mut config = registry.0.config().unwrap();
+    let web = config.groups.get_mut(&"web".into()).unwrap();
+    web.servers = servers.iter().map(|server| (*server).into()).collect();
+    (web.on_quorum_loss, web.failover_delay) = (QuorumLoss::Isolate, failover_delay);
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    registry.own("web", "lala", Reason::ClusterStarted);
+    registry
+}
+
+#[test]
+fn a_group_waits_for_its_silent_server() {
+    let registry = isolating_on_lala(&["lala", "kiki"], Some(std::time::Duration::from_secs(3)));
+    let status = render_status(&registry, &["mimi"], &ALL, true);
+    assert!(status.contains("waiting for lala, which is silent (failover delay 3s)"), "{status}");
+    assert!(!render_status(&registry, &["lala"], &ALL, true).contains("waiting for"));
+    let why = explained(&registry);
+    assert!(why.contains("app is frozen") && why.contains("its failover delay is 3s"), "{why}");
+}
+
+#[test]
+fn a_retained_group_is_freed_by_confirming_that_its_server_is_off() {
+    let mut registry = isolating_on_lala(&["lala"], None);
+    assert!(explained(&registry).contains("app keeps running"));
+    let incarnation = Incarnation(1);
+    registry.must(
+        Author::Leader("kiki".into()),
+        None,
+        Command::ServerGone { server: "lala".into(), incarnation },
+    );
+    let why = explained(&registry);
+    assert!(why.contains("`tasuki fence confirm lala --yes` frees it"), "{why}");
+    let off = Command::ServerFenced { server: "lala".into(), incarnation, by: Vec::new() };
+    registry.must(Author::Operator("root".into()), None, off);
+    assert!(!explained(&registry).contains("may still be running"));
 }
 
 #[test]

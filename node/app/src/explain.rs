@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{Automatic, instances},
     ids::{GroupName, ResourceName, ServerName},
+    membership::{
+        fencing::is_guarded,
+        lease::takeover::{pause_left, server_delay},
+    },
     placement::{
         plan::Input,
         report::{CandidateStatus, Report, UnitLocation, report},
@@ -23,6 +27,7 @@ use super::{
     history::{units_named, unknown_name},
     monitors,
     status::{self, GroupStatus},
+    wall_now,
 };
 
 /// The number of changes in an explanation.
@@ -100,9 +105,12 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         .filter(|change| change.keys.iter().any(|key| is_about(key, name)))
         .map(|change| Change::clone(change))
         .collect();
+    let group = status::group_in(state, name, entry);
+    let mut because = placement_reasons(state, name, entry, report.as_ref());
+    because.extend(lease_expiry_reasons(state, &group));
     Ok(Explanation {
-        group: status::group_in(state, name, entry),
-        because: placement_reasons(state, name, entry, report.as_ref()),
+        group,
+        because,
         not_there,
         failures: failures(state, entry),
         history: touched[touched.len().saturating_sub(HISTORY_SHOWN)..].to_vec(),
@@ -204,6 +212,29 @@ fn placement_reasons(
             reasons.push("its failover is manual: after a failure it waits for an operator".to_owned());
         }
         Some(_) => {}
+    }
+    reasons
+}
+
+/// The effect of a silent server on the group. Empty below feature level 12.
+fn lease_expiry_reasons(state: &State, group: &GroupStatus) -> Vec<String> {
+    if let Some(server) = &group.retained_on {
+        return vec![format!(
+            "it needs no lease and may still be running on {server}, so no other server gets it; if {server} is \
+             powered off, `tasuki fence confirm {server} --yes` frees it"
+        )];
+    }
+    let mut reasons = group.lease_expiry_sentences();
+    let (Some(owner), Some(own_delay)) = (&group.server, group.failover_delay_ms) else { return reasons };
+    let longest = if is_guarded(state, owner) { server_delay(state, owner) } else { Duration::ZERO };
+    if longest > Duration::from_millis(own_delay) {
+        reasons.push(format!(
+            "it waits {longest:?}: {owner} is fenced only after the longest failover delay of its groups"
+        ));
+    }
+    let paused_until = state.presence(owner).and_then(|presence| presence.paused_until);
+    if let Some(until) = paused_until.filter(|_| !pause_left(state, owner, wall_now()).is_zero()) {
+        reasons.push(format!("{owner} has an announced pause: nothing is taken from it until {until}"));
     }
     reasons
 }

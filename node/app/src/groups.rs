@@ -21,12 +21,14 @@ impl App {
     /// Not allowed.
     pub fn group_list(&self, by: &Caller) -> Result<Vec<GroupStatus>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.state_for_display();
+        let (state, view, node) = (self.state_for_display(), self.node.view(), self.node.status());
         Ok(state
             .groups
             .iter()
             .filter(|(name, _)| resource_of(name).is_none())
-            .map(|(name, entry)| status::group_with_monitors(&state, name, entry))
+            .map(|(name, entry)| {
+                status::group_with_monitors(&state, name, entry).with_wait(&state, &view, &node)
+            })
             .collect())
     }
 
@@ -41,7 +43,8 @@ impl App {
             .groups
             .get(group)
             .ok_or_else(|| AppError::NotFound { kind: Kind::Group, name: group.to_string() })?;
-        Ok(status::group_with_monitors(&state, group, entry))
+        let (view, node) = (self.node.view(), self.node.status());
+        Ok(status::group_with_monitors(&state, group, entry).with_wait(&state, &view, &node))
     }
 
     /// Sets a group's desired state to online. `because` is the operator's reason, or empty.

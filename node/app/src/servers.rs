@@ -1,11 +1,13 @@
-//! Operations on servers: list, shutdown, standby and resume.
+//! Operations on servers: list, shutdown, standby, resume and pause.
 
 use std::time::Duration;
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
-    ids::ServerName,
+    ids::{Revision, ServerName},
+    membership::lease::takeover::MAX_DELAY,
     registry::{Command, state::AfterStop},
+    time::WallTime,
 };
 
 use super::{
@@ -71,5 +73,33 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         self.propose_with_reason(by, Command::ServerResume { server }, because).await
+    }
+
+    /// Announces that a server will be silent for `span`, so that nothing is taken from it meanwhile (R45), and
+    /// returns the end of the pause. With `end`, `span` must be zero.
+    ///
+    /// # Errors
+    /// Not allowed, `span` is out of range, refused, no quorum.
+    pub async fn server_pause(
+        &self,
+        by: &Caller,
+        server: ServerName,
+        span: Duration,
+        end: bool,
+        because: String,
+    ) -> Result<(Revision, Option<WallTime>), AppError> {
+        by.must_be(Role::Operator)?;
+        if end && !span.is_zero() {
+            return Err(AppError::Invalid(
+                "give either the length of the pause or its end, not both".to_owned(),
+            ));
+        }
+        if !end && (span.is_zero() || span > MAX_DELAY) {
+            let minutes = MAX_DELAY.as_secs() / 60;
+            return Err(AppError::Invalid(format!("a pause must last from 1ms to {minutes}m, not {span:?}")));
+        }
+        let until = (!end).then(|| wall_after(span));
+        let accepted = self.propose_with_reason(by, Command::ServerPause { server, until }, because).await?;
+        Ok((accepted.revision, until))
     }
 }

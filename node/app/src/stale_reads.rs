@@ -1,12 +1,13 @@
 //! Stale reads. A server without quorum answers from its last applied state, and marks the answer as stale.
-//! It corrects the state of its own groups: the guard has stopped them, but that could not be written to the
-//! registry.
+//! It corrects the state of its own groups: the guard has stopped or frozen them, but that could not be written
+//! to the registry.
 
-use std::{cell::Cell, sync::Arc};
+use std::{cell::Cell, collections::BTreeMap, sync::Arc};
 
 use tasuki_core::{
-    config::{AtLeaseEnd, GroupConfig},
-    ids::ServerName,
+    config::{AtLeaseEnd, GroupConfig, QuorumLoss},
+    ids::{ResourceName, ServerName},
+    placement::survivors::lease_expiry_actions,
     registry::{
         State,
         state::{GroupReport, GroupState, ResourceState},
@@ -18,6 +19,8 @@ use super::{App, AppError, status::current_report, wall_now};
 
 /// The detail of a resource whose stop is not in the registry.
 const STOPPED_DETAIL: &str = "stopped here, because the quorum was lost";
+/// The detail of a resource that is isolated.
+const FROZEN_DETAIL: &str = "frozen here, because the quorum was lost";
 
 tokio::task_local! {
     static READ_CONTEXT: ReadContext;
@@ -54,7 +57,7 @@ impl App {
             let ago = u64::try_from(node.now.since(end).as_millis()).unwrap_or_default();
             WallTime(wall_now().0.saturating_sub(ago))
         });
-        Arc::new(with_groups_stopped(&state, &node.server, since))
+        Arc::new(with_groups_stopped(&state, &node.server, since, node.lease_end.is_some()))
     }
 
     /// A quorum read of the registry. Falls back to this server's copy if the caller accepts stale answers.
@@ -67,17 +70,40 @@ impl App {
     }
 }
 
-/// The registry, with this server's groups shown as stopped at lease expiry.
-fn with_groups_stopped(state: &State, me: &ServerName, since: WallTime) -> State {
-    let mut state = state.clone();
+/// The registry, with this server's groups shown as the guard left them at lease expiry. A node that never
+/// `had_lease` was started after the guard had killed the frozen resources.
+fn with_groups_stopped(known: &State, me: &ServerName, since: WallTime, had_lease: bool) -> State {
+    let mut state = known.clone();
     for entry in state.groups.values_mut() {
         let owned = entry.ownership.value.owner.as_ref() == Some(me) && current_report(entry).is_some();
+        let actions = if owned { lease_expiry_actions(known, entry) } else { None };
         if let (true, Some(config), Some(report)) = (owned, &entry.config, &mut entry.report) {
             report.at = since;
-            mark_stopped(&config.value, &mut report.value, since);
+            match actions.filter(|_| config.value.quorum_loss() == QuorumLoss::Isolate) {
+                Some(actions) => mark_isolated(&actions, &mut report.value, since, had_lease),
+                None => mark_stopped(&config.value, &mut report.value, since),
+            }
         }
     }
     state
+}
+
+fn mark_isolated(
+    actions: &BTreeMap<ResourceName, AtLeaseEnd>,
+    report: &mut GroupReport,
+    since: WallTime,
+    had_lease: bool,
+) {
+    for (name, reported) in &mut report.resources {
+        let (state, detail) = match actions.get(name) {
+            _ if reported.state == ResourceState::Offline => continue,
+            Some(AtLeaseEnd::RunOn) => continue,
+            Some(AtLeaseEnd::Freeze) if had_lease => (ResourceState::Intermediate, FROZEN_DETAIL),
+            _ => (ResourceState::Offline, STOPPED_DETAIL),
+        };
+        (reported.state, reported.detail, reported.since) = (state, detail.to_owned(), since);
+        report.state = GroupState::Offline;
+    }
 }
 
 fn mark_stopped(config: &GroupConfig, report: &mut GroupReport, since: WallTime) {

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
-    config::{Role as MemberRole, TieBreak},
+    config::{AtLeaseEnd, Role as MemberRole, TieBreak},
     ids::{Epoch, GroupName, Incarnation, Lineage, NetworkName, ResourceName, Revision, ServerName, Term},
     membership::view::{GossipState, PathState, PathView, PeerView, View, one_way_sentence},
     reason::Reason,
@@ -22,9 +22,10 @@ use tasuki_core::{
 
 use super::{
     monitors::{self, MonitorStatus},
-    plan,
+    plan, wall_now,
 };
 
+mod lease_expiry;
 mod survival;
 
 pub use self::survival::Survival;
@@ -127,6 +128,9 @@ pub struct ServerStatus {
     /// The end of the standby; `None` means until it is resumed.
     #[serde(default)]
     pub standby_until: Option<WallTime>,
+    /// The end of its announced pause, while that is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<WallTime>,
 }
 
 /// A server's state in the registry.
@@ -220,6 +224,18 @@ pub struct GroupStatus {
     /// The times of its resources' recorded failures, oldest first.
     #[serde(default)]
     pub failed_at: Vec<WallTime>,
+    /// How long it waits for a server whose lease has expired. `None` below feature level 12, and if it is exempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_delay_ms: Option<u64>,
+    /// It needs no lease, and is never taken from a silent server (R44).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exempt: bool,
+    /// Its owner is silent, and the failover waits for a delay, an announced pause or a fencing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_server: bool,
+    /// The server that is down, and on which it may still be running (R44).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained_on: Option<ServerName>,
 }
 
 /// One resource.
@@ -233,6 +249,9 @@ pub struct ResourceStatus {
     pub detail: String,
     /// The time of its last state change.
     pub since: Option<WallTime>,
+    /// The action when its server's lease expires. `None` below feature level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_lease_end: Option<AtLeaseEnd>,
 }
 
 /// `confirmed` says whether `state` comes from a quorum read.
@@ -252,7 +271,8 @@ pub(super) fn cluster_with_cache(
     let confirmed = last.is_some();
     let servers = servers(state, view, node, confirmed);
     let groups = state.groups.iter().map(|(name, entry)| group_in(state, name, entry));
-    let groups: Vec<GroupStatus> = groups.collect();
+    let groups: Vec<GroupStatus> =
+        groups.map(|group| if confirmed { group.with_wait(state, view, node) } else { group }).collect();
     ClusterStatus {
         cluster: state.settings.as_ref().map_or_else(String::new, |s| s.value.name.clone()),
         lineage: state.lineage.clone(),
@@ -365,6 +385,7 @@ fn server_status(
         level: presence.and_then(|p| Some(p.speaks.as_ref()?.level)),
         standby: state.standby(name).is_some(),
         standby_until: state.standby(name).and_then(|standby| standby.until),
+        paused_until: presence.and_then(|p| p.paused_until).filter(|until| *until > wall_now()),
         incarnation: presence.map_or(Incarnation(0), |p| p.incarnation),
         voter: node.raft.voters.contains(name),
         leader: confirmed && node.raft.leader.as_ref() == Some(name),
@@ -452,6 +473,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
                     state: reported.map_or(unreported, |reported| reported.state),
                     detail: reported.map_or_else(String::new, |reported| reported.detail.clone()),
                     since: reported.map(|reported| reported.since),
+                    at_lease_end: None,
                 }
             })
             .collect()
@@ -465,6 +487,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
                 state: reported.state,
                 detail: reported.detail.clone(),
                 since: Some(reported.since),
+                at_lease_end: None,
             });
         }
     }
@@ -485,13 +508,17 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
         resources,
         monitors: Vec::new(),
         failed_at,
+        failover_delay_ms: None,
+        exempt: false,
+        waits_for_server: false,
+        retained_on: ownership.retained_on().cloned(),
     }
 }
 
 /// One group, including what it is waiting for.
 #[must_use]
 pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupStatus {
-    let mut plain = group(name, entry);
+    let mut plain = group(name, entry).with_lease_expiry(state, entry);
     for one in plain.resources.iter_mut().filter(|one| one.detail.is_empty()) {
         if state.is_promoted(entry, &one.name) {
             one.detail = PROMOTED.to_owned();

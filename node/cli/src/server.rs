@@ -1,4 +1,4 @@
-//! `tasuki server list | shutdown | standby | resume | add | remove | replace`
+//! `tasuki server list | shutdown | standby | resume | pause | add | remove | replace`
 
 use std::{net::IpAddr, process::ExitCode, time::Duration};
 
@@ -55,6 +55,20 @@ pub enum ServerVerb {
     Resume {
         /// The server
         server: String,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
+    },
+    /// Announce that a server will be silent, as for a snapshot, so that its groups do not fail over meanwhile
+    Pause {
+        /// The server
+        server: String,
+        /// Length of the pause, like 30s; at most 10m
+        #[arg(long = "for", value_name = "SPAN", value_parser = span, required_unless_present = "end")]
+        lasts: Option<Duration>,
+        /// End the pause now
+        #[arg(long, conflicts_with = "lasts")]
+        end: bool,
         /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
@@ -148,6 +162,16 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
             let name = ServerName::new(server.as_str());
             let accepted = client.server_resume(name, because.unwrap_or_default()).await?;
             show_accepted(context, accepted, &format!("{server} is no longer on standby"))?;
+        }
+        ServerVerb::Pause { server, lasts, end, because } => {
+            let ms = lasts.map_or(0, |lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+            let name = ServerName::new(server.as_str());
+            let (revision, until) = client.server_pause(name, ms, end, because.unwrap_or_default()).await?;
+            let value = json!({ "server": server, "revision": revision, "paused_until": until });
+            context.out.show(&value, |_| match until {
+                Some(until) => format!("nothing is taken from {server} until {until} (revision {revision})"),
+                None => format!("{server} has no announced pause now (revision {revision})"),
+            })?;
         }
         ServerVerb::Add(new) => add(context, &client, new).await?,
         ServerVerb::Remove { server, stop, yes } => remove(context, &client, server, stop, yes).await?,

@@ -10,6 +10,8 @@ pub mod stored_text;
 pub mod table;
 pub mod times;
 
+use std::time::Duration;
+
 use tasuki_app::{
     explain::Explanation,
     health::Health,
@@ -17,7 +19,7 @@ use tasuki_app::{
     status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
 };
 use tasuki_core::{
-    config::HeartbeatPath,
+    config::{AtLeaseEnd, HeartbeatPath},
     membership::view::PathState,
     registry::{
         Change,
@@ -141,7 +143,8 @@ pub fn note(server: &ServerStatus) -> String {
         Some(until) => format!("on standby until {until}"),
         None => "on standby".to_owned(),
     });
-    health.into_iter().chain(standby).collect::<Vec<_>>().join("; ")
+    let pause = server.paused_until.map(|until| format!("pause announced until {until}"));
+    health.into_iter().chain(standby).chain(pause).collect::<Vec<_>>().join("; ")
 }
 
 /// A note for a server that is alive but unreachable on every network, so it gets no lease from here (R21).
@@ -208,11 +211,28 @@ pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
 /// The reason for a group's placement. It is in the past tense, unless the group is still being released.
 pub fn group_because(group: &GroupStatus) -> String {
     let reason = group.reason.as_deref().unwrap_or_default();
-    if group.releasing {
-        stored_text::reason(reason).into_owned()
+    let reason = if group.releasing {
+        stored_text::reason(reason)
     } else {
-        stored_text::reword_reason(reason, group.server.is_some()).into_owned()
+        stored_text::reword_reason(reason, group.server.is_some())
+    };
+    match silent_server_note(group) {
+        Some(note) if reason.is_empty() => note,
+        Some(note) => format!("{note}; {reason}"),
+        None => reason.into_owned(),
     }
+}
+
+/// Why a group has not left a server that is silent or down.
+fn silent_server_note(group: &GroupStatus) -> Option<String> {
+    if let Some(server) = &group.retained_on {
+        return Some(format!("may still be running on {server}"));
+    }
+    let server = group.server.as_ref().filter(|_| group.waits_for_server)?;
+    Some(match group.failover_delay_ms.filter(|ms| *ms > 0).map(Duration::from_millis) {
+        Some(delay) => format!("waiting for {server}, which is silent (failover delay {delay:?})"),
+        None => format!("waiting for {server}, which is silent"),
+    })
 }
 
 /// The cluster's health, with its findings reworded. `for_json` selects the fixed wording of `check --json`.
@@ -262,6 +282,13 @@ pub fn group(group: &GroupStatus, now: WallTime, color: bool) -> String {
         .collect();
     text.push('\n');
     text.push_str(&table(&["RESOURCE", "TYPE", "STATE", "SINCE", "DETAIL"], &rows, color));
+    // A group that is frozen whole and fails over at once is the common case, which only `explain` describes.
+    let is_frozen = group.resources.iter().all(|resource| resource.at_lease_end == Some(AtLeaseEnd::Freeze));
+    let sentences = group.lease_expiry_sentences();
+    let is_common = is_frozen && group.failover_delay_ms == Some(0);
+    if !is_common && !sentences.is_empty() {
+        text.push_str(&format!("\n{}\n", Style::Dim.paint(&sentences.join("\n"), color)));
+    }
     if !group.monitors.is_empty() {
         text.push('\n');
         text.push_str(&monitors(&group.monitors, color));

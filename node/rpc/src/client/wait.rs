@@ -187,6 +187,10 @@ mod tests {
             resources: Vec::new(),
             monitors: Vec::new(),
             failed_at: Vec::new(),
+            failover_delay_ms: None,
+            exempt: false,
+            waits_for_server: false,
+            retained_on: None,
         }
     }
 
@@ -223,6 +227,7 @@ mod tests {
             state,
             detail: "exit code 1".into(),
             since: None,
+            at_lease_end: None,
         };
         let goal = Goal::Offline;
         let error = |state, releasing| GroupStatus {

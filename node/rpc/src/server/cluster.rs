@@ -44,7 +44,7 @@ messages! {
     Survival = Survival { survives, voters, voters_up, needed, stranded, tie_break }
     ServerStatus = ServerStatus {
         name, number, kind, state, because, incarnation, voter, leader, silent, caution, gossip, lease_left_ms,
-        version, level, standby, paths, groups; standby_until = standby_until_ms
+        version, level, standby, paths, groups; standby_until = standby_until_ms, paused_until = paused_until_ms
     }
     PathStatus = PathStatus { network, state, latency_us, loss_percent, state_for_ms, jitter_us, too_tight }
     IssuedToken = IssueTokenResponse { join_at, witness; text = token, expires = expires_ms }

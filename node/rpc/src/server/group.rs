@@ -6,6 +6,7 @@ use tasuki_app::{
     status::{GroupStatus, ResourceStatus},
 };
 use tasuki_core::{
+    config::AtLeaseEnd,
     ids::{GroupName, ServerName},
     registry::state::{GroupState, ResourceState},
 };
@@ -32,14 +33,17 @@ calls! {
 
 messages! {
     GroupStatus = GroupStatus {
-        name, state, server, epoch, home, releasing, next, reason, resources, monitors;
+        name, state, server, epoch, home, releasing, next, reason, resources, monitors, failover_delay_ms, exempt,
+        waits_for_server, retained_on;
         target = wanted_online, since = since_ms, failed_at = failed_at_ms
     }
-    ResourceStatus = ResourceStatus { name, state, detail; kind = r#type, since = since_ms }
+    ResourceStatus = ResourceStatus { name, state, detail, at_lease_end; kind = r#type, since = since_ms }
     Explanation = ExplainGroupResponse { group, because, not_there, failures, history }
     OtherServer = NotThere { server, available, because }
 }
 wrapped! { Vec<GroupStatus> = ListGroupsResponse { groups } }
+spelled!(AtLeaseEnd);
+or_nothing!(String: AtLeaseEnd);
 words! {
     GroupState = RunState { Online, Offline, OnlinePending, OfflinePending, Error, Unknown }
     ResourceState = RunState {

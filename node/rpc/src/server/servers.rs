@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::status::ServerStatus;
-use tasuki_core::{ids::ServerName, registry::state::AfterStop};
+use tasuki_core::{
+    ids::{Revision, ServerName},
+    registry::state::AfterStop,
+    time::WallTime,
+};
 
 calls! {
     /// Every server, and the one that answers.
@@ -18,6 +22,11 @@ calls! {
     /// Ends a server's standby.
     fn server_resume(server: ServerName, because: String) -> Accepted = ServerResumeRequest,
         |app, by| app.server_resume(&by, server, because).await;
+    /// Announces a pause of a server, or ends it. Returns the end of the pause.
+    fn server_pause(server: ServerName, duration_ms: u64, end: bool, because: String)
+        -> (Revision, Option<WallTime>) = ServerPauseRequest,
+        |app, by| app.server_pause(&by, server, Duration::from_millis(duration_ms), end, because).await;
 }
 
 wrapped! { (Vec<ServerStatus>, ServerName) = ListServersResponse { servers, seen_from } }
+wrapped! { (Revision, Option<WallTime>) = ServerPauseResponse { revision, paused_until_ms } }

@@ -1,0 +1,68 @@
+//! The part of a group's status that says what the expiry of its server's lease does to it (R43 to R45).
+
+use std::time::Duration;
+
+use tasuki_actors::handle::NodeStatus;
+use tasuki_core::{
+    config::AtLeaseEnd,
+    membership::{
+        fencing::is_guarded,
+        lease::takeover::{failover_delay, pause_left},
+        view::View,
+    },
+    placement::survivors::{is_exempt, lease_expiry_actions},
+    registry::{State, state::GroupEntry},
+};
+
+use super::{GroupStatus, wall_now};
+
+impl GroupStatus {
+    /// Adds the failover delay and each resource's action. Changes nothing below feature level 12.
+    pub(super) fn with_lease_expiry(mut self, state: &State, entry: &GroupEntry) -> Self {
+        let (Some(config), Some(actions)) = (&entry.config, lease_expiry_actions(state, entry)) else {
+            return self;
+        };
+        for resource in &mut self.resources {
+            resource.at_lease_end = Some(actions.get(&resource.name).copied().unwrap_or_default());
+        }
+        self.exempt = is_exempt(entry);
+        let delay = u64::try_from(failover_delay(&config.value).as_millis()).unwrap_or(u64::MAX);
+        self.failover_delay_ms = (!self.exempt).then_some(delay);
+        self
+    }
+
+    /// Adds whether it waits for an owner that this server does not hear. Without a leader nothing fails over.
+    pub(crate) fn with_wait(mut self, state: &State, view: &View, node: &NodeStatus) -> Self {
+        if let (Some(owner), Some(delay)) = (&self.server, self.failover_delay_ms) {
+            let silent = *owner != node.server && view.peers.get(owner).is_none_or(|peer| peer.is_silent());
+            self.waits_for_server = silent
+                && node.raft.leader.is_some()
+                && (delay > 0 || is_guarded(state, owner) || !pause_left(state, owner, wall_now()).is_zero());
+        }
+        self
+    }
+
+    /// The actions at lease expiry and the failover delay, one sentence each. Empty below feature level 12.
+    #[must_use]
+    pub fn lease_expiry_sentences(&self) -> Vec<String> {
+        let verbs = [
+            (AtLeaseEnd::Freeze, "is frozen", "are frozen"),
+            (AtLeaseEnd::Stop, "is stopped", "are stopped"),
+            (AtLeaseEnd::RunOn, "keeps running", "keep running"),
+        ];
+        let clauses = verbs.into_iter().filter_map(|(action, one, many)| {
+            let resources = self.resources.iter().filter(|resource| resource.at_lease_end == Some(action));
+            let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
+            let verb = if names.len() == 1 { one } else { many };
+            (!names.is_empty()).then(|| format!("{} {verb}", names.join(", ")))
+        });
+        let clauses: Vec<String> = clauses.collect();
+        let actions = (!clauses.is_empty()).then(|| format!("at lease expiry, {}", clauses.join("; ")));
+        let delay = match self.failover_delay_ms {
+            Some(0) => Some("it has no failover delay".to_owned()),
+            Some(ms) => Some(format!("its failover delay is {:?}", Duration::from_millis(ms))),
+            None => self.exempt.then(|| "it is never taken from a silent server".to_owned()),
+        };
+        actions.into_iter().chain(delay).collect()
+    }
+}
