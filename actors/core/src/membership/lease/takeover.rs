@@ -85,3 +85,6 @@ pub fn decide(state: &State, server: &ServerName, overdue: Duration) -> Takeover
         Takeover::Revoke(due)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -37,6 +37,7 @@ mod failures;
 mod fencing;
 mod forced_recovery;
 mod instances;
+mod isolation;
 mod joining;
 mod keys;
 mod lease_bounds;
