@@ -86,13 +86,33 @@ impl Client {
 
     /// Like `start`, from the calling thread's network namespace.
     pub fn start_here(target: SocketAddr, pace: Pace) -> io::Result<Self> {
+        Self::spawn(pace, move || ask(target))
+    }
+
+    /// Like `start`, for another protocol. Each `request` has a thread of its own, and must time out by itself.
+    pub fn start_blocking(
+        machine: &Machine,
+        pace: Pace,
+        request: fn() -> io::Result<Answer>,
+    ) -> io::Result<Self> {
+        let on_thread = move || async move {
+            let outcome = tokio::task::spawn_blocking(request).await.map_err(io::Error::other);
+            outcome.and_then(|outcome| outcome).map_err(|error| error.to_string())
+        };
+        machine.on_network(|| Self::spawn(pace, on_thread))?
+    }
+
+    fn spawn<F>(pace: Pace, request: impl Fn() -> F + Send + 'static) -> io::Result<Self>
+    where
+        F: Future<Output = Result<Answer, String>> + Send + 'static,
+    {
         let stop = Arc::new(AtomicBool::new(false));
         let samples = Arc::new(Mutex::new(Vec::new()));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (until, into) = (Arc::clone(&stop), Arc::clone(&samples));
         let thread = std::thread::Builder::new()
             .name("client".to_owned())
-            .spawn(move || runtime.block_on(ask_until(&until, &into, target, pace)))?;
+            .spawn(move || runtime.block_on(ask_until(&until, &into, request, pace)))?;
         Ok(Self { stop, samples, thread: Some(thread) })
     }
 
@@ -138,16 +158,23 @@ impl Drop for Client {
     }
 }
 
-async fn ask_until(stop: &AtomicBool, samples: &Arc<Mutex<Vec<Sample>>>, target: SocketAddr, pace: Pace) {
+async fn ask_until<F>(
+    stop: &AtomicBool,
+    samples: &Arc<Mutex<Vec<Sample>>>,
+    request: impl Fn() -> F,
+    pace: Pace,
+) where
+    F: Future<Output = Result<Answer, String>> + Send + 'static,
+{
     let mut ticks = interval(pace.every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !stop.load(Ordering::Relaxed) {
         ticks.tick().await;
-        let samples = Arc::clone(samples);
+        let (samples, answer) = (Arc::clone(samples), request());
         // Requests run concurrently, so that a hung one does not delay the next.
         tokio::spawn(async move {
             let asked = Instant::now();
-            let outcome = match timeout(pace.patience, ask(target)).await {
+            let outcome = match timeout(pace.patience, answer).await {
                 Ok(outcome) => outcome,
                 Err(_) => Err(TOO_LATE.to_owned()),
             };

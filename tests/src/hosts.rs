@@ -8,6 +8,7 @@ mod config;
 pub mod cost;
 pub mod fault;
 mod health;
+mod isolation;
 mod make;
 pub mod mirrored;
 pub mod partition_patterns;
@@ -15,8 +16,10 @@ pub mod partition_run;
 pub mod pgbench;
 pub mod probe_target;
 pub mod round;
+pub mod session;
 pub mod shared_disk;
 pub mod sizes;
+pub mod stores;
 pub mod witness;
 
 use std::{
@@ -252,6 +255,13 @@ impl Cluster {
             .arg(self.data(server))
             .args(args)
             .output()
+    }
+
+    /// Replaces the configuration through a server.
+    pub fn push(&self, server: usize, config: &str) -> io::Result<()> {
+        let file = self.lab.folder().join("pushed.toml");
+        fs::write(&file, config)?;
+        self.must(server, &["config", "push", "--yes", &file.to_string_lossy()])
     }
 
     fn must(&self, server: usize, args: &[&str]) -> io::Result<()> {

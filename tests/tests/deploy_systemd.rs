@@ -33,6 +33,8 @@ const GROUP: &str = r#"
 [[group]]
 name = "db"
 servers = ["kiki"]
+# By default, a group with one server needs no lease.
+on_quorum_loss = "stop"
 
 [[group.resource]]
 name = "database"

@@ -120,10 +120,13 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
         Ok(status.filter(|survival| survival.survives && survival.voters == 3))
     })
     .unwrap();
-    // The address stays even when the server self-fences.
+    // The address stays when the server isolates its groups, and when it learns that it was declared dead.
+    cluster.await_isolation_level().unwrap();
     cluster.lab().cut(0, &Network::ALL).unwrap();
-    let log = || std::fs::read_to_string(cluster.log(0)).unwrap_or_default();
-    await_some("end of the lease", || Ok(log().contains("stopped what ran").then_some(()))).unwrap();
+    cluster.await_declared_dead(0).unwrap();
+    assert!(has(&cluster, 0, cluster.address()), "it is still there");
+    cluster.lab().heal(0, &Network::ALL).unwrap();
+    cluster.await_servers().unwrap();
     assert!(has(&cluster, 0, cluster.address()), "it is still there");
 }
 

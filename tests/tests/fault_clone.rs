@@ -8,7 +8,7 @@ use std::{
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, await_true},
-    network::{Lab, Network},
+    network::{Lab, Network, presence::Activity},
     turn,
 };
 
@@ -58,6 +58,9 @@ fn r5_a_clone_of_the_active_leader_is_refused_and_named_and_the_service_runs_on(
     std::thread::sleep(DETECT * 3);
     let now = (cluster.service(0).map(|it| it.pid).ok(), cluster.node(0).map(|it| it.pid).ok());
     assert_eq!(now, (Some(service), Some(node)), "{}", cluster.last_words(20));
+    assert_ne!(cluster.service_activity(0), Activity::Frozen, "{}", cluster.last_words(20));
+    let rides = cluster.ride_throughs(0).unwrap();
+    assert!(!rides.iter().any(|change| change.what.contains("kiki")), "{rides:?}");
     assert!(cluster.service(2).is_err());
     assert!(fs::read_to_string(cluster.log(2)).unwrap().contains("TSK-1793: kiki already runs"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_true},
-    network::Lab,
+    network::{Lab, presence::Activity},
     turn,
 };
 
@@ -61,4 +61,6 @@ fn a_voter_in_another_town_makes_a_quorum() {
     let before = cluster.service(0).unwrap().pid;
     std::thread::sleep(DETECT * 8); // several leases long, so renewals must succeed
     assert_eq!(cluster.service(0).unwrap().pid, before, "{}", cluster.last_words(20));
+    assert_ne!(cluster.service_activity(0), Activity::Frozen, "{}", cluster.last_words(20));
+    assert_eq!(cluster.ride_throughs(0).unwrap(), [], "{}", cluster.last_words(20));
 }

@@ -101,7 +101,7 @@ struct Running {
 
 impl Running {
     fn start() -> Self {
-        // A stalled disk ends leases, so the writes of earlier tests must not be flushed in the middle of this one.
+        // A stalled disk delays changes, so the writes of earlier tests must not be flushed in the middle of this one.
         nix::unistd::sync();
         let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(1)).unwrap()).unwrap();
         cluster.await_whole().unwrap();
@@ -110,10 +110,11 @@ impl Running {
         Self { cluster, active, lives, service }
     }
 
-    /// A node whose lease expires is killed and gets a new incarnation.
+    /// A server whose lease expires rides through, or gets a new incarnation.
     fn was_left_alone(&self) {
         let log_tail = || self.cluster.last_words(40);
         assert_eq!(lives(&self.cluster), self.lives, "a lease ended\n{}", log_tail());
+        assert_eq!(self.cluster.ride_throughs(self.active).unwrap(), [], "a lease ended\n{}", log_tail());
         let now = self.cluster.service(self.active).unwrap().pid;
         assert_eq!(now, self.service, "the service that ran was touched\n{}", log_tail());
     }

@@ -17,7 +17,7 @@ use std::{
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, Groups, await_some, await_true},
-    network::{Lab, Network},
+    network::{Lab, Network, presence::Activity},
     turn,
 };
 
@@ -176,10 +176,7 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
         cluster.lab().heal(active, &Network::ALL).unwrap();
     }
     pause.thaw().unwrap();
-    await_true("the old owner's end", || {
-        Ok(fs::read_to_string(cluster.log(active)).unwrap_or_default().contains("stopped what ran"))
-    })
-    .unwrap();
+    await_true("the old owner's end", || Ok(cluster.service_activity(active) == Activity::Absent)).unwrap();
     let length = shared.len();
     await_true("more lines after that", || Ok(shared.len() > length + 100)).unwrap();
     stop.store(true, Ordering::Relaxed);
@@ -246,7 +243,7 @@ fn unimportant(detect: Duration) -> Cluster {
     Cluster::start(ClusterOptions { groups: Groups::OnEveryServer, nice: 19, ..make }).unwrap()
 }
 
-/// Whether every node survives this many seconds next to busy loops, and the number of Raft terms.
+/// Whether every lease survives this many seconds next to busy loops, and the number of Raft terms.
 fn lives_beside(
     loops: usize,
     cluster: &Cluster,
@@ -256,7 +253,7 @@ fn lives_beside(
     let lives = || {
         let status = cluster.status()?;
         let lives: Vec<u64> = status.servers.iter().map(|server| server.incarnation).collect();
-        Ok::<_, std::io::Error>((lives, status.term))
+        Ok::<_, std::io::Error>(((lives, cluster.ride_throughs(0)?), status.term))
     };
     let (before, term) = lives()?;
     prepare();

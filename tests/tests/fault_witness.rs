@@ -40,6 +40,7 @@ fn suffer_all(cluster: &Cluster, what: &str) {
 fn lose_the_witness(cluster: &Cluster, witness: &mut Witness<'_>, what: &str) {
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
+    let rides = cluster.ride_throughs(0).unwrap();
     let struck = Instant::now();
     witness.kill().unwrap();
     witness.await_state(wire::ServerState::NotHeard).unwrap();
@@ -49,6 +50,7 @@ fn lose_the_witness(cluster: &Cluster, witness: &mut Witness<'_>, what: &str) {
     cluster.await_whole().unwrap();
     let after = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     assert_eq!(before, after, "the service noticed");
+    assert_eq!(cluster.ride_throughs(0).unwrap(), rides, "a lease expired");
     // On a busy host some requests time out, with or without the witness.
     let history = client.finish();
     let longest = history.outage(struck, Instant::now()).map_or(Duration::ZERO, |gap| gap.length());

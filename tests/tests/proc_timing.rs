@@ -33,5 +33,7 @@ fn r9_a_lower_detect_ends_no_node_and_no_service() {
     let answers = client.finish();
     let logs: Vec<String> = trio.servers.iter().map(Server::log).collect();
     assert_eq!(nodes(&trio), before, "{}", logs.join("\n"));
+    let history = trio.calls.history(trio.servers[0].data(), 2000).unwrap();
+    assert!(!history.iter().any(|change| change.what.contains("rode through")), "{}", logs.join("\n"));
     assert_eq!(answers.answered().len(), 1, "one process has answered all the time: {}", logs.join("\n"));
 }

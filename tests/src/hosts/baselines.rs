@@ -44,7 +44,8 @@ pub fn keepalived(advert: Duration) -> io::Result<Duration> {
     Ok(outage.length())
 }
 
-fn serve(lab: &Lab, server: usize, advert: Duration) -> io::Result<[Child; 2]> {
+/// Starts the demo service and keepalived on a server. They end with its power.
+pub fn serve(lab: &Lab, server: usize, advert: Duration) -> io::Result<[Child; 2]> {
     let file = |kind: &str| lab.folder().join(format!("{}.{kind}", SERVERS[server]));
     let config = format!(
         "vrrp_instance demo {{\n version 3\n interface {}\n virtual_router_id 7\n priority {}\n advert_int {}\n \

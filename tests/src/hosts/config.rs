@@ -61,6 +61,12 @@ network = "public"
         )
     }
 
+    /// A change that affects no resource.
+    #[must_use]
+    pub fn config_with_comment(&self, comment: &str) -> String {
+        self.config().replacen("[cluster]\n", &format!("[cluster]\ncomment = \"{comment}\"\n"), 1)
+    }
+
     /// A group with its home server's floating IP address and a service; both resource names end in `suffix`.
     fn group_section(&self, name: &str, suffix: &str, home: usize, failback: &str) -> String {
         let servers: Vec<String> = (0..self.make.servers)

@@ -180,7 +180,7 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     }
     let history = client.finish();
     let seen = events.so_far();
-    // A node whose lease expired was killed by its guard and has a new pid.
+    // A node whose lease expired reports its isolation, or was killed by its guard and has a new pid.
     let stood_down = nodes()?.iter().zip(&before).filter(|(now, then)| now != then).count();
     let count = |kinds: &[&str]| {
         let late = seen.iter().filter(|event| event.boot_ns > began);
@@ -191,7 +191,7 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     Ok(Alarms {
         failovers: history.answered().len().saturating_sub(1).max(starts),
         judged: count(&["server-judged"]),
-        leases: stood_down + count(&["verdict-stand-down"]),
+        leases: stood_down + count(&["verdict-stand-down", "isolated"]),
         elections: count(&["leading"]),
         paths: count(&["path-lost"]),
         longest: history.longest_gap().map_or(span, |gap| gap.length()),

@@ -5,7 +5,7 @@ use std::{fmt, io, time::Duration};
 use nix::sys::signal::Signal;
 
 use super::{Cluster, SERVERS, await_some, await_true};
-use crate::network::Network;
+use crate::network::{Network, presence::Activity};
 
 /// The delay before init restarts a guard: systemd's default.
 pub const INIT_PAUSE: Duration = Duration::from_millis(100);
@@ -88,7 +88,7 @@ impl Fault {
             Self::OneCable(Network::Public) => Expectation::AnyInstance,
             Self::NodeKilled | Self::OneCable(Network::Interconnect) => Expectation::Unnoticed,
             Self::StandbyCable(_) | Self::LeaderLost => Expectation::Unnoticed,
-            Self::TwoLost => Expectation::StoppedAndBack,
+            Self::TwoLost => Expectation::Resumed,
         }
     }
 
@@ -135,10 +135,12 @@ impl Fault {
         }
     }
 
-    /// For faults that must stop the service everywhere, waits until it has stopped.
-    pub fn await_stop(self, cluster: &Cluster, active: usize) -> io::Result<()> {
+    /// For faults that leave no quorum, waits until the service no longer runs.
+    pub fn await_isolation(self, cluster: &Cluster, active: usize) -> io::Result<()> {
         match self {
-            Self::TwoLost => await_true("end of the service", || Ok(cluster.service(active).is_err())),
+            Self::TwoLost => await_true("isolation of the service", || {
+                Ok(cluster.service_activity(active) != Activity::Running)
+            }),
             _ => Ok(()),
         }
     }
@@ -150,11 +152,14 @@ impl Fault {
         match self {
             Self::ServiceKilled | Self::NodeKilled | Self::GuardKilled | Self::Move => Ok(()),
             Self::NodeStopped => {
-                // The guard has killed the stopped node, so it needs no SIGCONT.
+                // The guard kills the stopped node, so it needs no SIGCONT.
                 await_some("new node", || Ok(cluster.node(active).ok())).map(drop)
             }
             Self::PowerLost { .. } => cluster.power_on(active),
-            Self::CutOff { .. } => lab.heal(active, &Network::ALL),
+            Self::CutOff { .. } => {
+                lab.heal(active, &Network::ALL)?;
+                await_true("end of the former owner's service", || Ok(cluster.service(active).is_err()))
+            }
             Self::OneCable(network) => lab.heal(active, &[network]),
             Self::StandbyCable(network) => lab.heal(standby(active), &[network]),
             Self::LeaderLost => cluster.power_on(leader),
@@ -213,6 +218,6 @@ pub enum Expectation {
     OtherServer,
     /// The same process or another.
     AnyInstance,
-    /// The service is down until the other servers return.
-    StoppedAndBack,
+    /// The service is isolated until the other servers return, and then the same process answers.
+    Resumed,
 }

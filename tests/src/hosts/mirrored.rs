@@ -55,6 +55,17 @@ impl MirroredCluster {
         prepare: impl FnOnce(&Path) -> io::Result<()>,
         service: impl FnOnce(&Path) -> io::Result<String>,
     ) -> io::Result<Self> {
+        Self::form_from(ClusterOptions::with_detect(detect)?, mebibytes, keys, prepare, service)
+    }
+
+    /// Like `form_with`, with the timing and the binary of `make`.
+    pub fn form_from(
+        mut make: ClusterOptions,
+        mebibytes: u32,
+        keys: &str,
+        prepare: impl FnOnce(&Path) -> io::Result<()>,
+        service: impl FnOnce(&Path) -> io::Result<String>,
+    ) -> io::Result<Self> {
         let areas = tempfile::Builder::new().prefix("tasuki-areas-").tempdir()?;
         // Services run as their own users.
         fs::set_permissions(areas.path(), fs::Permissions::from_mode(0o755))?;
@@ -67,7 +78,6 @@ impl MirroredCluster {
         }
         prepare(areas.path())?;
         let mount = areas.path().join("mnt");
-        let mut make = ClusterOptions::with_detect(detect)?;
         make.servers = 2;
         make.cluster = Witness::section("register");
         make.group = format!(

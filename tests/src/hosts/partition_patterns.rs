@@ -25,7 +25,7 @@ pub enum Outcome {
     Wins(Vec<usize>),
     /// Of two disconnected servers, one takes over everything and the other stops.
     One,
-    /// No partition has a quorum: everything stops, and restarts when the links return.
+    /// No partition has a quorum: everything is isolated, and resumes when the links return.
     Nobody,
     /// A partial partition: at most this many servers are excluded, and the others are undisturbed.
     Aside(usize),

@@ -15,7 +15,7 @@ use super::{
     Cluster, NAMES, await_some, await_true, floating, missing_servers, online,
     partition_patterns::{Outcome, PartitionPattern},
 };
-use crate::network::presence::{Presence, PresenceProbe, TrackedGroup, control_group};
+use crate::network::presence::{Activity, Presence, PresenceProbe, TrackedGroup, activity, control_group};
 
 /// The interval at which servers are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
@@ -24,7 +24,7 @@ const ASK: Duration = Duration::from_millis(150);
 /// The observation time before and after the partition.
 const CALM: Duration = Duration::from_millis(200);
 
-/// The result of one partition.
+/// The result of one partition. A frozen resource counts as stopped.
 #[derive(Clone, Debug)]
 pub struct PartitionResult {
     pub picture: PartitionPattern,
@@ -65,6 +65,7 @@ impl Cluster {
 
     fn partition_and_heal(&self, pattern: &PartitionPattern) -> io::Result<PartitionResult> {
         self.await_whole()?;
+        self.await_isolation_level()?;
         let order = self.leader_first()?;
         let probe = PresenceProbe::start(self.lab(), self.sought(), SAMPLE_INTERVAL);
         let leaders = Leaders::watch(self);
@@ -107,6 +108,10 @@ impl Cluster {
         let mending = Instant::now();
         self.lab().part(&[])?;
         self.await_whole()?;
+        // A former owner that thaws instead of being killed shows as an overlap.
+        await_true("end of every isolation", || {
+            Ok((0..self.size()).all(|server| !self.has_resource(server, Activity::Frozen)))
+        })?;
         let healed = mending.elapsed();
         std::thread::sleep(CALM);
         let (presence, leaders) = (probe.finish(), leaders.finish());
@@ -142,11 +147,16 @@ impl Cluster {
     }
 
     fn anything_runs(&self, server: usize) -> bool {
+        self.has_resource(server, Activity::Running)
+    }
+
+    fn has_resource(&self, server: usize, wanted: Activity) -> bool {
         let Some(groups) = control_group(self.lab(), server) else { return false };
-        let inside = std::fs::read_dir(groups).into_iter().flatten().flatten();
-        inside.map(|entry| entry.path().join("cgroup.events")).any(|events| {
-            std::fs::read_to_string(events).is_ok_and(|text| text.lines().any(|line| line == "populated 1"))
-        })
+        std::fs::read_dir(groups)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|entry| activity(&entry.path()) == wanted)
     }
 
     fn evaluate(

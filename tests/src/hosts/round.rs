@@ -49,6 +49,8 @@ pub struct Round {
     pub held: Option<Duration>,
     /// Servers that left the cluster or returned with a new incarnation.
     pub left: Vec<String>,
+    /// Expired leases that a server rode through.
+    pub ride_throughs: usize,
     /// From the repair until the cluster was healthy again.
     pub healed: Duration,
 }
@@ -92,10 +94,12 @@ impl Cluster {
 
     fn measure(&self, fault: Fault) -> io::Result<Round> {
         self.await_whole()?;
+        self.await_isolation_level()?;
         let (active, leader) = self.arrange(fault)?;
         // Failure counts from earlier rounds must not accumulate.
         self.calls().reset_group(&self.data(active), GROUP)?;
         let members = self.incarnations()?;
+        let last_ride = self.ride_throughs(active)?.iter().map(|change| change.revision).max();
         let probe = HolderProbe::start(self.lab(), self.address(), SAMPLE_INTERVAL);
         let client = Client::start(self.lab().client(), self.target(), Pace::default())?;
         let came = |what: &str, sample: Option<crate::client::Sample>| {
@@ -120,8 +124,8 @@ impl Cluster {
                 fault.mend(self, active, leader)?;
                 came("no answer after", client.wait_for(LIMIT, |_| true))?
             }
-            Expectation::StoppedAndBack => {
-                fault.await_stop(self, active)?;
+            Expectation::Resumed => {
+                fault.await_isolation(self, active)?;
                 std::thread::sleep(watched);
                 mended = Instant::now();
                 fault.mend(self, active, leader)?;
@@ -155,6 +159,11 @@ impl Cluster {
             overlapping_answers: history.overlaps().len(),
             held: given_up(&holders, struck),
             left: left.map(|((server, _), _)| server).collect(),
+            ride_throughs: self
+                .ride_throughs(active)?
+                .iter()
+                .filter(|change| Some(change.revision) > last_ride)
+                .count(),
             after: last_answer(&history).unwrap_or(after),
             before,
             healed,
@@ -195,12 +204,18 @@ impl Round {
         if self.fault.keeps_members() && !self.left.is_empty() {
             return Some(format!("{} left the cluster", self.left.join(" and ")));
         }
+        let keeps_leases = self.fault.keeps_members() || self.fault.expectation() == Expectation::Unnoticed;
+        if keeps_leases && self.ride_throughs > 0 {
+            return Some("a lease expired".to_owned());
+        }
         let (holds, what) = match self.fault.expectation() {
             Expectation::Unnoticed => (same && self.refused == 0, "the service noticed"),
             Expectation::Restarted => (same_server && !same, "the service should have been restarted there"),
             Expectation::OtherInstance => (!same, "the service should have been started anew"),
             Expectation::OtherServer => (!same_server, "the service should have gone elsewhere"),
-            Expectation::StoppedAndBack => (!same && self.held.is_some(), "the service should have stopped"),
+            Expectation::Resumed => {
+                (same && self.held.is_some(), "the service should have been isolated and resumed")
+            }
             Expectation::AnyInstance => (true, ""),
         };
         (!holds).then(|| what.to_owned())

@@ -95,7 +95,7 @@ fn joins(cluster: &Cluster) -> io::Result<(Duration, Duration)> {
     if answered != 1 {
         return Err(io::Error::other(format!("{answered} instances of the service have answered")));
     }
-    let alarm = |kind: &str| matches!(kind, "server-judged" | "verdict-stand-down" | "deposed");
+    let alarm = |kind: &str| matches!(kind, "server-judged" | "verdict-stand-down" | "isolated" | "deposed");
     let alarms = events.iter().filter(|event| event.boot_ns > began_boot && alarm(&event.kind));
     let alarms: Vec<&str> = alarms.map(|event| event.text.as_str()).collect();
     if !alarms.is_empty() {

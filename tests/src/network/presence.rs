@@ -6,7 +6,7 @@ use std::{
     fs,
     net::IpAddr,
     os::unix::fs::MetadataExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -34,7 +34,7 @@ pub struct TrackedGroup {
 pub struct Presence {
     /// By group: the holders of its address.
     pub addresses: BTreeMap<String, Holders>,
-    /// By group: the servers that had its processes, including frozen ones.
+    /// By group: the servers on which its processes ran. Frozen ones do not count.
     pub processes: BTreeMap<String, Holders>,
 }
 
@@ -123,17 +123,41 @@ fn take_sample(presence: &mut Presence, lab: &Lab, server: usize, sought: &[Trac
             holders.note(name, found.contains(&one.address), before, after);
         }
         let before = Instant::now();
-        let runs = has_process(lab, server, one);
+        let runs = resource_cgroup(lab, server, &one.group, &one.resource)
+            .is_some_and(|cgroup| activity(&cgroup) == Activity::Running);
         let holders = presence.processes.entry(one.group.clone()).or_default();
         holders.note(name, runs, before, Instant::now());
     }
 }
 
-/// Whether the resource's cgroup is populated.
-fn has_process(lab: &Lab, server: usize, sought: &TrackedGroup) -> bool {
-    let Some(group) = control_group(lab, server) else { return false };
-    let events = group.join(format!("{}.{}", sought.group, sought.resource)).join("cgroup.events");
-    fs::read_to_string(events).is_ok_and(|text| text.lines().any(|line| line == "populated 1"))
+/// The state of a cgroup's processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    Absent,
+    /// They cannot reach user space, although one may still be blocked in the kernel (R43).
+    Frozen,
+    Running,
+}
+
+#[must_use]
+pub fn activity(cgroup: &Path) -> Activity {
+    let read = |file: &str| fs::read_to_string(cgroup.join(file)).unwrap_or_default();
+    let is_freezing = || read("cgroup.freeze").trim() == "1";
+    // Read on both sides of the events, because a frozen cgroup may be killed and removed in between.
+    let (was_freezing, events) = (is_freezing(), read("cgroup.events"));
+    if !events.contains("populated 1") {
+        Activity::Absent
+    } else if was_freezing || events.contains("frozen 1") || is_freezing() {
+        Activity::Frozen
+    } else {
+        Activity::Running
+    }
+}
+
+/// The path of a resource's cgroup, which need not exist.
+#[must_use]
+pub fn resource_cgroup(lab: &Lab, server: usize, group: &str, resource: &str) -> Option<PathBuf> {
+    Some(control_group(lab, server)?.join(format!("{group}.{resource}")))
 }
 
 /// The root of a guard's cgroups, if it has any.
