@@ -6,9 +6,16 @@
 //! - `TASUKI_ROUNDS`: repetitions of each fault (10).
 //! - `TASUKI_BUSY_SECONDS`: how long each setting is watched for false alarms (60).
 //! - `TASUKI_FAULTS`: the faults, by fragments of their names.
-//! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default` and `tight`, and the optional `least`
-//!   (an automatic `detect` down to 200 ms), `joins` and `sizes`.
+//! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default`, `tight` and `ride-through`, and the
+//!   optional `least` (an automatic `detect` down to 200 ms), `joins` and `sizes`.
 //! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
+//!
+//! Arguments after `--` replace `TASUKI_PARTS`: first the parts, then the rows and columns of `ride-through`, as in
+//! `-- ride-through switches lost tasuki keepalived`.
+
+mod peers;
+mod postgres;
+mod ride_through;
 
 use std::{
     collections::BTreeMap,
@@ -58,12 +65,16 @@ fn run() -> io::Result<()> {
     build()?;
     let rounds = number("TASUKI_ROUNDS", 10);
     let busy = Duration::from_secs(number("TASUKI_BUSY_SECONDS", 60));
-    let parts =
-        env::var("TASUKI_PARTS").unwrap_or_else(|_| "formation,costs,monitors,default,tight".to_owned());
+    // Cargo passes `--bench`.
+    let mut words = env::args().skip(1).filter(|word| !word.starts_with("--"));
+    let parts = words.next().or_else(|| env::var("TASUKI_PARTS").ok());
+    let parts = parts.unwrap_or_else(|| "formation,costs,monitors,default,tight,ride-through".to_owned());
+    let selection: Vec<String> = words.collect();
     for part in parts.split(',') {
         match part {
             "formation" => formation(rounds)?,
             "costs" => costs()?,
+            "ride-through" => ride_through::print(&selection)?,
             "monitors" => monitors()?,
             "sizes" => by_size(rounds)?,
             "joins" => joins(rounds)?,
@@ -81,7 +92,7 @@ fn run() -> io::Result<()> {
                 }
                 None => println!("\nNo tight setting is free of false alarms on this machine."),
             },
-            other => return Err(io::Error::other(format!("TASUKI_PARTS: there is no part {other:?}"))),
+            other => return Err(io::Error::other(format!("there is no part {other:?}"))),
         }
     }
     Ok(())

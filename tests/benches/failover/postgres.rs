@@ -1,0 +1,87 @@
+//! PostgreSQL as the group's service, and as much of its wire protocol as a client needs to commit a row.
+
+use std::{
+    fs,
+    io::{self, Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use tasuki_tests::client::Answer;
+
+pub const PORT: u16 = 5432;
+
+/// Arguments: the directory of PostgreSQL's programs, and the mount point.
+const START: &str = r#"#!/bin/sh
+set -e
+bin=$1 data=$2/pg
+as="setpriv --reuid=postgres --regid=postgres --init-groups --"
+cd /
+if [ ! -e "$data/made" ]; then
+    rm -rf "$data"
+    install -d -o postgres -g postgres "$data"
+    $as "$bin/initdb" -D "$data" -A trust -U postgres >/dev/null
+    echo "host all all 10.77.0.0/24 trust" >>"$data/pg_hba.conf"
+    echo "CREATE TABLE visits (number serial)" | $as "$bin/postgres" --single -D "$data" postgres >/dev/null
+    touch "$data/made"
+    sync -f "$data"
+fi
+rm -f "$data/postmaster.pid"
+exec $as "$bin/postgres" -D "$data" -h '*' -k '' -c shared_buffers=16MB -c max_wal_size=48MB \
+    -c min_wal_size=32MB -c "cluster_name=$TASUKI_SERVER"
+"#;
+
+/// The start time, in milliseconds, stands in for the postmaster's pid.
+const COMMIT: &str = "INSERT INTO visits DEFAULT VALUES RETURNING json_build_object('server', \
+    current_setting('cluster_name'), 'pid', (extract(epoch FROM pg_postmaster_start_time()) * 1000)::bigint)\0";
+
+/// The directory of the server's programs.
+pub fn programs() -> Option<PathBuf> {
+    let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path().join("bin"));
+    versions.filter(|bin| bin.join("initdb").is_file()).max()
+}
+
+/// Writes the start script next to `mount`, and returns its command line.
+pub fn service(programs: &Path, mount: &Path) -> io::Result<String> {
+    let script = mount.with_file_name("postgres.sh");
+    fs::write(&script, START)?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    Ok(format!("{} {} {}", script.display(), programs.display(), mount.display()))
+}
+
+pub fn connect(target: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    const PROTOCOL_3: &[u8] = &[0, 3, 0, 0];
+    let mut stream = TcpStream::connect_timeout(&target, timeout)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(timeout))?;
+    request(&mut stream, b"", &[PROTOCOL_3, b"user\0postgres\0\0".as_slice()].concat())?;
+    Ok(stream)
+}
+
+pub fn commit(stream: &mut TcpStream) -> io::Result<Answer> {
+    let row = request(stream, b"Q", COMMIT.as_bytes())?;
+    // The column count and the value's length come first.
+    Ok(serde_json::from_slice(row.get(6..).unwrap_or_default())?)
+}
+
+/// Sends a message and reads until the server is ready again. Returns the last row.
+fn request(stream: &mut TcpStream, tag: &[u8], body: &[u8]) -> io::Result<Vec<u8>> {
+    let length = u32::try_from(body.len() + 4).map_err(io::Error::other)?;
+    stream.write_all(&[tag, length.to_be_bytes().as_slice(), body].concat())?;
+    let mut row = Vec::new();
+    loop {
+        let mut header = [0; 5];
+        stream.read_exact(&mut header)?;
+        let [kind, length @ ..] = header;
+        let mut reply = vec![0; u32::from_be_bytes(length).saturating_sub(4) as usize];
+        stream.read_exact(&mut reply)?;
+        match kind {
+            b'D' => row = reply,
+            b'E' => return Err(io::Error::other(String::from_utf8_lossy(&reply).into_owned())),
+            b'Z' => return Ok(row),
+            _ => {}
+        }
+    }
+}
