@@ -42,7 +42,7 @@ fn cited(text: &str) -> BTreeSet<u32> {
     text.match_indices('R')
         .filter(|(at, _)| starts(*at) && text.as_bytes()[at.saturating_sub(1)] != b'_')
         .filter_map(|(at, _)| number(&text[at + 1..]))
-        .filter(|rule| (1..=43).contains(rule))
+        .filter(|rule| (1..=45).contains(rule))
         .collect()
 }
 
