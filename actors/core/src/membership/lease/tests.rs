@@ -544,3 +544,5 @@ fn r5_a_clone_is_reported_once_and_its_boot_never_stands_in_for_a_fence() {
     assert_eq!(others, [GrantorAction::ReportClone { server: KIKI.into(), boot: new.boot }]);
     assert!(matches!(grantor.on(GrantorEvent::Tick, ms(9000))[..], [GrantorAction::Fence { .. }]));
 }
+
+mod ride_through;
