@@ -120,6 +120,12 @@ impl MemoryDisk {
         })
     }
 
+    /// How long a sync that starts now takes.
+    #[must_use]
+    pub fn sync_time(&self) -> Duration {
+        self.log.disk_model.sync()
+    }
+
     /// Simulates a power loss: unsynced writes are lost, except the first `survive`.
     pub fn lose_power(&self, survive: usize) {
         let mut kept = self.log.lock_state();

@@ -77,11 +77,19 @@ pub enum Planted {
     SerialCleanup,
     /// R10: a group starts on a server that still has a leftover of it.
     StartsOverLeftover,
+    /// R43: the guard thaws a group whose ownership has ended.
+    ThawsRevoked,
+    /// R43: a renewal that the guard reads after the lease has expired avoids the isolation.
+    LateRenewalCounts,
+    /// R44: an exempt group fails over when its server is declared dead.
+    ExemptFailsOver,
+    /// R45: a server gets grants that do not wait for the revocation of its groups.
+    GrantsPastRevocation,
 }
 
 /// The sets of bugs that can be injected, by their command-line names. Where two rules back each other up,
 /// only disabling both does harm.
-pub const ALL: [(&str, &[Planted]); 38] = [
+pub const ALL: [(&str, &[Planted]); 42] = [
     ("R1", &[Planted::LeaseFromGrant]),
     ("R2", &[Planted::EmptyTable]),
     ("R2a-ack", &[Planted::AckNotRecorded]),
@@ -120,6 +128,10 @@ pub const ALL: [(&str, &[Planted]); 38] = [
     ("R17-number", &[Planted::AnyNumber]),
     ("R19", &[Planted::ColdTie]),
     ("R24", &[Planted::AnyLineage]),
+    ("R43-thaw", &[Planted::ThawsRevoked]),
+    ("R43-renewal", &[Planted::LateRenewalCounts]),
+    ("R44", &[Planted::ExemptFailsOver]),
+    ("R45", &[Planted::GrantsPastRevocation]),
 ];
 
 #[cfg(feature = "injected-bugs")]

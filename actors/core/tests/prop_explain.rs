@@ -261,6 +261,7 @@ fn check(plain: &Plain, unit: &GroupName, explanation: &Report) {
                     Rejection::Standby => plain.state.standby(server).is_some(),
                     Rejection::NoLease => up && !plain.fit.contains(server),
                     Rejection::Leftover => plain.state.has_leftover(server, unit),
+                    Rejection::MayStillRun { .. } => plain.state.retained_on(unit).is_some(),
                     Rejection::OtherPool { pool: other } => !pooled && *other == pool,
                     Rejection::Exclusive { group } => {
                         group != unit && config.is_some_and(|c| c.exclusive != Exclusive::No) && shared(group)

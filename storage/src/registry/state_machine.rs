@@ -87,6 +87,12 @@ impl StateMachine {
         self.shared.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The index of the last applied entry. No state that was published so far includes a later one.
+    #[must_use]
+    pub fn applied_index(&self) -> u64 {
+        index_or_zero(self.lock_current().applied)
+    }
+
     /// With `quiet`, subscribers of the state are not woken.
     fn publish(&self, held: AppliedState, quiet: bool) {
         let (state, applied) = (Arc::clone(&held.state), index_or_zero(held.applied));

@@ -46,7 +46,7 @@ pub struct GroupConfig {
     #[serde(default)]
     pub instance: Option<InstanceOf>,
     /// The action when its server loses its lease.
-    #[serde(default)]
+    #[serde(default = "stored_without_policy")]
     pub on_quorum_loss: QuorumLoss,
     /// How long it waits for a server whose lease has expired; `None` selects
     /// [the default](crate::membership::lease::takeover::failover_delay). Needs feature level 12.
@@ -60,6 +60,11 @@ fn one() -> u32 {
 
 fn yes() -> bool {
     true
+}
+
+/// Entries from before the key existed must read as they do on an older member.
+fn stored_without_policy() -> QuorumLoss {
+    QuorumLoss::Stop
 }
 
 impl GroupConfig {

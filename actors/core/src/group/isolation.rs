@@ -15,6 +15,7 @@ use super::{cleanup::Name, order::GroupOrder};
 use crate::{
     config::{AtLeaseEnd, GroupConfig, QuorumLoss, ResourceConfig},
     ids::{Epoch, GroupName, ResourceName, ServerName},
+    planted::{self, Planted},
     registry::{Level, State, state::GroupEntry},
     time::Timestamp,
 };
@@ -88,11 +89,20 @@ impl IsolationPolicy {
         self.groups.get(&name.0).is_some_and(|group| group.exempt) && self.action(name) == AtLeaseEnd::RunOn
     }
 
+    /// All such resources.
+    pub fn exempt(&self) -> impl Iterator<Item = Name> {
+        let groups = self.groups.iter().filter(|(_, group)| group.exempt);
+        let names = groups.flat_map(|(name, group)| {
+            group.resources.keys().map(|resource| (name.clone(), resource.clone()))
+        });
+        names.filter(|name| self.is_exempt(name))
+    }
+
     /// Whether the ownership of a group that `self` describes still holds in `later`.
     #[must_use]
     pub fn still_owns(&self, group: &GroupName, later: &Self) -> bool {
         let epoch = |policy: &Self| policy.groups.get(group).map(|group| group.epoch);
-        epoch(self).is_some() && epoch(self) == epoch(later)
+        epoch(self).is_some() && epoch(self) == epoch(later) || planted::is(Planted::ThawsRevoked)
     }
 }
 

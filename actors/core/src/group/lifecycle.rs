@@ -320,6 +320,9 @@ impl Lifecycle {
                     return Vec::new();
                 }
             }
+            Event::Resumed { stopped, isolated_for } if self.phase == Phase::Up => {
+                self.on_resumed(&stopped, isolated_for, now);
+            }
             Event::Reset => {
                 self.reset_counters();
                 // An operator's reset retries a failed group at once.

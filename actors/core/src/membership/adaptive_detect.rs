@@ -3,7 +3,9 @@
 //! A lower `detect` is safe only if every lease is renewed in time. The leader sees how late each renewal is,
 //! whatever the cause: a paused server, packet loss, a slow disk or the leader itself. It picks the lowest
 //! value with ample margin for the worst delay, and raises it as soon as a renewal uses half of the margin.
-//! It lowers the value one step after a quiet period, which doubles with each raise.
+//! An expired lease raises it by one step, because the length of an outage says little about the next one.
+//! It lowers the value one step after a quiet period, which doubles with each raise, but never below what the store's
+//! syncs allow an election.
 
 use std::{fmt, time::Duration};
 
@@ -32,6 +34,12 @@ const QUIET_PERIOD_AFTER_RAISE: Duration = Duration::from_secs(600);
 const MAX_QUIET_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// Delays are ignored for this long after a change, while servers adopt the new heartbeat interval.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// A renewal that misses its lease by more than this follows an outage, which no value should cover.
+const OUTAGE: Duration = Duration::from_secs(5);
+/// A new cluster takes its lowest value once all servers have renewed in time for this long.
+const FIRST_QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// The survivors of a leader have about a third of `detect` for the four syncs of an election.
+const SYNCS_PER_DETECT: u32 = 12;
 
 /// The current value, as stored in the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,21 +158,57 @@ pub fn values() -> impl DoubleEndedIterator<Item = Duration> {
 pub struct DetectController {
     since: Timestamp,
     worst: Option<LateRenewal>,
+    /// The worst delay while the servers were settling, unless that followed a raise. Only an expiry counts.
+    early: Option<LateRenewal>,
+    has_raised: bool,
+    /// The lowest value that the store allows.
+    floor: Duration,
 }
 
 impl DetectController {
     /// Starts observing, after an election or a change of the value.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        Self { since: now, worst: None }
+        Self { since: now, worst: None, early: None, has_raised: false, floor: Duration::ZERO }
     }
 
     /// Records a late renewal.
     pub fn late(&mut self, late: LateRenewal, now: Timestamp) {
-        let worse = self.worst.as_ref().is_none_or(|worst| late.by > worst.by);
-        if worse && now.since(self.since) >= SETTLE_TIME {
-            self.worst = Some(late);
+        let worst = match now.since(self.since) >= SETTLE_TIME {
+            true => &mut self.worst,
+            false if self.has_raised => return,
+            false => &mut self.early,
+        };
+        if worst.as_ref().is_none_or(|worst| late.by > worst.by) {
+            *worst = Some(late);
         }
+    }
+
+    /// Takes the duration of a synced write to the store.
+    pub fn set_sync_time(&mut self, sync: Duration) {
+        self.floor = sync.saturating_mul(SYNCS_PER_DETECT);
+    }
+
+    /// Restarts the quiet period, because a server is missing or lags: a change would wait for its store.
+    pub fn postpone(&mut self, now: Timestamp) {
+        self.since = self.since.max(now.before(SETTLE_TIME));
+    }
+
+    /// The first setting of a cluster whose servers have all renewed their leases since `complete`. An expiry only
+    /// isolates, so it starts at the lowest value.
+    pub fn start_low(
+        &mut self,
+        present: &DetectSetting,
+        least: Duration,
+        complete: Timestamp,
+        now: Timestamp,
+    ) -> Option<DetectSetting> {
+        let detect = values().find(|value| *value >= least.max(self.floor))?;
+        if now.since(complete.max(self.since)) < FIRST_QUIET_PERIOD || detect >= present.detect {
+            return None;
+        }
+        (self.since, self.worst) = (now, None);
+        Some(DetectSetting::first(detect))
     }
 
     /// The setting that should replace `present`, if any.
@@ -178,21 +222,26 @@ impl DetectController {
             *self = Self::new(now);
             return Some(DetectSetting { detect: least, calm: present.calm, late: None });
         }
+        let margin = room(present.detect);
+        self.worst = self.early.take().filter(|late| late.by >= margin).or(self.worst.take());
+        self.worst.take_if(|late| late.by > margin + OUTAGE);
         let by = self.worst.as_ref().map_or(Duration::ZERO, |late| late.by);
-        if by >= room(present.detect) / 2 {
+        if by >= margin / 2 {
             let late = self.worst.take();
-            let fits = values().find(|value| *value > present.detect && by <= room(*value) * 2 / 5);
+            let covers = |value: Duration| {
+                value >= self.floor.min(present.detect * 4) && (by >= margin || by <= room(value) * 2 / 5)
+            };
+            let fits = values().find(|value| *value > present.detect && covers(*value));
             let calm = (present.calm * 2).clamp(QUIET_PERIOD_AFTER_RAISE, MAX_QUIET_PERIOD);
-            self.since = now;
+            (self.since, self.has_raised) = (now, true);
             return Some(DetectSetting { detect: fits.or(values().next_back())?, calm, late })
                 .filter(|set| set.detect > present.detect);
         }
         if now.since(self.since) < present.calm {
             return None;
         }
-        self.worst = None;
-        self.since = now;
-        let lower = values().rev().find(|value| (least..present.detect).contains(value))?;
+        (self.since, self.worst, self.has_raised) = (now, None, false);
+        let lower = values().rev().find(|value| (least.max(self.floor)..present.detect).contains(value))?;
         (by <= room(lower) / 5).then_some(DetectSetting { detect: lower, calm: present.calm, late: None })
     }
 }
@@ -275,7 +324,7 @@ mod tests {
         assert_eq!((lower.detect, lower.calm), (ms(500), QUIET_PERIOD_AFTER_RAISE));
         controller.late(late(900), at(700_000));
         let raised = controller.decide(&lower, LEAST, at(700_000)).expect("a server was away for a moment");
-        assert_eq!((raised.detect, raised.calm), (ms(5000), QUIET_PERIOD_AFTER_RAISE * 2));
+        assert_eq!((raised.detect, raised.calm), (ms(700), QUIET_PERIOD_AFTER_RAISE * 2));
     }
 
     #[test]

@@ -20,6 +20,7 @@ use super::{Command, Key, Refusal, State, keys::KeysCommand, mirror::VolumeComma
 use crate::{
     config::{ClusterConfig, QuorumLoss},
     ids::{Revision, ServerName},
+    membership::adaptive_detect,
     reason::Reason,
 };
 
@@ -152,8 +153,8 @@ fn of_command(command: &Command) -> Level {
         | Command::IssueCertificate { .. }
         | Command::Revoke { .. }
         | Command::Part { .. }
-        | Command::Whole { .. }
-        | Command::Restore { .. } => Level::ACCESS,
+        | Command::Whole { .. } => Level::ACCESS,
+        Command::Restore { config, .. } => of_config(config).max(Level::ACCESS),
         Command::Keys { command: KeysCommand::Certify { .. } | KeysCommand::Uses { .. } } => {
             Level::CREDENTIALS
         }
@@ -181,7 +182,11 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let promoters = config.resources.values().filter(|alone| alone.resource.kind.promotes().is_some());
     let promoters = promoters.map(|_| Level::ACCESS);
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
-    let least = config.settings.least_detect.map(|_| Level::KNOB);
+    let least =
+        config.settings.least_detect.map(|least| match adaptive_detect::values().any(|step| step == least) {
+            true => Level::KNOB,
+            false => Level::ISOLATION,
+        });
     let groups = config.groups.values();
     let isolates =
         groups.filter(|group| group.on_quorum_loss == QuorumLoss::Isolate || group.failover_delay.is_some());

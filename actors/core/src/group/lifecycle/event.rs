@@ -1,6 +1,6 @@
 //! The events and actions of the group lifecycle state machine.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
     config::{GroupConfig, ResourceKind},
@@ -56,6 +56,12 @@ pub enum Event {
     /// A monitor's failure has cleared.
     Mended {
         monitor: MonitorName,
+    },
+    /// An isolation has ended (R43). It counts as no failure.
+    Resumed {
+        /// The resources that did not survive it.
+        stopped: BTreeSet<ResourceName>,
+        isolated_for: Duration,
     },
     /// An operator has reset the failure counters.
     Reset,

@@ -1,6 +1,6 @@
 //! Chooses the resources to start or stop next, and records the results of starts and checks.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{Action, CheckedState, Lifecycle, Phase, Resource};
 use crate::{config::ResourceKind, ids::ResourceName, registry::state::ResourceState, time::Timestamp};
@@ -133,6 +133,23 @@ impl Lifecycle {
         let lost = disks.filter(|(name, _)| !is_up(name));
         let with_users = lost.map(|(name, _)| self.order.with_dependents(std::slice::from_ref(name)));
         with_users.filter(|all| all.iter().any(is_up)).flatten().collect()
+    }
+
+    /// Marks the resources that an isolation stopped, so that they start again. A start that it froze gets the lost
+    /// time back.
+    pub(super) fn on_resumed(
+        &mut self,
+        stopped: &BTreeSet<ResourceName>,
+        isolated_for: Duration,
+        now: Timestamp,
+    ) {
+        for (name, resource) in &mut self.resources {
+            resource.patience = resource.patience.map(|deadline| deadline + isolated_for);
+            if stopped.contains(name) && (resource.is_up() || resource.settles()) {
+                resource.set(ResourceState::Offline, "", now);
+            }
+        }
+        self.restart.extend(self.affected_by_lost_disks());
     }
 
     /// Stops the restarting and removed resources in reverse order. Once all are offline, those still

@@ -1,106 +1,28 @@
 //! The leader's side of the lease protocol: grants leases, and declares servers dead or has them fenced when
 //! theirs expire.
 
+mod event;
+mod expiry;
+mod lateness;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
-use super::{Grant, Request, bounds::Bounds};
+pub use self::event::{GrantorAction, GrantorEvent};
+use super::{Grant, Request, barriers::Barriers, bounds::Bounds, delays::Delays};
 use crate::{
-    ids::{BootId, Incarnation, Revision, ServerName, Term},
+    ids::{Incarnation, Revision, ServerName, Term},
     membership::{
         adaptive_detect::LateRenewal, boot::NewBoot, fencing::Fences, timing_transition::EffectiveTiming,
     },
     planted::{self, Planted},
     registry::{State, lease_bounds::LeaseBound},
-    time::Timestamp,
+    time::{Timestamp, WallTime},
     timing::Timing,
 };
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GrantorEvent {
-    /// This server leads, and an entry of its own term has been applied (R3).
-    Elected(Term),
-    /// This server is no longer the leader.
-    Deposed,
-    /// A quorum acknowledged a round (R1).
-    Confirmed {
-        /// When the round was sent.
-        sent: Timestamp,
-    },
-    /// The incarnations that the registry has as up (R5).
-    Members(BTreeMap<ServerName, Incarnation>),
-    /// The fencing state from the registry.
-    Fences(Fences),
-    /// The servers that were reachable, and are now silent on every path.
-    Silent(BTreeSet<ServerName>),
-    /// The commit index.
-    Committed(u64),
-    /// A server requests a lease renewal.
-    Asked {
-        server: ServerName,
-        request: Request,
-        /// The leader's last log entry at this moment (R4).
-        last_log: u64,
-    },
-    /// A server reports, over a path that carries no lease, that everything its earlier incarnations started
-    /// has stopped, and that its guard holds no lease (R21).
-    Stopped {
-        server: ServerName,
-        /// Its current incarnation.
-        before: Incarnation,
-    },
-    /// A node asks to replace a server that the registry has up on another boot (R5). It repeats the request
-    /// until it is admitted.
-    Booted { server: ServerName, new: NewBoot },
-    /// R2a: according to a quorum of voters, no earlier leader sent an acknowledged round after this time.
-    Youngest(Timestamp),
-    /// Time to check for expired leases.
-    Tick,
-    /// The registry rejected a `Judge` or `Fence` proposal: it has no effect.
-    JudgementRefused(ServerName),
-    /// The outcome of such a proposal is unknown: it is repeated.
-    JudgementUnclear(ServerName),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GrantorAction {
-    /// Send this grant.
-    Grant { to: ServerName, grant: Grant },
-    /// Propose that this incarnation is dead. It gets no more grants (R4).
-    Judge {
-        server: ServerName,
-        incarnation: Incarnation,
-        /// The time since its last granted request.
-        silent: Duration,
-    },
-    /// Request fencing of this incarnation. It gets no more grants (R4), and no takeover happens until the
-    /// fencing is confirmed (R36).
-    Fence {
-        server: ServerName,
-        incarnation: Incarnation,
-        /// The time since its last granted request.
-        silent: Duration,
-    },
-    /// Propose that the server has started on a new boot. The old incarnation's lease has expired, and it
-    /// gets no more grants (R4, R5). Repeated until the registry has another incarnation.
-    Admit {
-        server: ServerName,
-        /// The incarnation that has ended.
-        old: Incarnation,
-        /// Its successor.
-        new: NewBoot,
-    },
-    /// Raise an alert: the server still renews its lease, so this boot is another machine's.
-    ReportClone {
-        server: ServerName,
-        /// The clone's boot id.
-        boot: BootId,
-    },
-    /// Propose that these lease bounds have expired (R9).
-    ExpireBounds(BTreeMap<ServerName, Revision>),
-}
 
 /// The leader's lease table.
 ///
@@ -111,6 +33,10 @@ pub enum GrantorAction {
 pub struct Grantor {
     timings: EffectiveTiming,
     bounds: Bounds,
+    barriers: Barriers,
+    delays: Delays,
+    /// This server is the only voter.
+    is_alone: bool,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
@@ -124,7 +50,11 @@ struct LeaderTable {
     term: Term,
     elected_at: Timestamp,
     confirmed: Option<Timestamp>,
+    /// The end of the log at the first request of this term. The barriers are complete once it is applied.
+    inherited_log: Option<u64>,
     table: BTreeMap<ServerName, Slot>,
+    /// The incarnations that were declared dead and have not asked since.
+    departed: BTreeMap<ServerName, Slot>,
 }
 
 #[derive(Clone, Debug)]
@@ -142,10 +72,21 @@ struct Slot {
     applied: u64,
     /// Set once it is declared dead or to be fenced: it gets no more grants.
     death_proposal: Option<DeathProposal>,
+    /// After its takeover wait, nothing is due for this long.
+    delay: Duration,
+    /// Set while some of its groups may be revoked at any moment: it gets no grants.
+    revocation: Option<Revocation>,
     /// The last node of another boot that asked to replace it.
     successor: Option<Successor>,
     /// When a successor's admission was last proposed. Grants stop at the first proposal.
     admission_proposed_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Revocation {
+    /// The revision of the presence that the proposal depends on.
+    presence: Revision,
+    proposed_at: Timestamp,
 }
 
 #[derive(Clone, Debug)]
@@ -180,6 +121,9 @@ impl Grantor {
         Self {
             timings: EffectiveTiming::settled(timing),
             bounds: Bounds::default(),
+            barriers: Barriers::default(),
+            delays: Delays::default(),
+            is_alone: false,
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
@@ -205,9 +149,19 @@ impl Grantor {
         self.bounds.update(registry, now);
     }
 
-    /// Takes the worst renewal delay since the last call.
-    pub fn latest(&mut self) -> Option<LateRenewal> {
-        self.worst_delay.take()
+    /// Takes the barriers and delays from the registry, after each change. It includes no entry after `index`.
+    pub fn set_registry(&mut self, registry: &Arc<State>, index: u64, wall: WallTime, now: Timestamp) {
+        self.barriers.update(registry, index, now);
+        self.delays.update(registry, self.timings.timing.lease, wall, now);
+        for (server, slot) in self.leading.iter_mut().flat_map(|leading| &mut leading.table) {
+            slot.revocation.take_if(|revocation| revocation.presence != self.delays.presence(server));
+            slot.delay = Duration::ZERO;
+        }
+    }
+
+    /// A sole voter has not regained a quorum, but won the tie-break: it does not wait for others to return.
+    pub fn set_voters(&mut self, voters: usize) {
+        self.is_alone = voters == 1;
     }
 
     /// The term in which this server leads and may decide (R3).
@@ -216,7 +170,8 @@ impl Grantor {
         self.leading.as_ref().map(|leading| leading.term)
     }
 
-    /// The servers that can be given a group: those whose lease was renewed within `max_age`.
+    /// The servers that can be given a group: those whose lease was renewed within `max_age`, and whose store keeps
+    /// up.
     #[must_use]
     pub fn fit(&self, now: Timestamp, max_age: Duration) -> Vec<ServerName> {
         let Some(leading) = &self.leading else { return Vec::new() };
@@ -225,6 +180,7 @@ impl Grantor {
             .iter()
             .filter(|(server, slot)| {
                 let may = slot.death_proposal.is_none() && !self.fences.withheld.contains(*server);
+                let may = may && !(self.delays.are_enabled() && self.is_behind(slot.applied, now));
                 may && slot.last_granted.is_some_and(|heard| now.since(heard) <= max_age)
             })
             .map(|(server, _)| server.clone())
@@ -243,21 +199,21 @@ impl Grantor {
         match event {
             GrantorEvent::Elected(term) => {
                 if self.term() != Some(term) {
-                    self.leading =
-                        Some(LeaderTable { term, elected_at: now, confirmed: None, table: BTreeMap::new() });
+                    let (table, departed) = (BTreeMap::new(), BTreeMap::new());
+                    self.leading = Some(LeaderTable {
+                        term,
+                        elected_at: now,
+                        confirmed: None,
+                        inherited_log: None,
+                        table,
+                        departed,
+                    });
                     self.bounds.on_elected(now);
                     self.fill_table(now);
                 }
             }
             GrantorEvent::Deposed => self.leading = None,
-            GrantorEvent::Confirmed { sent } => {
-                if let Some(leading) = &mut self.leading
-                    // A round from an earlier term as leader proves nothing for this one.
-                    && sent >= leading.elected_at
-                {
-                    leading.confirmed = leading.confirmed.max(Some(sent));
-                }
-            }
+            GrantorEvent::Confirmed { sent } => self.on_confirmed(sent, now),
             GrantorEvent::Members(members) => {
                 self.members = members;
                 self.fill_table(now);
@@ -271,9 +227,9 @@ impl Grantor {
             }
             GrantorEvent::Booted { server, new } => self.on_booted(&server, new, now),
             GrantorEvent::Stopped { server, before } => return self.on_stopped(server, before, now),
-            GrantorEvent::Youngest(sent) => self.shorten_inherited_leases(sent),
+            GrantorEvent::Youngest(sent) => self.shorten_inherited_leases(sent, now),
             GrantorEvent::Tick => {
-                return self.declare_overdue_dead(now).into_iter().chain(self.expire_bounds(now)).collect();
+                return self.take_over_overdue(now).into_iter().chain(self.expire_bounds(now)).collect();
             }
             GrantorEvent::JudgementRefused(server) => self.set_declared_dead(&server, None),
             // It may still be committed, so grants stay withheld.
@@ -284,11 +240,35 @@ impl Grantor {
         Vec::new()
     }
 
+    /// A leader whose last acknowledged round is older has lost its quorum.
+    fn quorum_timeout(&self) -> Duration {
+        self.timings.timing.lease * 3 / 4
+    }
+
+    fn on_confirmed(&mut self, sent: Timestamp, now: Timestamp) {
+        let timeout = self.quorum_timeout();
+        // A round from an earlier term as leader proves nothing for this one.
+        let Some(leading) = self.leading.as_mut().filter(|leading| sent >= leading.elected_at) else {
+            return;
+        };
+        let gap = now.since(leading.confirmed.unwrap_or(leading.elected_at));
+        leading.confirmed = leading.confirmed.max(Some(sent));
+        if gap > timeout && !self.is_alone {
+            self.delays.on_quorum_regained(gap, now);
+        }
+    }
+
     /// R2: a server that enters the table, heard or not, may hold a full lease from this moment.
     fn fill_table(&mut self, now: Timestamp) {
         let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
-        leading.table.retain(|server, _| self.members.contains_key(server));
+        let (table, departed) = std::mem::take(&mut leading.table)
+            .into_iter()
+            .partition(|(server, _)| self.members.contains_key(server));
+        leading.table = table;
+        if self.delays.are_enabled() {
+            leading.departed.extend::<BTreeMap<_, _>>(departed);
+        }
         for (server, incarnation) in &self.members {
             let known = leading.table.get(server).is_some_and(|slot| slot.incarnation == *incarnation);
             if !known {
@@ -305,6 +285,8 @@ impl Grantor {
                     lease_start: None,
                     applied: 0,
                     death_proposal: None,
+                    delay: Duration::ZERO,
+                    revocation: None,
                     successor: None,
                     admission_proposed_at: None,
                 };
@@ -315,9 +297,14 @@ impl Grantor {
 
     /// A server that has been in the table since the election, without a grant, can only hold an earlier
     /// leader's lease.
-    fn shorten_inherited_leases(&mut self, sent: Timestamp) {
+    fn shorten_inherited_leases(&mut self, sent: Timestamp, now: Timestamp) {
         let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
+        // An election after the loss of one leader takes less than a lease.
+        let gap = leading.elected_at.since(sent);
+        if gap > self.timings.timing.lease && !self.is_alone {
+            self.delays.on_quorum_regained(gap, now);
+        }
         for (server, slot) in &mut leading.table {
             if slot.entered_at == leading.elected_at && slot.last_granted.is_none() {
                 slot.expires_at = slot.expires_at.min(sent + self.bounds.bound_for(server, waited).lease);
@@ -332,13 +319,17 @@ impl Grantor {
         last_log: u64,
         now: Timestamp,
     ) -> Option<GrantorAction> {
-        let behind = self.is_behind(request.applied, now);
+        let barrier = self.barrier(&server, last_log, now);
+        let behind =
+            barrier.is_none_or(|barrier| request.applied < barrier) && self.is_behind(request.applied, now);
         self.record_renewal_delay(&server, request, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
         // R5: only the incarnation that the registry knows. R4: not after it was declared dead.
         let other = slot.incarnation != request.incarnation && !planted::is(Planted::AnyIncarnation);
-        let withheld = slot.death_proposal.is_some() || slot.admission_proposed_at.is_some();
+        let withheld = slot.death_proposal.is_some()
+            || slot.admission_proposed_at.is_some()
+            || slot.revocation.is_some();
         if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
@@ -359,9 +350,23 @@ impl Grantor {
         let lease = self.bounds.grant(&server, self.timings.granted, now);
         let left = lease.checked_sub(age).filter(|left| !left.is_zero())?;
         slot.expires_at = slot.expires_at.max(now + left);
-        (slot.last_granted, slot.lease_start) = (Some(now), leading.confirmed);
-        let grant = Grant { incarnation: request.incarnation, seq: request.seq, left, barrier: last_log };
+        (slot.last_granted, slot.lease_start, slot.delay) = (Some(now), leading.confirmed, Duration::ZERO);
+        let grant = Grant {
+            incarnation: request.incarnation,
+            seq: request.seq,
+            left,
+            barrier: barrier.unwrap_or(last_log),
+        };
         Some(GrantorAction::Grant { to: server, grant })
+    }
+
+    /// R4: the last entry that concerns a server. `None` if it needs the whole log, as while this leader has not seen
+    /// all that earlier ones decided.
+    fn barrier(&mut self, server: &ServerName, last_log: u64, now: Timestamp) -> Option<u64> {
+        let inherited = *self.leading.as_mut()?.inherited_log.get_or_insert(last_log);
+        self.barriers
+            .of(server, now)
+            .filter(|_| self.committed.back().is_some_and(|(_, index)| *index >= inherited))
     }
 
     fn on_booted(&mut self, server: &ServerName, new: NewBoot, now: Timestamp) {
@@ -394,119 +399,6 @@ impl Grantor {
         self.leading.as_ref()?;
         let expired = self.bounds.expired(now);
         (!expired.is_empty()).then_some(GrantorAction::ExpireBounds(expired))
-    }
-
-    /// Measures how late a request is. A lease counts from a round up to two heartbeats old, and the next
-    /// request is due one heartbeat later. Unapplied entries delay the renewal too (R4). The applied index
-    /// never goes back, so a request delayed by a link outage does not count as lag.
-    fn record_renewal_delay(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
-        let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server));
-        let is_renewal = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
-        let Some(slot) = slot.filter(is_renewal).filter(|_| !self.fences.withheld.contains(server)) else {
-            return;
-        };
-        slot.applied = slot.applied.max(request.applied);
-        let Some(counted) = slot.lease_start else { return };
-        let unapplied = self.committed.iter().find(|(_, index)| *index > slot.applied);
-        let since = unapplied.map_or(counted, |(at, _)| counted.min(*at));
-        let by = now.since(since).saturating_sub(self.timings.timing.beat * 3);
-        if !by.is_zero() && self.worst_delay.as_ref().is_none_or(|late| late.by < by) {
-            self.worst_delay = Some(LateRenewal { server: server.clone(), by });
-        }
-    }
-
-    /// The next deadline of any server, if no more requests arrive.
-    #[must_use]
-    pub fn next_judgement(&self) -> Option<Timestamp> {
-        self.deadlines().map(|(_, due)| due).min()
-    }
-
-    /// Each server's deadline. R4, R9: a server without a grant for the whole takeover wait has self-fenced.
-    /// A server with fencing devices is fenced instead (R36), once its lease has expired and it is silent; a
-    /// node that restarts within its lease is not fenced. Nor is a server that has rebooted: it is admitted
-    /// after the takeover wait.
-    fn deadlines(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
-        let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
-        // Admissions go into the log first: a server that starts after all others are down starts the cluster, and
-        // groups then wait for their home servers instead of failing over.
-        let admitted = table.clone().filter_map(|(_, slot)| slot.admission_proposed_at).max();
-        let earliest = admitted.map_or(Timestamp(0), |at| at + self.timings.timing.beat);
-        table.filter_map(move |(server, slot)| {
-            let grace = self.grace(server);
-            if slot.rebooted().is_some() {
-                let again = slot.admission_proposed_at.map(|at| at + self.timings.timing.lease);
-                return Some((server, again.unwrap_or(slot.expires_at + grace)));
-            }
-            let due = if slot.death_proposal == Some(DeathProposal::Proposed) {
-                return None;
-            } else if !fences.guarded.contains(server) {
-                slot.expires_at + grace
-            } else if fences.suspended || fences.withheld.contains(server) {
-                return None;
-            } else if self.silent.contains(server) && fences.taking_part.contains(server) {
-                slot.expires_at
-            } else if slot.last_granted.is_none() {
-                // It may still be booting after a cluster-wide power failure.
-                (slot.expires_at + grace).max(slot.entered_at + fences.patience)
-            } else {
-                slot.expires_at + grace
-            };
-            Some((server, due.max(earliest)))
-        })
-    }
-
-    /// How long a server may still act after its lease expires.
-    fn grace(&self, server: &ServerName) -> Duration {
-        let bound = self.bounds.bound_for(server, LeaseBound::of(&self.timings.waited));
-        let mut grace = bound.grace();
-        if planted::is(Planted::NoBudget) {
-            grace = grace.saturating_sub(self.timings.waited.guard_budget);
-        }
-        if planted::is(Planted::NoMargin) {
-            grace = grace.saturating_sub(bound.margin);
-        }
-        grace
-    }
-
-    fn declare_overdue_dead(&mut self, now: Timestamp) -> Vec<GrantorAction> {
-        let due = self.deadlines().filter(|(_, due)| now >= *due);
-        let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
-        let Some(leading) = &mut self.leading else { return Vec::new() };
-        let admits = due.iter().any(|server| leading.table.get(server).and_then(Slot::rebooted).is_some());
-        let mut actions = Vec::new();
-        for (server, slot) in leading.table.iter_mut().filter(|(server, _)| due.contains(*server)) {
-            if let Some(new) = slot.rebooted().cloned() {
-                slot.admission_proposed_at = Some(now);
-                actions.push(GrantorAction::Admit { server: server.clone(), old: slot.incarnation, new });
-            }
-            if admits {
-                continue;
-            }
-            let guarded = self.fences.guarded.contains(server);
-            slot.death_proposal = Some(DeathProposal::Proposed); // in the same step: withheld before it is proposed
-            let (server, incarnation) = (server.clone(), slot.incarnation);
-            let silent = now.since(slot.last_granted.unwrap_or(slot.entered_at));
-            actions.push(if guarded {
-                GrantorAction::Fence { server, incarnation, silent }
-            } else {
-                GrantorAction::Judge { server, incarnation, silent }
-            });
-        }
-        actions
-    }
-
-    /// R21: a later incarnation reports that everything of this one has stopped. Declares it dead, once.
-    fn on_stopped(&mut self, server: ServerName, before: Incarnation, now: Timestamp) -> Vec<GrantorAction> {
-        let leading = self.leading.as_mut();
-        let slot = leading.and_then(|leading| leading.table.get_mut(&server));
-        let Some(slot) = slot.filter(|slot| slot.incarnation < before && slot.death_proposal.is_none())
-        else {
-            return Vec::new();
-        };
-        slot.death_proposal = Some(DeathProposal::Proposed); // R4: withheld before it is proposed
-        let incarnation = slot.incarnation;
-        let silent = now.since(slot.last_granted.unwrap_or(slot.entered_at));
-        vec![GrantorAction::Judge { server, incarnation, silent }]
     }
 
     /// Grants resume when a fencing was abandoned, or concerns another incarnation.

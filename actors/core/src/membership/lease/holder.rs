@@ -147,7 +147,7 @@ impl Holder {
         self.activate_grants()
     }
 
-    /// R4: a grant takes effect once the leader's whole log at that time has been applied here.
+    /// R4: a grant takes effect once its barrier has been applied here.
     fn activate_grants(&mut self) -> Vec<HolderAction> {
         let applied = if planted::is(Planted::NoBarrier) { u64::MAX } else { self.applied };
         let reached =

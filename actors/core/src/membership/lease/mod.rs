@@ -11,7 +11,9 @@
 //! The request precedes the grant, so the lease expires on the holder first, however the network delays the
 //! messages: `r + left` is never after `c + lease`.
 
+mod barriers;
 pub mod bounds;
+mod delays;
 mod grantor;
 mod holder;
 pub mod leader_contacts;
@@ -49,7 +51,7 @@ pub struct Grant {
     /// How long the lease lasts, counted from the sending of that request.
     #[serde(with = "millis")]
     pub left: std::time::Duration,
-    /// The leader's last log entry: the grant takes effect once the holder has applied it (R4).
+    /// The grant takes effect once the holder has applied this log entry (R4).
     pub barrier: u64,
 }
 

@@ -10,6 +10,9 @@
 //!  Raft rounds ──────────────────────────────────► quorum checks, with an occasional Raft round
 //!        ▲──────── a new entry, or a voter that does not reply ────────┘
 //! ```
+//!
+//! Raft acknowledges nothing while its store is stalled. From feature level 12 on, a Raft round that is late is
+//! therefore backed by a check that ignores the log.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +33,7 @@ const MAX_CONSECUTIVE_CHECKS: u32 = 19;
 pub struct QuorumCheck {
     /// The leader's term.
     pub term: Term,
-    /// The last entry of its log, which is applied.
+    /// The last entry of its log, which is applied. Zero in a check that backs a late Raft round.
     pub log: u64,
     /// When it was sent, by the leader's clock. The ack echoes it.
     pub sent: Timestamp,
@@ -49,6 +52,12 @@ pub enum QuorumCheckEvent {
     },
     /// A round is due that must go through Raft.
     DueForRaft,
+    /// The latest Raft round is overdue.
+    RaftLate {
+        term: Term,
+        /// The other voters. No membership change is under way.
+        others: BTreeMap<RaftId, ServerName>,
+    },
     /// A Raft round was acknowledged.
     ByRaft,
     /// A voter acknowledged a quorum check.
@@ -100,6 +109,13 @@ impl QuorumChecker {
                 self.last_position = None;
                 vec![QuorumCheckAction::Raft]
             }
+            QuorumCheckEvent::RaftLate { term, others } => {
+                let check = QuorumCheck { term, log: 0, sent: now };
+                if others.is_empty() {
+                    return vec![QuorumCheckAction::Quorum(check)];
+                }
+                vec![QuorumCheckAction::Again(check, self.await_acks(check, others))]
+            }
             QuorumCheckEvent::ByRaft => {
                 (self.raft_rounds_due, self.consecutive_checks) = (self.raft_rounds_due.saturating_sub(1), 0);
                 Vec::new()
@@ -123,10 +139,14 @@ impl QuorumChecker {
             return QuorumCheckAction::Raft;
         }
         self.consecutive_checks += 1;
+        QuorumCheckAction::Ask(call, self.await_acks(call, others))
+    }
+
+    /// Returns the servers to ask.
+    fn await_acks(&mut self, check: QuorumCheck, others: BTreeMap<RaftId, ServerName>) -> Vec<ServerName> {
         let names = others.values().cloned().collect();
-        self.pending =
-            Some(PendingCheck { check: call, acks_needed: others.len().div_ceil(2), missing: others });
-        QuorumCheckAction::Ask(call, names)
+        self.pending = Some(PendingCheck { check, acks_needed: others.len().div_ceil(2), missing: others });
+        names
     }
 
     /// R23: an ack counts for one Raft id, and only from the server that has that id.

@@ -50,7 +50,10 @@ pub fn delay_of(state: &State, entry: &GroupEntry) -> Option<Duration> {
 /// How long after the takeover wait a silent server is declared dead, or fenced.
 #[must_use]
 pub fn server_delay(state: &State, server: &ServerName) -> Duration {
-    state.owned_by(server).filter_map(|(_, entry)| delay_of(state, entry)).max().unwrap_or_default()
+    // An exempt group is never taken, but fencing would end it.
+    let configured = |entry: &GroupEntry| entry.config.as_ref()?.value.failover_delay;
+    let delays = state.owned_by(server).filter_map(|(_, entry)| delay_of(state, entry).or(configured(entry)));
+    delays.max().unwrap_or_default()
 }
 
 /// What is left of a server's announced pause.

@@ -79,9 +79,8 @@ impl Change<'_> {
     pub(super) fn end_exemptions_of(&mut self, server: &ServerName) {
         for group in self.retained_by(server) {
             self.clear_held(&group);
-            self.change_ownership(&group, |o| o.exempt = false);
+            self.change_ownership(&group, |o| (o.exempt, o.release) = (false, None));
         }
-        self.forget_removed_holdings(server);
     }
 
     /// The server is back without a reboot. It owns its exempt groups again, in their old epochs, and so adopts
@@ -97,10 +96,9 @@ impl Change<'_> {
             }
             self.change_ownership(&group, |o| {
                 (o.owner, o.assigned) = (Some(server.clone()), Some(assigned.clone()));
-                o.release = o.vacated.take().filter(|_| !is_wanted);
+                o.release = o.release.take().or(o.vacated.take()).filter(|_| !is_wanted);
             });
         }
-        self.forget_removed_holdings(server);
     }
 
     fn retained_by(&self, server: &ServerName) -> Vec<GroupName> {
@@ -110,12 +108,6 @@ impl Change<'_> {
             .filter(|group| self.state.retained_on(group) == Some(server))
             .cloned()
             .collect()
-    }
-
-    /// An exempt group that is removed while its server is down holds its addresses until then.
-    fn forget_removed_holdings(&mut self, server: &ServerName) {
-        let groups = &self.state.groups;
-        self.state.held.retain(|group, held| held.server != *server || groups.contains_key(group));
     }
 
     /// The cluster has reached level 12. Earlier levels store the default `on_quorum_loss` as `stop`, so only the

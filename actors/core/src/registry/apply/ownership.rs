@@ -112,6 +112,7 @@ impl Change<'_> {
         self.change_ownership(group, |o| {
             o.previous = o.owner.take();
             o.assigned = None;
+            o.exempt &= !planted::is(Planted::ExemptFailsOver);
             // A move in progress keeps its destination.
             o.vacated = Some(o.release.take().unwrap_or_else(|| Vacate {
                 to: None,

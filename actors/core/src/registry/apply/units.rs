@@ -63,11 +63,12 @@ impl Change<'_> {
     fn remove_unit(&mut self, name: &GroupName) {
         self.touch(Key::GroupConfig(name.clone()));
         let owned = self.state.groups.get(name).is_some_and(|g| g.ownership.value.owner.is_some());
-        self.retain_held(name, None);
-        if !owned {
+        // R44: a retained group may still be running, so it stays until its server has released it.
+        if !owned && self.state.retained_on(name).is_none() {
             self.retire(name);
             return;
         }
+        self.retain_held(name, None);
         self.change_target(name, Target::Offline);
         self.change_ownership(name, |o| {
             o.release = Some(Vacate { to: None, reason: Reason::NotConfigured, event: StartEvent::Start });

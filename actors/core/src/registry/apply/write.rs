@@ -51,7 +51,8 @@ impl Change<'_> {
         if !update_item(&mut entry.ownership, revision, at, change) {
             return;
         }
-        let finished = entry.config.is_none() && entry.ownership.value.owner.is_none();
+        let ownership = &entry.ownership.value;
+        let finished = entry.config.is_none() && ownership.owner.is_none() && !ownership.exempt;
         if finished {
             self.retire(group);
         }

@@ -176,14 +176,13 @@ fn revoke_web() -> Command {
 // --- barriers -----------------------------------------------------------------------------------
 
 #[test]
-fn r4_only_the_presence_a_release_and_the_timing_move_a_barrier() {
+fn r4_only_the_presence_and_the_timing_move_a_barrier_at_once() {
     let mut leader = Leader::granting(&[("web", 0)]);
     leader.commit(started("lala"));
+    leader.commit(release_web());
     assert_eq!(leader.ask(FIRST), Some(FIRST));
-    for command in [pause(Some(5000)), release_web()] {
-        leader.commit(command);
-        assert_eq!(leader.ask_with_log(FIRST, 99), Some(leader.index));
-    }
+    leader.commit(pause(Some(5000)));
+    assert_eq!(leader.ask_with_log(FIRST, 99), Some(leader.index));
     leader.registry.settings.as_mut().unwrap().value.timing = Timing::from_detect(Duration::from_secs(2));
     leader.publish(20);
     assert_eq!(leader.ask_with_log(FIRST, 99), Some(20));
@@ -212,11 +211,13 @@ fn r8_a_lagging_server_keeps_its_lease_but_is_not_fit() {
 }
 
 #[test]
-fn r8_a_lagging_server_loses_its_lease_over_an_entry_that_concerns_it() {
+fn r8_a_lagging_server_loses_its_lease_once_a_group_has_waited_a_minute_for_it() {
     let mut leader = Leader::granting(&[("web", 0)]);
     leader.commit(release_web());
-    assert_eq!(leader.run(801), None);
-    assert_eq!(leader.ask(FIRST), None);
+    for now in (500..=60_000).step_by(500) {
+        assert_eq!(leader.run(now), None);
+        assert_eq!(leader.ask(FIRST), (now < 60_000).then_some(FIRST), "{now}");
+    }
     assert_eq!(leader.ask(FIRST + 1), Some(FIRST + 1));
 }
 
