@@ -16,6 +16,7 @@ use tasuki_core::{
 };
 use tasuki_system::{
     address::{self, AddressError, AddressSpec, HeldAddress, Network, Watch, WatchOptions},
+    isolation::IsolationLock,
     layout::Layout,
     records::Records,
 };
@@ -37,6 +38,7 @@ pub(super) struct Addresses {
     watches: Mutex<BTreeMap<Name, Watch>>,
     network: Network,
     two_leases: Mutex<Duration>,
+    isolation: IsolationLock,
 }
 
 impl Addresses {
@@ -47,6 +49,7 @@ impl Addresses {
             watches: Mutex::default(),
             network,
             two_leases: Mutex::new(two_leases),
+            isolation: IsolationLock::new(layout),
         }
     }
 
@@ -58,6 +61,14 @@ impl Addresses {
     pub(super) fn all_held(&self) -> Vec<IpAddr> {
         let all = self.records.all().unwrap_or_default();
         all.into_iter().map(|record| record.content.address).collect()
+    }
+
+    /// Removes a group's addresses, so that none is restored after an isolation.
+    pub(super) fn release_all(&self, group: &GroupName) -> Result<(), AgentError> {
+        let all = self.records.all().map_err(record_error)?;
+        all.iter()
+            .filter(|record| record.group == *group)
+            .try_for_each(|record| self.release(group, &record.resource))
     }
 
     /// Adds an address, first waiting for the interface, link or own address that it needs.
@@ -103,6 +114,7 @@ impl Addresses {
             address::probe_duplicate(&held).await?;
         }
         let (group, resource) = (&request.group, &request.resource);
+        let _not_isolated = self.isolation.share().await;
         self.records.write(group, resource, request.epoch, held.clone())?;
         if let Err(error) = address::acquire(&held) {
             // Nothing was added, so the record must not make the guard remove a foreign address.
@@ -123,7 +135,7 @@ impl Addresses {
         held: &HeldAddress,
         options: WatchOptions,
     ) -> oneshot::Receiver<String> {
-        let (watch, lost) = address::watch(&self.network, held, options);
+        let (watch, lost) = address::watch_under(Some(self.isolation.clone()), &self.network, held, options);
         self.watches().insert((request.group.clone(), request.resource.clone()), watch);
         let (tx, ended) = oneshot::channel();
         tokio::spawn(async move {

@@ -76,7 +76,7 @@ impl Blocked {
 
 impl SystemAgent {
     /// For the start of a node, before it tells any other server that nothing runs here (R37). Without a lease,
-    /// everything that has a record is a leftover. Returns once each group is clean or known to be blocked; the
+    /// everything that has a record and is not exempt is a leftover. Returns once each group is clean or known to be blocked; the
     /// cleanup of the blocked ones goes on in the background.
     ///
     /// # Errors
@@ -145,6 +145,7 @@ impl SystemAgent {
         for agent in self.typed_agents.values() {
             all.extend(agent.running().await?);
         }
+        all.retain(|name| !self.exempt.contains_key(name));
         Ok(all)
     }
 

@@ -44,7 +44,9 @@ use tasuki_core::{
     time::WallTime,
     types::{NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
-use tasuki_system::{address::Network, confinement::Confinement, exec::Launcher, layout::Layout};
+use tasuki_system::{
+    address::Network, confinement::Confinement, exec::Launcher, isolation::IsolationFiles, layout::Layout,
+};
 use tokio::{
     sync::{oneshot, watch},
     time::timeout,
@@ -116,6 +118,8 @@ pub struct SystemAgent {
     ocf: OcfAgents,
     instances: Instances,
     blocked: Blocked,
+    /// The resources that outlive a node without a lease (R44), by the policy of the previous one.
+    exempt: BTreeMap<Name, Epoch>,
     /// Warnings from starts and stops, until they are collected.
     warnings: Mutex<BTreeMap<Name, Vec<String>>>,
 }
@@ -133,7 +137,10 @@ impl SystemAgent {
     pub fn new(layout: Layout, boot: BootId, two_leases: Duration) -> Self {
         let programs = Programs::new(layout.clone(), boot.clone());
         let network = Network::follow();
+        let policy = IsolationFiles::new(&layout, boot.clone()).policy().unwrap_or_default();
+        let epoch_of = |name: Name| policy.groups.get(&name.0).map(|group| (name, group.epoch));
         Self {
+            exempt: policy.exempt().filter_map(epoch_of).collect(),
             typed_agents: typed_agents(&layout, &boot, &programs.launcher(), &network).into(),
             addresses: Addresses::new(&layout, boot.clone(), network.clone(), two_leases),
             network,
@@ -241,7 +248,11 @@ impl ResourceAgent for SystemAgent {
     }
 
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
-        self.programs.left_at_lease_end()
+        let mut left = self.programs.left_at_lease_end()?;
+        left.extend(
+            self.exempt.iter().map(|((group, resource), epoch)| (group.clone(), resource.clone(), *epoch)),
+        );
+        Ok(left)
     }
 
     async fn end_left(
@@ -250,7 +261,14 @@ impl ResourceAgent for SystemAgent {
         resource: &ResourceName,
         epoch: Epoch,
     ) -> Result<(), AgentError> {
+        if self.exempt.get(&(group.clone(), resource.clone())) == Some(&epoch) {
+            return self.clean(group, resource).await;
+        }
         self.programs.stop_leftover(group, resource, epoch).await
+    }
+
+    fn abandon(&self, group: &GroupName) -> Result<(), AgentError> {
+        self.addresses.release_all(group)
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {

@@ -1,6 +1,7 @@
 //! The promoted role of a local OCF instance as a resource: start means `promote`, and stop means `demote`.
 //!
-//! The instance is a separate resource. The guard stops it at lease expiry, which also ends the role.
+//! The instance is a separate resource. While the role has a record, the guard isolates the instance at lease
+//! expiry, although an unpromoted one would keep running.
 
 use std::time::Duration;
 

@@ -25,6 +25,7 @@ use tasuki_system::{
     clock,
     confinement::{HeldUnit, UnitGroup},
     guard,
+    isolation::IsolationLock,
     layout::Layout,
     records::Records,
 };
@@ -61,6 +62,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Services {
     records: Records<HeldUnit>,
     drop_ins: DropIns,
+    isolation: IsolationLock,
     bus: Arc<Bus>,
     /// The exit watch of each service.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
@@ -79,7 +81,13 @@ impl Services {
     fn with_bus(layout: &Layout, boot: BootId, units: PathBuf, bus: Bus) -> Self {
         let records = Records::new(layout.unit_records(), boot);
         let drop_ins = DropIns::new(units, layout.unit_permit());
-        Self { records, drop_ins, bus: Arc::new(bus), watches: Mutex::default() }
+        Self {
+            records,
+            drop_ins,
+            isolation: IsolationLock::new(layout),
+            bus: Arc::new(bus),
+            watches: Mutex::default(),
+        }
     }
 
     /// Checks that systemd is running and that the guard can kill its units.
@@ -157,7 +165,9 @@ impl Services {
         };
         record(held.clone())?;
         self.write_drop_in(unit, AtShutdown::Waits).await?;
+        let not_isolated = self.isolation.share().await;
         self.drop_ins.permit().map_err(record_error)?;
+        drop(not_isolated);
         let result = self.bus.run_job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
         let now = self.bus.read_state(unit).await.map_err(bus_error)?;
         if now.unit.activity() != Activity::Running {

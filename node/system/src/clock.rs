@@ -43,6 +43,14 @@ pub struct Jump {
     pub by: Duration,
 }
 
+impl Jump {
+    /// The longest pause that it may have been: the hardware clock counts whole seconds.
+    #[must_use]
+    pub fn at_most(&self) -> Duration {
+        self.by + Duration::from_secs(1)
+    }
+}
+
 impl std::fmt::Display for Jump {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the boot clock and {} diverged by {:?}", self.against, self.by)

@@ -31,6 +31,7 @@ pub mod echo;
 pub mod exec;
 pub mod fence;
 pub mod guard;
+pub mod isolation;
 pub mod job;
 pub mod layout;
 pub mod log;

@@ -43,7 +43,7 @@ pub use self::{
     network::Network,
     probe::probe_duplicate,
     route::{Route, detach_routes},
-    watch::{Watch, WatchOptions, watch},
+    watch::{Watch, WatchOptions, watch, watch_under},
 };
 use self::{
     netlink::{InterfaceAddress, Link, Netlink},

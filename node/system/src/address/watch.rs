@@ -30,6 +30,7 @@ use super::{
     remove_now,
     restore::{RestoreState, Step},
 };
+use crate::isolation::{HeldLock, IsolationLock};
 
 /// Retry interval for a missing address when nothing has changed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -103,6 +104,17 @@ pub fn watch(
     held: &HeldAddress,
     options: WatchOptions,
 ) -> (Watch, oneshot::Receiver<Loss>) {
+    watch_under(None, network, held, options)
+}
+
+/// Like [`watch`], under a guard that removes the address for an isolation. It is restored afterwards (R43).
+#[must_use]
+pub fn watch_under(
+    isolation: Option<IsolationLock>,
+    network: &Network,
+    held: &HeldAddress,
+    options: WatchOptions,
+) -> (Watch, oneshot::Receiver<Loss>) {
     let (report, lost) = oneshot::channel();
     let ours = RestorePermit::new(Mutex::new(true));
     if held.loopback {
@@ -111,6 +123,8 @@ pub fn watch(
     let mut watcher = Watcher {
         held: held.clone(),
         options,
+        isolation,
+        was_isolated: false,
         restore_permit: ours.clone(),
         restore_state: RestoreState::default(),
         link: None,
@@ -136,6 +150,9 @@ pub fn watch(
 struct Watcher {
     held: HeldAddress,
     options: WatchOptions,
+    isolation: Option<IsolationLock>,
+    /// The address is absent because of an isolation, so its return needs no warning.
+    was_isolated: bool,
     restore_permit: RestorePermit,
     restore_state: RestoreState,
     /// The interface as it was when the listener was opened.
@@ -239,6 +256,10 @@ impl Watcher {
 
     /// Acts on the latest snapshot.
     async fn check(&mut self, network: &mut Network) -> Result<(), Loss> {
+        if self.is_withdrawn() {
+            self.was_isolated = true;
+            drop(self.share_lock().await);
+        }
         let Some(snapshot) = network.snapshot() else { return Ok(()) };
         self.own_macs = own_macs(&snapshot.links);
         self.listen_on(snapshot.link(&self.held.device));
@@ -250,6 +271,17 @@ impl Watcher {
             }
             Step::PutBack { ask } => self.restore(ask).await,
         }
+    }
+
+    /// Whether the guard has removed the address for an isolation. That of an exempt group stays.
+    fn is_withdrawn(&self) -> bool {
+        let is_isolated = self.isolation.as_ref().is_some_and(|lock| lock.try_share().is_none());
+        is_isolated && !super::is_present(&self.held).unwrap_or(false)
+    }
+
+    fn share_lock(&self) -> impl Future<Output = Option<HeldLock>> + use<> {
+        let lock = self.isolation.clone();
+        async move { Some(lock?.share().await) }
     }
 
     /// Listens on the interface that has the name now. It may have been recreated or, like a bond, have
@@ -282,17 +314,21 @@ impl Watcher {
             return Err(Loss::Conflict { address, mac, device });
         }
         let (held, ours) = (self.held.clone(), self.restore_permit.clone());
+        let not_isolated = self.share_lock().await;
         let put = spawn_blocking(move || {
+            let _until_it_is_added = not_isolated;
             let ours = ours.lock().unwrap_or_else(PoisonError::into_inner);
             if *ours { add(&held) } else { Ok(false) }
         });
         match put.await {
             Ok(Ok(added)) => {
                 self.restore_state.mark_restored();
-                if added {
+                if added && !std::mem::take(&mut self.was_isolated) {
                     tracing::warn!(
                         "TSK-1411: {address} was removed from {device}, not by Tasuki; it is back"
                     );
+                }
+                if added {
                     self.restart_announcements();
                 }
                 Ok(())
@@ -311,6 +347,10 @@ impl Watcher {
 
     fn announce(&mut self) {
         self.last_announced = Some(Instant::now());
+        // A stale announcement would draw the clients away from a new owner.
+        if self.is_withdrawn() {
+            return;
+        }
         if let Some(listener) = &self.listener
             && let Err(error) = listener.socket.announce()
         {

@@ -134,7 +134,7 @@ fn supports_limits(path: &Path) -> bool {
 }
 
 /// Whether any process runs in a cgroup or below it.
-fn is_populated(path: &Path) -> bool {
+pub(super) fn is_populated(path: &Path) -> bool {
     let events = fs::read_to_string(path.join("cgroup.events")).unwrap_or_default();
     events.lines().any(|line| line == "populated 1")
 }

@@ -312,6 +312,20 @@ impl Cell {
         }
     }
 
+    /// Freezes all processes, and any that enter later, without waiting for those that are blocked in the kernel.
+    ///
+    /// # Errors
+    /// If the kernel refuses, or there are no cgroups.
+    pub fn suspend(&self) -> io::Result<()> {
+        cgroup::freeze(self.cgroup().ok_or(io::ErrorKind::Unsupported)?)
+    }
+
+    /// Whether its cgroup has a process.
+    #[must_use]
+    pub fn is_populated(&self) -> bool {
+        self.cgroup().is_some_and(cgroup::is_populated)
+    }
+
     /// Resumes frozen processes.
     ///
     /// # Errors

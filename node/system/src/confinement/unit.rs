@@ -54,13 +54,26 @@ impl UnitGroup {
         cgroup::members(&self.0)
     }
 
-    /// Sends SIGKILL to all processes, without waiting. A unit is never frozen: systemd would wait for the
-    /// commands that it starts there, and block the whole machine.
+    /// Sends SIGKILL to all processes, without waiting. Then thaws the cgroup: systemd would wait for the commands
+    /// that it starts in a frozen one, and block the whole machine.
     ///
     /// # Errors
     /// If the kernel refuses.
     pub fn kill(&self) -> io::Result<()> {
-        if self.0.exists() { cgroup::kill(&self.0) } else { Ok(()) }
+        if !self.0.exists() {
+            return Ok(());
+        }
+        cgroup::kill(&self.0)?;
+        if cgroup::is_frozen(&self.0)? { self.thaw() } else { Ok(()) }
+    }
+
+    /// Freezes its processes. Returns `false` if it has none.
+    pub(crate) fn freeze(&self) -> io::Result<bool> {
+        if cgroup::is_populated(&self.0) { cgroup::freeze(&self.0).map(|()| true) } else { Ok(false) }
+    }
+
+    pub(crate) fn thaw(&self) -> io::Result<()> {
+        cgroup::thaw(&self.0)
     }
 
     /// Kills the processes of all `groups`, including newcomers, until they stay empty or `deadline` passes.

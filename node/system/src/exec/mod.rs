@@ -36,12 +36,13 @@ pub use self::{
 };
 use self::{
     output::{Output, Outputs, reason},
-    spawn::{Run, RunScope, describe},
+    spawn::{Run, RunScope, SpawnedChild, describe},
     stop::KILL_EXIT_TIMEOUT,
 };
 use crate::{
     clock,
     confinement::{Cell, Confinement, Part},
+    isolation::IsolationLock,
     layout::Layout,
     process::ProcessId,
     readable::readable,
@@ -100,6 +101,8 @@ pub struct Launcher {
     confinement: Confinement,
     records: Records<ExecRecord>,
     outputs: Outputs,
+    /// Held from a record until its process exists, so that the guard finds both or neither (R43).
+    isolation: IsolationLock,
 }
 
 /// Interval of size checks on log files that programs write directly.
@@ -113,7 +116,7 @@ impl Launcher {
     pub fn new(layout: Layout, confinement: Confinement, boot: BootId) -> Self {
         let records = Records::new(layout.resource_records(), boot);
         let outputs = Outputs::new(layout.logs(), layout.run_dir().join("pipes"), layout.output());
-        Self { layout, confinement, records, outputs }
+        Self { isolation: IsolationLock::new(&layout), layout, confinement, records, outputs }
     }
 
     /// Starts a program and returns when it is up: a synchronous one when its command exits with 0, an
@@ -124,6 +127,7 @@ impl Launcher {
     /// If it is not up. None of its processes run then, unless the error says so.
     pub async fn start(&self, program: Program<'_>) -> Result<StartedProgram, ExecError> {
         let cell = self.cell(&program, Part::Main);
+        let not_isolated = self.isolation.share().await;
         if let Some(RecordedState::Up(process)) = self.find_adoptable(&program)? {
             if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
                 tracing::info!(group = %program.group, resource = %program.resource, "thawed");
@@ -131,6 +135,7 @@ impl Launcher {
             }
             return Ok(StartedProgram::without_remarks(self.watch_adopted(&program, process)));
         }
+        drop(not_isolated);
         // Remove the remains of an interrupted start.
         self.kill(&cell).await?;
         let cell = self.confinement.new_cell(program.group, program.resource, &program.config.limits);
@@ -156,8 +161,9 @@ impl Launcher {
         let cell = self.cell(&program, Part::Main);
         let run = Run { leaves_processes: true, ..self.build_run(&program, command, &cell) };
         let (output, file) = self.output(&program)?;
+        let begun = self.spawn_unless_isolated(&run, file).await?;
         let waited = tokio::time::timeout(limit, async {
-            let mut executed = run.spawn(file)?.wait_for_exec().await?;
+            let mut executed = begun.wait_for_exec().await?;
             let status = executed.child.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
             if !status.success() {
                 return Err(exit_error(&run, status, &output));
@@ -176,18 +182,31 @@ impl Launcher {
         waited.await.map_err(too_long)?
     }
 
+    /// Waits for the end of an isolation first.
+    async fn spawn_unless_isolated(
+        &self,
+        run: &Run<'_>,
+        output: fs::File,
+    ) -> Result<SpawnedChild, ExecError> {
+        let path = run.find_program()?;
+        let _not_isolated = self.isolation.share().await;
+        run.spawn_program(&path, output)
+    }
+
     async fn start_in(&self, program: &Program<'_>, cell: &Cell) -> Result<StartedProgram, ExecError> {
         let config = program.config;
         let open_files = config.limits.open_files;
         let run =
             Run { leaves_processes: config.wait, open_files, ..self.build_run(program, &config.start, cell) };
+        let (path, (output, file)) = (run.find_program()?, self.output(program)?);
+        let not_isolated = self.isolation.share().await;
         let unlimited =
             apply_limits(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
         self.write_record(program, Phase::Starting, None, None)?;
-        let (output, file) = self.output(program)?;
-        let begun = run.spawn(file)?;
+        let begun = run.spawn_program(&path, file)?;
         let process = begun.id;
         self.write_record(program, Phase::Starting, process, None)?;
+        drop(not_isolated);
         if let Some(leader) = process {
             cell.know_leader(leader);
         }
@@ -372,7 +391,8 @@ impl Launcher {
             return Ok((!members.is_empty()).then_some(RecordedState::Broken(left)));
         };
         // Without a lease, another server may have owned it meanwhile.
-        if record.content.at_lease_end != AtLeaseEnd::Stop && record.epoch != program.epoch {
+        let is_frozen = || self.cell(program, Part::Main).is_frozen().unwrap_or(true);
+        if record.epoch != program.epoch && (record.content.at_lease_end != AtLeaseEnd::Stop || is_frozen()) {
             return Ok(Some(RecordedState::Left));
         }
         let record = record.content;

@@ -84,11 +84,6 @@ impl Run<'_> {
         without_secrets(self.command.iter().map(String::as_str))
     }
 
-    /// Finds the program and spawns it.
-    pub(super) fn spawn(&self, output: fs::File) -> Result<SpawnedChild, ExecError> {
-        self.spawn_program(&self.find_program()?, output)
-    }
-
     /// Spawns `program`.
     pub(super) fn spawn_program(&self, program: &Path, output: fs::File) -> Result<SpawnedChild, ExecError> {
         let what = self.masked_command_line();

@@ -61,8 +61,9 @@ impl Launcher {
         let run = self.build_run(program, command, &cell);
         let (output, file) = self.output(program)?;
         let limit = program.config.stop_timeout;
+        let begun = self.spawn_unless_isolated(&run, file).await;
         let waited = timeout(limit, async {
-            let mut child = run.spawn(file)?.wait_for_exec().await?.child;
+            let mut child = begun?.wait_for_exec().await?.child;
             child.wait().await.map_err(ExecError::io(run.masked_command_line()))
         });
         let result = match waited.await {

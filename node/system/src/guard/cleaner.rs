@@ -3,8 +3,10 @@
 //! While no node runs, [`Cleaner::stop_all`] searches the whole server. Once a node runs again,
 //! [`Cleaner::step`] only continues with the leftovers and touches nothing else.
 
+mod sparing;
+
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fs, io,
 };
 
@@ -13,21 +15,22 @@ use nix::{
     unistd::Pid,
 };
 use tasuki_core::{
-    config::AtLeaseEnd,
     group::cleanup::{
         Action, AgentCall, AgentStop, Cleanup, Event, Name, Part, Work, monitor_command, source_address,
     },
     ids::BootId,
     registry::leftovers::{Leftovers, describe},
     time::Timestamp,
-    types::OCF,
+    types::{OCF, PROMOTED},
 };
 
+pub(super) use self::sparing::{Frozen, Spared};
 use super::{LeftoverFile, agent_call};
 use crate::{
     address::{self, HeldAddress},
     clock,
     confinement::{self, Cell, Confinement, HeldUnit, UnitGroup},
+    isolation::IsolationFiles,
     layout::Layout,
     records::{ExecRecord, Records, Undo},
 };
@@ -41,6 +44,9 @@ pub(super) struct Cleaner {
     /// These records are the node's to remove: it has to tell systemd first.
     units: Records<HeldUnit>,
     agents: Records<Undo>,
+    /// Promoted roles. These records are the node's to remove.
+    roles: Records<Undo>,
+    isolation: IsolationFiles,
     cleanup: Cleanup,
     targets: BTreeMap<Name, Target>,
     /// The agents that are running.
@@ -72,6 +78,8 @@ impl Cleaner {
             addresses: Records::new(layout.address_records(), boot.clone()),
             units: Records::new(layout.unit_records(), boot.clone()),
             agents: Records::new(layout.records_of(OCF), boot.clone()),
+            roles: Records::new(layout.records_of(PROMOTED), boot.clone()),
+            isolation: IsolationFiles::new(layout, boot.clone()),
             cleanup: Cleanup::default(),
             targets: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -92,57 +100,15 @@ impl Cleaner {
         self.publish();
     }
 
-    /// Whether something runs here that needs a lease. When that cannot be found out, the answer is yes.
-    pub(super) fn needs_lease(&self, lease_has_ended: bool) -> bool {
-        let Ok(programs) = self.programs.all() else { return true };
-        let (spared, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|record| {
-            let cell = || self.confinement.cell(&record.group, &record.resource, confinement::Part::Main);
-            match record.content.at_lease_end {
-                AtLeaseEnd::Stop => false,
-                AtLeaseEnd::Freeze => cell().is_frozen().unwrap_or(false),
-                AtLeaseEnd::RunOn => lease_has_ended,
-            }
-        });
-        let spared: BTreeSet<Name> =
-            spared.into_iter().map(|record| (record.group, record.resource)).collect();
-        let has_members = |unit: &UnitGroup| unit.members().map_or(true, |all| !all.is_empty());
-        !others.is_empty()
-            || self.confinement.running().map_or(true, |all| all.keys().any(|name| !spared.contains(name)))
-            || self.addresses.all().map_or(true, |records| !records.is_empty())
-            || self.agents.all().map_or(true, |records| !records.is_empty())
-            || self
-                .units
-                .all()
-                .map_or(true, |units| units.iter().any(|unit| has_members(&unit.content.group)))
-    }
-
-    /// Freezes the programs that are to be frozen at lease expiry. Returns them, and those that may keep running.
-    /// A program that has not frozen by `deadline` is not spared.
-    pub(super) fn spare(&self, deadline: Timestamp) -> BTreeSet<Name> {
-        if self.confinement.is_marked() {
-            return BTreeSet::new();
-        }
-        let survives = |cell: &Cell| {
-            let record = self.programs.read(&cell.group, &cell.resource).ok().flatten();
-            match record.map(|record| record.content.at_lease_end).unwrap_or_default() {
-                AtLeaseEnd::Stop => false,
-                AtLeaseEnd::Freeze => cell.freeze(deadline).unwrap_or(false),
-                AtLeaseEnd::RunOn => true,
-            }
-        };
-        let cells = self.confinement.cells().unwrap_or_default().into_iter();
-        let spared = cells.filter(|cell| cell.part == confinement::Part::Main && survives(cell));
-        spared.map(|cell| (cell.group, cell.resource)).collect()
-    }
-
-    /// Begins to stop everything but the main processes of `spared`. Returns whether the search was complete.
-    pub(super) fn stop_all(&mut self, spared: &BTreeSet<Name>, deadline: Timestamp) -> bool {
+    /// Begins to stop everything but `spared`. Returns whether the search was complete.
+    pub(super) fn stop_all(&mut self, spared: &Spared, deadline: Timestamp) -> bool {
         let forbidden = match fs::remove_file(self.layout.unit_permit()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
             removed => logged("keep systemd from starting units", removed).is_some(),
         };
-        let is_spared = |cell: &Cell| cell.part == confinement::Part::Main && spared.contains(&name_of(cell));
-        self.search(|_| true, is_spared, deadline) && forbidden
+        let is_spared =
+            |cell: &Cell| cell.part == confinement::Part::Main && spared.programs.contains(&name_of(cell));
+        self.search(|name| !spared.resources.contains(name), is_spared, deadline) && forbidden
     }
 
     fn search(
@@ -282,7 +248,7 @@ impl Cleaner {
     }
 
     /// Removes the records of all programs that are neither spared nor left over. No node may be starting any.
-    pub(super) fn forget_programs(&self, spared: &BTreeSet<Name>) {
+    pub(super) fn forget_programs(&self, spared: &Spared) {
         let left = self.cleanup.leftovers();
         let cleared = self.programs.clear_but(|group, name| {
             left.get(group).is_some_and(|left| left.contains_key(name))

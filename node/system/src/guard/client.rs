@@ -6,7 +6,7 @@ use std::{
     io,
     os::fd::{AsFd, OwnedFd},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -19,6 +19,8 @@ use nix::{
 };
 use tasuki_core::{
     config::OnHang,
+    group::isolation::{IsolationPolicy, IsolationStatus, Resumption},
+    ids::BootId,
     membership::hang::{LOOKS_A_LEASE, WatchedComponent},
     registry::state::AfterStop,
     time::Timestamp,
@@ -31,11 +33,18 @@ use tokio::{
 use super::{
     GuardError,
     protocol::{
-        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToGuard, ToNode,
-        receive_message, send_message,
+        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE,
+        ToGuard, ToNode, receive_message, send_message,
     },
 };
-use crate::{clock, process::ProcessId, readable::readable, scheduling};
+use crate::{
+    clock,
+    isolation::{IsolationFiles, IsolationLock},
+    layout::Layout,
+    process::ProcessId,
+    readable::readable,
+    scheduling,
+};
 
 /// Timeout for the guard's first message.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,6 +105,11 @@ struct Shared {
     /// Minimum interval between heartbeats to the guard, in nanoseconds.
     heartbeat_interval: AtomicU64,
     stop: watch::Sender<bool>,
+    /// Set if the guard can isolate.
+    isolation_files: OnceLock<(IsolationFiles, IsolationLock)>,
+    isolation: watch::Sender<IsolationStatus>,
+    /// When I/O is held, in nanoseconds of the boot clock. Read for every request to a mirrored disk.
+    holds_io_from: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -154,6 +168,9 @@ impl GuardClient {
             heartbeats: Default::default(),
             heartbeat_interval: AtomicU64::new(0),
             stop,
+            isolation_files: OnceLock::new(),
+            isolation: watch::Sender::default(),
+            holds_io_from: AtomicU64::new(u64::MAX),
         });
         let listener = shared.clone();
         tokio::spawn(async move {
@@ -223,6 +240,51 @@ impl GuardClient {
             // Not counted as renewed. Either the next renewal gets through, or the guard self-fences.
             Err(error) => tracing::warn!(%error, "cannot send a lease renewal to the guard"),
         }
+        self.shared.update_io_hold(&state);
+    }
+
+    /// Allows isolation, if the guard supports it.
+    pub fn allow_isolation(&self, layout: &Layout, boot: BootId) {
+        if std::env::var_os(ISOLATES_VARIABLE).is_some() {
+            let _once = self
+                .shared
+                .isolation_files
+                .set((IsolationFiles::new(layout, boot), IsolationLock::new(layout)));
+        }
+    }
+
+    /// Hands the guard its isolation policy (R43). `unchanged`: the previous call had the same one. Returns
+    /// whether it is in force, which it is not while the guard isolates by an earlier one.
+    ///
+    /// # Errors
+    /// If it cannot be written. The guard has no policy then.
+    pub fn set_policy(&self, policy: &IsolationPolicy, unchanged: bool) -> io::Result<bool> {
+        let Some((files, lock)) = self.shared.isolation_files.get() else { return Ok(true) };
+        if !(unchanged && files.has_policy()) {
+            files.set_policy(policy)?;
+        }
+        if self.shared.isolation.send_if_modified(|status| !std::mem::replace(&mut status.enabled, true)) {
+            self.shared.send_with_retry(&ToGuard::HasPolicy);
+        }
+        Ok(lock.try_share().is_some())
+    }
+
+    /// Follows the guard's reports about isolation.
+    #[must_use]
+    pub fn isolation(&self) -> watch::Receiver<IsolationStatus> {
+        self.shared.isolation.subscribe()
+    }
+
+    /// Asks the guard to end an isolation, which it does only before `until`.
+    pub fn resume(&self, id: u64, until: Timestamp) {
+        let _repeated_after_the_next_renewal =
+            send_message(&self.shared.socket, &ToGuard::Resume { id, until });
+    }
+
+    /// Whether I/O to mirrored disks must wait: the lease has expired, and the guard has not resumed yet.
+    #[must_use]
+    pub fn holds_io(&self) -> bool {
+        clock::now().0 >= self.shared.holds_io_from.load(Ordering::Relaxed)
     }
 
     /// When the guard's lease expires, unless it has already.
@@ -283,6 +345,29 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// `state` is locked, so that a renewal cannot overwrite the hold of an isolation that has just begun.
+    fn update_io_hold(&self, state: &State) {
+        let status = self.isolation.borrow();
+        let from = match state.lease_end.filter(|_| status.enabled) {
+            _ if status.isolated.is_some() => 0,
+            Some(end) => end.0,
+            None => u64::MAX,
+        };
+        self.holds_io_from.store(from, Ordering::Relaxed);
+    }
+
+    fn on_isolated(&self, id: u64) {
+        self.isolation.send_if_modified(|status| status.isolated.replace(id) != Some(id));
+        self.update_io_hold(&self.state());
+    }
+
+    fn on_resumed(&self, isolated_for: Duration) {
+        let stopped = self.isolation_files.get().map(|(files, _)| files.stopped()).unwrap_or_default();
+        let resumed = Arc::new(Resumption { at: clock::now(), isolated_for, stopped });
+        self.isolation.send_modify(|status| (status.isolated, status.resumed) = (None, Some(resumed)));
+        self.update_io_hold(&self.state());
+    }
+
     /// Sends an essential message, or exits: a node that cannot reach its guard must not continue. A guard
     /// that does not read still self-fences at lease expiry.
     fn send_with_retry(&self, message: &ToGuard) {
@@ -311,6 +396,8 @@ impl Shared {
                         let _gave_up = waiting.send(());
                     }
                 }
+                Ok(Ok(Some(ToNode::Isolated { id }))) => self.on_isolated(id),
+                Ok(Ok(Some(ToNode::Resumed { isolated_for }))) => self.on_resumed(isolated_for),
                 Ok(Ok(Some(ToNode::Stop))) => {
                     self.stop.send_replace(true);
                 }

@@ -1,5 +1,5 @@
 //! The guard's state machine: when to stop everything, and when to start a node. It has no clock and does no
-//! I/O.
+//! I/O. If the node has handed over a policy, lease expiry leads to [`isolation`] first.
 //!
 //! ```text
 //!        lease expiry, clock jump, request     nothing runs
@@ -14,9 +14,11 @@
 //! A resource that does not stop must not keep the server out of the cluster (R42). One second after the
 //! budget, `Stopping` ends regardless, and the guard keeps stopping the leftovers while the new node runs.
 
+mod event;
+mod isolation;
 mod petting;
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use tasuki_core::{
     config::OnHang,
@@ -27,132 +29,11 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-pub use self::petting::{WatchdogRule, watchdog_cost};
-
-/// An input of the state machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
-    /// The guard has started.
-    Started {
-        /// The lease expiry that an earlier guard of this boot recorded.
-        remembered: Option<Timestamp>,
-        /// Some resource is running on this server.
-        runs: bool,
-        /// An earlier guard's node is still alive.
-        old_node: bool,
-    },
-    /// The lease was renewed until `end`.
-    Renewed {
-        /// Boot clock.
-        end: Timestamp,
-    },
-    /// The node releases the lease (R7).
-    GivenBack {
-        /// Echoed in the acknowledgement.
-        id: u64,
-    },
-    /// The node asks the guard to self-fence, which stops the node too.
-    AskedToStandDown { why: String },
-    /// The node asks for the machine to be reset.
-    AskedToReset { why: String },
-    /// A liveness heartbeat from one part of the node.
-    Alive {
-        part: WatchedComponent,
-        /// When it was sent, which may be well before it was received.
-        at: Timestamp,
-    },
-    /// A watcher has found that a part of the node hangs.
-    Hangs { why: String },
-    /// All pending messages from the node have been read.
-    AllHeard,
-    /// This server is shutting down, and `after` follows. `None` cancels that.
-    ToLeave { after: Option<AfterStop> },
-    /// The node has stopped cleanly.
-    Left { after: AfterStop },
-    /// The node has ended, for whatever reason.
-    NodeEnded,
-    /// The node's executable could not be started.
-    NodeNotStarted,
-    /// A suspend or pause of the machine was detected (R38).
-    ClockJumped,
-    /// An operator or init asks the guard to exit.
-    AskedToEnd,
-    /// Everything that was to be stopped has stopped.
-    AllStopped,
-    /// The node has not ended yet, or the guard cannot tell what runs.
-    StillRunning,
-    /// Only resources have not stopped yet, and a new node would learn which.
-    LeftOver {
-        /// Each of them has failed to stop at least once, or waits for one that has.
-        stuck: bool,
-    },
-    /// Time has passed.
-    Tick,
-}
-
-/// Why everything is stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// The lease expired.
-    LeaseEnded,
-    /// The clock jumped.
-    ClockJumped,
-    /// The node asked.
-    Asked(String),
-    /// A part of the node hangs, or did.
-    Hung(String),
-    /// The guard was asked twice to exit.
-    EndedAtOnce,
-    /// The guard found running resources at its start, and no lease.
-    NoLeaseAtStart,
-    /// The node released the lease.
-    GivenBack,
-    /// The server is shutting down.
-    Leaving,
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LeaseEnded => f.write_str("the lease expired before it was renewed"),
-            Self::ClockJumped => f.write_str("the clock jumped"),
-            Self::Asked(why) => write!(f, "the node asked: {why}"),
-            Self::Hung(why) => write!(f, "the node hangs: {why}"),
-            Self::EndedAtOnce => f.write_str("the guard was asked twice to exit"),
-            Self::NoLeaseAtStart => f.write_str("resources are running without a lease"),
-            Self::GivenBack => f.write_str("the node released the lease"),
-            Self::Leaving => f.write_str("this server is shutting down"),
-        }
-    }
-}
-
-/// An effect for the guard to perform. Actions run strictly in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Reset the machine. The actions after this one apply if that is not permitted.
-    Reset { why: String },
-    /// Start a node.
-    StartNode,
-    /// SIGKILL the node, so that it sends nothing more (R10).
-    KillNode,
-    /// Kill the resources and remove the addresses. Answered by the deadline with [`Event::AllStopped`]
-    /// (which, after `KillNode`, includes the node), [`Event::LeftOver`] or [`Event::StillRunning`].
-    StopAll {
-        cause: Cause,
-        /// When everything should have stopped.
-        deadline: Timestamp,
-    },
-    /// Log that the budget is used up and something still runs.
-    Overdue,
-    /// Record the lease expiry for a later guard.
-    Remember(Option<Timestamp>),
-    /// Acknowledge the release of the lease.
-    Acknowledge { id: u64 },
-    /// Ask the node to stop cleanly.
-    TellNodeToStop,
-    /// Close the watchdog, apply `after` to the machine, and exit.
-    End { after: AfterStop },
-}
+use self::isolation::{Isolation, MissedTime};
+pub use self::{
+    event::{Action, Cause, Event},
+    petting::{WatchdogRule, watchdog_cost},
+};
 
 /// The guard's state.
 #[derive(Clone, Debug)]
@@ -173,11 +54,21 @@ pub struct Decider {
     early_exits: u32,
     /// A watchdog resets the machine if something outlasts the budget.
     has_watchdog: bool,
+    /// The running node has handed over an isolation policy.
+    has_policy: bool,
+    /// The number of isolations so far.
+    isolations: u64,
+    missed_time: Option<MissedTime>,
+    /// When the last event was handled.
+    last_event: Timestamp,
+    /// Until then, the node's own reports of hangs describe a pause of the whole machine.
+    waking_until: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     Serving,
+    Isolated(Isolation),
     /// The node has stopped cleanly, and must exit by `until`.
     Leaving {
         after: AfterStop,
@@ -234,6 +125,11 @@ impl Decider {
             announced_after_stop: None,
             early_exits: 0,
             has_watchdog: false,
+            has_policy: false,
+            isolations: 0,
+            missed_time: None,
+            last_event: Timestamp(0),
+            waking_until: Timestamp(0),
         }
     }
 
@@ -254,10 +150,16 @@ impl Decider {
         self.on_hang = on_hang;
     }
 
-    /// The lease expiry; `None` once everything has stopped.
+    /// The lease expiry; `None` once everything has stopped or is isolated.
     #[must_use]
     pub fn lease_end(&self) -> Option<Timestamp> {
         self.lease_end
+    }
+
+    /// Whether the stop in progress leaves exempt groups running (R44): a node follows that adopts them.
+    #[must_use]
+    pub fn spares_exempt(&self) -> bool {
+        matches!(&self.phase, Phase::Stopping { cause, then: AfterCleanup::Serve, .. } if *cause != Cause::Leaving)
     }
 
     /// Whether the guard should exit.
@@ -276,15 +178,11 @@ impl Decider {
         };
         let phase = match &self.phase {
             Phase::Serving | Phase::Done => None,
+            Phase::Isolated(isolation) => Some(isolation.next_tick(now)),
             Phase::Leaving { until, .. } => Some(*until),
             Phase::Stopping { deadline, .. } => Some(now + poll_interval(*deadline, now)),
         };
-        let hang = match self.phase {
-            Phase::Serving if matches!(self.node, Node::Runs { .. }) => {
-                self.hang_detector.next_overdue(self.hang_timeout.at(now))
-            }
-            _ => None,
-        };
+        let hang = self.hang_detector.next_overdue(self.hang_limit(now)).filter(|_| self.watches_node());
         if planted::is(Planted::TickInPast) {
             return [self.lease_end, start, phase, hang].into_iter().flatten().min();
         }
@@ -292,16 +190,21 @@ impl Decider {
         [expiry, start, phase, hang].into_iter().flatten().min().map(|tick| tick.max(now))
     }
 
-    /// False once the guard is already killing everything; the expired lease is then kept only for the watchdog.
+    fn watches_node(&self) -> bool {
+        matches!(self.phase, Phase::Serving | Phase::Isolated(_)) && matches!(self.node, Node::Runs { .. })
+    }
+
+    /// False once the guard is already killing or isolating everything; the expired lease is then kept only for the watchdog.
     fn acts_on_expiry(&self) -> bool {
         match &self.phase {
             Phase::Serving | Phase::Leaving { .. } => true,
             Phase::Stopping { cause, .. } => matches!(cause, Cause::GivenBack | Cause::Leaving),
-            Phase::Done => false,
+            Phase::Isolated(_) | Phase::Done => false,
         }
     }
 
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
+        self.note_own_pause(now);
         match event {
             Event::Started { remembered, runs, old_node } => self.on_started(remembered, runs, old_node, now),
             Event::Renewed { end } => self.on_renewed(end, now),
@@ -313,15 +216,22 @@ impl Decider {
                 actions
             }
             Event::Alive { part, at } => self.on_heartbeat(part, at.min(now), now),
+            Event::Hangs { .. } if self.ignores_hang_reports(now) => Vec::new(),
             Event::Hangs { why } => self.on_hang_detected(why, now),
-            Event::AllHeard => match self.hang_detector.overdue(now, self.hang_timeout.at(now)) {
+            Event::AllHeard => match self.hang_detector.overdue(now, self.hang_limit(now)) {
                 Some(hang) => self.on_hang_detected(hang.to_string(), now),
                 None => Vec::new(),
             },
-            Event::ClockJumped if self.lease_end.is_some() => {
-                self.self_fence(Cause::ClockJumped, now + self.budget)
+            Event::ClockJumped => self.on_missed_time(Duration::MAX, now),
+            Event::Paused { by } => self.on_missed_time(by, now),
+            Event::HasPolicy => {
+                self.has_policy = matches!(self.node, Node::Runs { .. });
+                Vec::new()
             }
-            Event::ClockJumped => Vec::new(),
+            Event::Resume { id, until } => self.on_resume(id, until, now),
+            Event::CannotIsolate => self.end_isolation(now),
+            Event::AllStopped if self.is_isolating() => self.on_isolated(),
+            Event::StillRunning | Event::LeftOver { .. } if self.is_isolating() => Vec::new(),
             Event::ToLeave { after } => {
                 self.announced_after_stop = after;
                 Vec::new()
@@ -338,7 +248,9 @@ impl Decider {
     }
 
     fn on_heartbeat(&mut self, part: WatchedComponent, at: Timestamp, now: Timestamp) -> Vec<Action> {
-        match self.hang_detector.heard(part, at, self.hang_timeout.at(now)) {
+        // A heartbeat from before a pause of the machine would make the next one look late.
+        let at = if now < self.waking_until { now } else { at };
+        match self.hang_detector.heard(part, at, self.hang_limit(now)) {
             Some(hang) => self.on_hang_detected(hang.to_string(), now),
             None => Vec::new(),
         }
@@ -346,7 +258,7 @@ impl Decider {
 
     /// A part that hung was not monitoring either, so the resources' state cannot be trusted.
     fn on_hang_detected(&mut self, why: String, now: Timestamp) -> Vec<Action> {
-        if self.phase != Phase::Serving || !matches!(self.node, Node::Runs { .. }) {
+        if !self.watches_node() {
             return Vec::new();
         }
         let mut actions = Vec::new();
@@ -378,6 +290,10 @@ impl Decider {
     }
 
     fn on_renewed(&mut self, end: Timestamp, now: Timestamp) -> Vec<Action> {
+        let end = self.real_end(end);
+        if let Some(actions) = self.on_renewed_too_late(end, now) {
+            return actions;
+        }
         // Ignore renewals during a stop (R7), and renewals that have expired already.
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Done) || end <= now {
             return Vec::new();
@@ -390,7 +306,7 @@ impl Decider {
     }
 
     fn on_lease_released(&mut self, id: u64, now: Timestamp) -> Vec<Action> {
-        if self.phase != Phase::Serving {
+        if !matches!(self.phase, Phase::Serving | Phase::Isolated(_)) {
             return Vec::new();
         }
         self.stop_all(Cause::GivenBack, now + self.budget, AfterCleanup::Acknowledge { id })
@@ -403,7 +319,7 @@ impl Decider {
                 Vec::new()
             }
             Phase::Done => Vec::new(),
-            Phase::Serving | Phase::Leaving { .. } => {
+            Phase::Serving | Phase::Isolated(_) | Phase::Leaving { .. } => {
                 self.phase = Phase::Leaving { after, until: now + EXIT_TIMEOUT };
                 Vec::new()
             }
@@ -423,7 +339,9 @@ impl Decider {
         };
         self.node = Node::Ended { start_at: now + pause.max(least_pause) };
         self.hang_detector.forget();
+        self.has_policy = false;
         match self.phase {
+            Phase::Isolated(_) => self.end_isolation(now),
             Phase::Leaving { after, .. } => {
                 self.stop_all(Cause::Leaving, now + self.budget, AfterCleanup::End { after })
             }
@@ -504,8 +422,14 @@ impl Decider {
             _ if over && self.acts_on_expiry() => {
                 let end = self.lease_end.unwrap_or(now);
                 // A guard that wakes late, as in a thawed virtual machine, still needs time to stop things.
-                self.self_fence(Cause::LeaseEnded, (end + self.budget).max(now + self.budget / 2))
+                let deadline = (end + self.budget).max(now + self.budget / 2);
+                if self.may_isolate() {
+                    self.isolate(deadline, now)
+                } else {
+                    self.self_fence(Cause::LeaseEnded, deadline)
+                }
             }
+            Phase::Isolated(_) => self.tick_isolated(now),
             Phase::Stopping { cause, deadline, .. } => {
                 // Once the budget is used up, each attempt may wait for the node for one more.
                 let deadline = if now < *deadline { *deadline } else { now + self.budget };
@@ -555,6 +479,7 @@ impl Decider {
         let mut actions = Vec::new();
         if cause != Cause::GivenBack {
             self.hang_detector.forget();
+            self.has_policy = false;
             actions.push(Action::KillNode);
         }
         if self.lease_end.is_some() && cause != Cause::GivenBack {
@@ -567,6 +492,8 @@ impl Decider {
     }
 }
 
+#[cfg(test)]
+mod isolation_tests;
 #[cfg(test)]
 mod leftover_tests;
 #[cfg(test)]

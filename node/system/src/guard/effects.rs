@@ -1,7 +1,6 @@
 //! The guard's side effects on processes, addresses and files. The decisions are made in `decide`.
 
 use std::{
-    collections::BTreeSet,
     ffi::OsString,
     fs::{self, File, OpenOptions},
     io::{self, Write},
@@ -19,18 +18,21 @@ use nix::{
     unistd::Pid,
 };
 use rustix::process::{Signal, pidfd_send_signal};
-use serde::{Deserialize, Serialize};
-use tasuki_core::{group::cleanup::Name, ids::BootId, time::Timestamp};
+use tasuki_core::{ids::BootId, time::Timestamp};
 
 use super::{
-    cleaner::Cleaner,
+    cleaner::{Cleaner, Frozen, Spared},
     decide::Event,
-    protocol::{self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToNode},
+    protocol::{
+        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE,
+        ToNode,
+    },
     record_cache::RecordCache,
 };
 use crate::{
     clock,
     confinement::{CONFINEMENT_VARIABLE, Confinement},
+    isolation::{BootScoped, HeldLock, IsolationLock, parse_boot_scoped},
     layout::Layout,
     process::{self, ProcessId},
 };
@@ -52,14 +54,29 @@ pub(super) struct GuardEffects {
     cleaner: Cleaner,
     /// The stop that is under way, until it ends or a node starts.
     stop: Option<Stop>,
+    /// The isolation that is under way, until it is resumed or a node starts.
+    isolation: Option<(HeldLock, Frozen)>,
+}
+
+/// The resources that a stop leaves alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sparing {
+    Nothing,
+    /// Exempt groups (R44), and at lease expiry the programs whose `on_quorum_loss` asks for it.
+    Survivors {
+        exempt: bool,
+        at_expiry: bool,
+    },
+    /// All that the isolation has dealt with.
+    Isolated,
 }
 
 #[derive(Debug)]
 struct Stop {
     /// The arguments of [`GuardEffects::stop_all`]. With other ones, another stop begins.
     with_node: bool,
-    spare: bool,
-    spared: BTreeSet<Name>,
+    spare: Sparing,
+    spared: Spared,
     /// Without cgroups: a process that lost its mark may still be alive.
     has_strays: bool,
 }
@@ -70,13 +87,6 @@ struct NodeProcess {
     fd: OwnedFd,
     /// `None` for the node of an earlier guard.
     socket: Option<OwnedFd>,
-}
-
-/// File content that is valid for one boot only.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct BootScoped<T> {
-    pub(super) boot: BootId,
-    pub(super) content: T,
 }
 
 /// The lease file has a fixed length, so that one write replaces it.
@@ -106,6 +116,7 @@ impl GuardEffects {
             cache,
             cleaner,
             stop: None,
+            isolation: None,
         })
     }
 
@@ -181,13 +192,16 @@ impl GuardEffects {
         lease_end: Option<Timestamp>,
         watchdog: Option<Duration>,
     ) -> io::Result<i32> {
-        self.stop = None;
+        (self.stop, self.isolation) = (None, None);
         let (ours, theirs) = protocol::pair()?;
         let (program, arguments) = self.node_command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
         command.args(arguments).stdin(theirs);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
+        if self.confinement.can_freeze() {
+            command.env(ISOLATES_VARIABLE, "1");
+        }
         self.node_starts = self.node_starts.saturating_add(1);
         command.env(STARTS_VARIABLE, self.node_starts.to_string());
         let child = command.spawn()?;
@@ -220,16 +234,41 @@ impl GuardEffects {
         self.reap();
     }
 
-    /// Stops everything but, where `spare` says so, the programs that are to be frozen or to keep running at lease
-    /// expiry. The first call waits for that until `deadline`; later calls for the same stop wait for nothing.
-    pub(super) fn stop_all(&mut self, with_node: bool, spare: bool, deadline: Timestamp) -> Event {
+    /// Freezes what the policy says, and stops the rest like [`stop_all`](Self::stop_all). The node keeps running.
+    pub(super) fn isolate(&mut self, deadline: Timestamp) -> io::Result<Event> {
+        if self.isolation.is_none() {
+            // Killing the node instead needs the other half.
+            let held =
+                IsolationLock::new(&self.layout).exclude(clock::now() + deadline.since(clock::now()) / 2)?;
+            self.isolation = Some((held, self.cleaner.freeze(deadline)?));
+        }
+        Ok(self.stop_all(false, Sparing::Isolated, deadline))
+    }
+
+    /// Ends the isolation. The node restores the addresses once it has the lock again, so after the thaw.
+    pub(super) fn resume(&mut self) -> io::Result<()> {
+        let Some((_, frozen)) = &self.isolation else { return Ok(()) };
+        self.cleaner.thaw(frozen)?;
+        self.isolation = None;
+        Ok(())
+    }
+
+    /// Stops everything but what `spare` says. The first call waits for that until `deadline`; later calls for the
+    /// same stop wait for nothing.
+    pub(super) fn stop_all(&mut self, with_node: bool, spare: Sparing, deadline: Timestamp) -> Event {
         let begun = self.stop.take().filter(|stop| (stop.with_node, stop.spare) == (with_node, spare));
         let wait_until = if begun.is_some() { clock::now() } else { deadline };
         self.restore_run_directory();
         let mut stop = begun.unwrap_or_else(|| {
             // Killing needs the other half.
             let frozen_by = clock::now() + deadline.since(clock::now()) / 2;
-            let spared = if spare { self.cleaner.spare(frozen_by) } else { BTreeSet::new() };
+            let spared = match (spare, &self.isolation) {
+                (Sparing::Survivors { exempt, at_expiry }, _) => {
+                    self.cleaner.spare(exempt, at_expiry, frozen_by)
+                }
+                (Sparing::Isolated, Some((_, frozen))) => frozen.spared(),
+                (Sparing::Nothing | Sparing::Isolated, _) => Spared::default(),
+            };
             Stop { with_node, spare, spared, has_strays: with_node && self.confinement.is_marked() }
         });
         // A node that is still exiting may finish writing a record after the search has passed it.
@@ -366,11 +405,6 @@ impl GuardEffects {
 
 fn open_lease_file(layout: &Layout) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(false).open(layout.lease())
-}
-
-pub(super) fn parse_boot_scoped<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
-    let file: BootScoped<T> = serde_json::from_slice(text).ok()?;
-    (file.boot == *boot).then_some(file.content)
 }
 
 /// Resets the machine without stopping anything or syncing. Returns only if neither SysRq nor `reboot(2)` is

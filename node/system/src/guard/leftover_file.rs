@@ -5,8 +5,10 @@ use std::{fs, io, path::PathBuf};
 
 use tasuki_core::{ids::BootId, registry::leftovers::Leftovers};
 
-use super::effects::{BootScoped, parse_boot_scoped};
-use crate::layout::Layout;
+use crate::{
+    isolation::{BootScoped, parse_boot_scoped},
+    layout::Layout,
+};
 
 /// One such file. It has a single writer.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! The guard: a small process that enforces lease expiry (self-fencing).
 //!
-//! When the lease expires, whatever the node does, the guard kills the node, then all resources, and removes
-//! the floating IP addresses (R10). It starts the node, and restarts it when it dies, while the resources
+//! When the lease expires, whatever the node does, the guard freezes or stops the resources and removes the floating
+//! IP addresses (R43). Where it cannot isolate them, it kills the node and then all resources (R10). It starts the node, and restarts it when it dies, while the resources
 //! keep running. It decides nothing else, and does not use the network.
 //!
 //! It has one thread and one loop: wait, turn the wake-up into an [`Event`], and perform the actions of
@@ -52,7 +52,7 @@ pub use self::{
 };
 use self::{
     decide::{Action, Cause, Decider, Event, WatchdogRule},
-    effects::GuardEffects,
+    effects::{GuardEffects, Sparing},
     protocol::{ToGuard, ToNode},
     watchdog::Watchdog,
 };
@@ -241,7 +241,7 @@ impl Guard {
     fn wait_and_handle(&mut self) {
         self.wait();
         if let Some(jump) = self.clock_watch.check() {
-            self.handle(Event::ClockJumped);
+            self.handle(Event::Paused { by: jump.at_most() });
             tracing::error!(%jump, "the clock jumped");
         }
         self.handle_packets();
@@ -313,6 +313,8 @@ impl Guard {
                     continue;
                 }
                 Ok(Some(ToGuard::Renew { end })) => Event::Renewed { end },
+                Ok(Some(ToGuard::HasPolicy)) => Event::HasPolicy,
+                Ok(Some(ToGuard::Resume { id, until })) => Event::Resume { id, until },
                 Ok(Some(ToGuard::EndLease { id })) => Event::GivenBack { id },
                 Ok(Some(ToGuard::StandDown { why })) => Event::AskedToStandDown { why },
                 Ok(Some(ToGuard::Reset { why })) => Event::AskedToReset { why },
@@ -373,13 +375,20 @@ impl Guard {
             }
             Action::StopAll { cause, deadline } => {
                 let (began, is_first) = (clock::now(), !self.effects.is_stopping());
-                let outcome = self.effects.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
+                let spare = match (self.decider.spares_exempt(), cause == Cause::LeaseEnded) {
+                    (false, false) => Sparing::Nothing,
+                    (exempt, at_expiry) => Sparing::Survivors { exempt, at_expiry },
+                };
+                let outcome = self.effects.stop_all(with_node, spare, deadline);
                 let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
                 if is_first || done {
                     tracing::warn!(%cause, ?took, done, "stopped what ran");
                 }
                 return Some(outcome);
             }
+            Action::Isolate { deadline } => return Some(self.isolate(deadline)),
+            Action::ReportIsolation { id } => self.effects.send_to_node(&ToNode::Isolated { id }),
+            Action::Resume { isolated_for } => return self.resume(isolated_for),
             Action::Overdue => tracing::error!(
                 "TSK-1506: not everything has stopped within the guard's budget; {}",
                 if self.watchdog.is_some() {
@@ -400,6 +409,34 @@ impl Guard {
         None
     }
 
+    fn isolate(&mut self, deadline: Timestamp) -> Event {
+        let (began, is_first) = (clock::now(), !self.effects.is_stopping());
+        let outcome = match self.effects.isolate(deadline) {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                self.handle(Event::CannotIsolate);
+                tracing::error!(%error, "the resources could not be isolated, and were stopped");
+                return Event::Tick;
+            }
+        };
+        let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
+        if is_first || done {
+            tracing::warn!(cause = %Cause::LeaseEnded, ?took, done, "isolated what runs");
+        }
+        outcome
+    }
+
+    fn resume(&mut self, isolated_for: Duration) -> Option<Event> {
+        if let Err(error) = self.effects.resume() {
+            return Some(Event::AskedToStandDown {
+                why: format!("its resources could not be resumed: {error}"),
+            });
+        }
+        self.effects.send_to_node(&ToNode::Resumed { isolated_for });
+        tracing::info!(?isolated_for, "resumed");
+        None
+    }
+
     fn pet(&mut self) {
         let (budget, lease) = (self.options.guard_budget, self.options.lease);
         let Some(watchdog) = &mut self.watchdog else { return };
@@ -410,7 +447,7 @@ impl Guard {
         if now.since(self.last_pet) < budget / 8 {
             return;
         }
-        let runs = lease_end.is_none() && self.effects.anything_needs_lease();
+        let runs = lease_end.is_none() && !self.decider.is_isolated() && self.effects.anything_needs_lease();
         if rule.may_pet(now, lease_end, runs) {
             self.last_pet = now;
             if let Err(error) = watchdog.pet() {

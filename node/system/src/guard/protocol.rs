@@ -25,6 +25,8 @@ pub const GUARD_PID_VARIABLE: &str = "TASUKI_GUARD_PID";
 pub const STARTS_VARIABLE: &str = "TASUKI_NODE_STARTS";
 /// Set by a guard that stops systemd units, which older ones do not.
 pub const ENDS_UNITS_VARIABLE: &str = "TASUKI_GUARD_ENDS_UNITS";
+/// Set by a guard that can isolate resources: it is new enough, and has the cgroup freezer.
+pub const ISOLATES_VARIABLE: &str = "TASUKI_GUARD_ISOLATES";
 /// Maximum size of a packet.
 const PACKET_LIMIT: usize = 4096;
 
@@ -52,6 +54,14 @@ pub enum ToGuard {
     EndLease {
         /// Chosen by the node.
         id: u64,
+    },
+    /// The isolation policy is in its file: the node may survive lease expiry (R43).
+    HasPolicy,
+    /// Ends an isolation, if `until` has not passed. The policy names the groups that resume.
+    Resume {
+        id: u64,
+        /// The expiry of the lease under which the node wrote the policy, on the boot clock.
+        until: Timestamp,
     },
     /// Self-fence: stop everything, including this node, as at lease expiry.
     StandDown {
@@ -98,6 +108,13 @@ pub enum ToNode {
         /// The timeout of the guard's watchdog, in milliseconds.
         #[serde(default)]
         watchdog_ms: Option<u64>,
+    },
+    /// The lease has expired, and the resources are being isolated. Repeated after each renewal.
+    Isolated { id: u64 },
+    /// The frozen resources run again.
+    Resumed {
+        #[serde(with = "millis")]
+        isolated_for: Duration,
     },
     /// Nothing runs, and the lease has ended.
     LeaseEnded {

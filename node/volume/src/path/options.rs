@@ -1,9 +1,10 @@
 //! The settings of a volume's data path, and the state that its parts share.
 
 use std::{
+    fmt,
     path::PathBuf,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,6 +18,26 @@ use tasuki_core::{
 use tokio::sync::mpsc;
 
 use super::events::{PeerView, VolumeCounters, VolumeEvent};
+
+/// Tells whether new requests must wait, because this server has no lease (R43).
+#[derive(Clone, Default)]
+pub struct IoHold(Option<Arc<dyn Fn() -> bool + Send + Sync>>);
+
+impl IoHold {
+    pub fn new(is_held: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(is_held)))
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.0.as_ref().is_some_and(|is_held| is_held())
+    }
+}
+
+impl fmt::Debug for IoHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("IoHold").field(&self.is_held()).finish()
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -37,6 +58,7 @@ pub struct Options {
     pub in_flight: usize,
     /// Pause between connection attempts to a peer.
     pub redial: Duration,
+    pub hold: IoHold,
     /// A safety rule that a test disables.
     #[cfg(feature = "planted")]
     pub planted: Option<Planted>,
@@ -57,6 +79,7 @@ impl Default for Options {
             saved: PathBuf::from("/var/lib/tasuki/saved"),
             in_flight: 64 * 1024 * 1024,
             redial: Duration::from_millis(500),
+            hold: IoHold::default(),
             #[cfg(feature = "planted")]
             planted: None,
             #[cfg(feature = "planted")]

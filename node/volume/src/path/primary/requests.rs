@@ -1,6 +1,10 @@
 //! Serves the requests of exports and devices.
 
-use std::{rc::Rc, sync::atomic::Ordering, time::Instant};
+use std::{
+    rc::Rc,
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{mpsc, oneshot};
@@ -32,6 +36,8 @@ enum Barrier {
 
 /// Trims and zeroings are split into pieces of this size. Each locks its range and its activity log regions.
 const MAX_TRIM_BYTES: u64 = 64 * 1024 * 1024;
+/// How often held I/O checks whether the lease is back.
+const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Engine {
     /// Serves requests until all senders are dropped. Applies backpressure while too many bytes are in
@@ -48,6 +54,9 @@ impl Engine {
             let all = (self.shared.options.in_flight / BYTES_PER_PERMIT).max(FRAME_PERMITS as usize);
             let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
             let Ok(permit) = self.permits.clone().acquire_many_owned(permits).await else { return };
+            while self.shared.options.hold.is_held() && !self.failing.get() {
+                tokio::time::sleep(HOLD_POLL_INTERVAL).await;
+            }
             self.requests_in_flight.set(self.requests_in_flight.get() + 1);
             let engine = self.clone();
             work(async move {
