@@ -12,6 +12,7 @@ use std::{
 
 use tasuki_core::{
     config::{ClusterConfig, Role, profile::Profile},
+    group::isolation::IsolationStatus,
     ids::{BootId, Incarnation, Lineage, RaftId, ServerName, Term},
     membership::{
         adaptive_detect,
@@ -30,7 +31,7 @@ use tokio::{
 
 use crate::{
     journal::Journal,
-    ohas::registry::{raft_heartbeats::RaftHeartbeats, raft_node::RaftNode},
+    ohas::registry::{raft_heartbeats::RaftHeartbeats, raft_node::RaftNode, store_probe::StoreProbe},
     ports::Ports,
     proposal_limiter::ProposalLimiter,
     status::{Event, RaftStatus, TieBreakReading},
@@ -124,6 +125,9 @@ pub struct Context {
     pub registry: watch::Sender<Arc<State>>,
     /// Index of the last locally applied log entry.
     pub applied: watch::Sender<u64>,
+    /// `registry` includes no entry after this one, if it is read first.
+    pub(crate) registry_bound: AtomicU64,
+    pub(crate) store_probe: StoreProbe,
     /// `Some` while Raft runs.
     pub raft: watch::Sender<Option<RaftNode>>,
     /// Raft heartbeats in flight.
@@ -131,8 +135,11 @@ pub struct Context {
     pub raft_status: watch::Sender<RaftStatus>,
     /// Expiry of this server's lease, renewed with each heartbeat.
     pub lease: watch::Sender<Option<Timestamp>>,
-    /// Counts how often the lease was acquired or released, for subscribers that ignore renewals.
+    /// Counts how often the lease was acquired or released, for subscribers that ignore renewals. During an isolation
+    /// each renewal counts.
     pub lease_turns: watch::Sender<u64>,
+    /// The guard's reports about isolation.
+    pub isolation: watch::Receiver<IsolationStatus>,
     pub tie_break: TieBreakState,
     /// This server's leadership, if it leads and may decide.
     pub leading: watch::Sender<Option<Leadership>>,
@@ -178,11 +185,14 @@ impl Context {
             born: Instant::now(),
             registry,
             applied: watch::Sender::new(0),
+            registry_bound: AtomicU64::new(0),
+            store_probe: StoreProbe::default(),
             raft: watch::Sender::new(None),
             signs: RaftHeartbeats::default(),
             raft_status: watch::Sender::default(),
             lease: watch::Sender::new(None),
             lease_turns: watch::Sender::new(0),
+            isolation: ports.guard.isolation(),
             tie_break: TieBreakState::default(),
             leading: watch::Sender::new(None),
             stopped_before: (ports.guard.held_nothing() && ports.agent.leftovers().is_empty())
@@ -298,7 +308,7 @@ impl Context {
     pub fn set_lease(&self, end: Option<Timestamp>) {
         let held = self.holds_lease();
         self.lease.send_replace(end);
-        if held != self.holds_lease() {
+        if held != self.holds_lease() || self.is_isolated() {
             self.lease_turns.send_modify(|count| *count += 1);
         }
     }
@@ -306,6 +316,13 @@ impl Context {
     #[must_use]
     pub fn holds_lease(&self) -> bool {
         self.lease.borrow().is_some_and(|end| self.ports.clock.now() < end)
+    }
+
+    /// The server to ask for a lease. Raft itself learns of a new leader only once its store has synced the term.
+    #[must_use]
+    pub fn lease_grantor(&self) -> Option<ServerName> {
+        let newer = self.raft.borrow().as_ref().and_then(RaftNode::newer_leader);
+        newer.or_else(|| self.raft_status.borrow().leader.clone())
     }
 
     /// Logs an event and publishes it to subscribers.

@@ -26,6 +26,7 @@ pub mod context;
 pub mod directory;
 mod follow;
 pub mod handle;
+mod isolation;
 pub mod journal;
 #[cfg(test)]
 mod mock;

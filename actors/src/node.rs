@@ -139,7 +139,11 @@ async fn route(
             }
             Ok(LinkMessage::Signed { number, body }) => context.signs.answered(number, body),
             Ok(LinkMessage::Roll { call, standing }) => {
-                let answers = context.raft.borrow().as_ref().and_then(|raft| raft.answers(call, standing));
+                // The leader's Raft is late. If this server's store works, the leader's may not: it must be replaceable.
+                let recently = context.ports.clock.now().before(context.present_timing().lease / 2);
+                let defers_election = call.log > 0 || !context.store_probe.has_worked(recently);
+                let raft = context.raft.borrow().clone();
+                let answers = raft.and_then(|raft| raft.acknowledges(call, standing, defers_election));
                 if let Some(me) = answers {
                     send_over(&context, &from, &path, &LinkMessage::Present { call, me });
                 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{AtLeaseEnd, FenceConfig, ResourceKind, profile::Profile},
+    group::isolation::{IsolationPolicy, IsolationStatus},
     ids::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, NetworkName, ResourceName, ServerName,
     },
@@ -138,6 +139,21 @@ pub trait Guard: Send + Sync + 'static {
     fn hangs(&self, part: WatchedComponent, why: &str) {
         self.stand_down(&format!("{part} {why}"));
     }
+    /// Says how to isolate the resources at lease expiry (R43). `unchanged`: the previous call had the same policy.
+    /// Returns whether it is in force, which it is not while the guard isolates by an earlier one.
+    ///
+    /// # Errors
+    /// When it cannot be handed over. The guard then stops everything at lease expiry.
+    fn set_policy(&self, _policy: &IsolationPolicy, _unchanged: bool) -> Result<bool, String> {
+        Ok(true)
+    }
+    /// Follows the guard's isolations. The default is for a guard that cannot isolate.
+    fn isolation(&self) -> watch::Receiver<IsolationStatus> {
+        watch::Sender::default().subscribe()
+    }
+    /// Asks to end an isolation and thaw the groups of the latest policy. `until` is the expiry of a lease that was
+    /// held before that policy's registry was read.
+    fn resume(&self, _id: u64, _until: Timestamp) {}
     /// Ends the lease now, with nothing left running. Returns once the guard has acknowledged it (R7).
     async fn end_lease(&self) -> Result<(), String>;
     /// Self-fences: stops all resources and this node, as at lease expiry. The guard then starts a new node.
@@ -244,6 +260,13 @@ pub trait ResourceAgent: Send + Sync + 'static {
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;
     /// Stops a resource that is no longer configured.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
+    /// Makes sure that nothing of a group returns by itself after an isolation, because it was revoked (R45).
+    ///
+    /// # Errors
+    /// When something may.
+    fn abandon(&self, _group: &GroupName) -> Result<(), AgentError> {
+        Ok(())
+    }
     /// The resources that could not be stopped after a lease expired, or are still being stopped (R42). Their
     /// groups must not be probed, started or released here. No group is added while this node runs.
     fn leftovers(&self) -> Leftovers {

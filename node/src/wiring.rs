@@ -171,7 +171,9 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let volumes =
         in_runtime(&handles.work, || SystemVolumes::start(&identity, &timing, cuts.clone(), &layout))
             .map_err(|e| NodeError::System("the mirror's listener", e))?;
-    let volumes = Arc::new(volumes);
+    let guard_client = guard.client();
+    guard_client.allow_isolation(&layout, clock.boot_id());
+    let volumes = Arc::new(volumes.held_while(move || guard_client.holds_io()));
     let agent = in_runtime(&handles.work, || SystemAgent::new(layout, clock.boot_id(), timing.lease * 2));
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
@@ -482,7 +484,8 @@ async fn follow_config(
             Bootstrap::Found { config: old, text } => (*old, *text) = (config, None),
             Bootstrap::Join { config: old, .. } => *old = config,
         }
-        if let Err(error) = bootstrap.save(&data) {
+        // The data directory may be stalled.
+        if let Err(error) = tokio::task::block_in_place(|| bootstrap.save(&data)) {
             tracing::warn!(%error, "cannot save the configuration for the next start");
         }
     }

@@ -39,6 +39,7 @@ pub struct State {
     /// The configured lease duration.
     lease: Duration,
     hang_timeout: HangTimeout,
+    last_beat: Timestamp,
     ticker: TaskGuard,
 }
 
@@ -56,6 +57,7 @@ impl Actor for SyncMonitorActor {
         let lease = context.timing().lease;
         let beats = spawn_ticker(&context, lease, me);
         Ok(State {
+            last_beat: context.ports.clock.now(),
             context,
             groups,
             last_response: answered,
@@ -77,6 +79,7 @@ impl Actor for SyncMonitorActor {
             MonitorMsg::Beat => {
                 state.context.ports.guard.alive(WatchedComponent::Monitor);
                 state.update_timing(&me, now);
+                state.excuse_pause(now);
                 state.check_sync(now);
                 let (context, answered) = (state.context.clone(), state.last_response.clone());
                 let answer = move || {
@@ -111,6 +114,16 @@ impl State {
         }
     }
 
+    /// If this monitor wakes late, the whole machine was paused and nothing has hung. A node that survives the expiry
+    /// of its lease must not report that as a hang.
+    fn excuse_pause(&mut self, now: Timestamp) {
+        let missed = now.since(std::mem::replace(&mut self.last_beat, now));
+        if missed > self.lease / 2 && self.context.isolation.borrow().enabled {
+            self.last_response.store(now.0, Ordering::Relaxed);
+            self.context.sync_moved.store(now.0, Ordering::Relaxed);
+        }
+    }
+
     fn check_sync(&self, now: Timestamp) {
         let moved = self.context.sync_moved.load(Ordering::Relaxed);
         let Some(silent) = stall_duration(moved, now, self.hang_timeout.at(now)) else { return };
@@ -134,7 +147,7 @@ impl State {
             self.context.tell(
                 "not-moving",
                 object,
-                "the resource manager is unresponsive: this server stops renewing its lease and will self-fence",
+                "the resource manager is unresponsive: this server stops renewing its lease",
             );
         }
     }

@@ -36,6 +36,11 @@ impl<M: Message> Slot<M> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Whether this is the only handle left: no actor, supervisor or task refers to the slot any more.
+    pub(crate) fn is_last(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
     /// Sends a message; false if the actor is not running.
     pub fn cast(&self, message: M) -> bool {
         self.get().is_some_and(|actor| actor.cast(message).is_ok())

@@ -13,6 +13,7 @@ use tasuki_actors::ports::Guard;
 use tasuki_app::stack::GuardInfo;
 use tasuki_core::{
     config::OnHang,
+    group::isolation::{IsolationPolicy, IsolationStatus},
     membership::hang::{HangTimeout, WatchedComponent},
     registry::state::AfterStop,
     time::{Timestamp, WallTime},
@@ -22,6 +23,7 @@ use tasuki_system::{
     clock::{self, ClockWatch},
     guard::{GuardClient, GuardError, guarded},
 };
+use tokio::sync::watch;
 
 /// The guard's client, with the node's own check for clock jumps (R38).
 #[derive(Debug)]
@@ -84,6 +86,12 @@ impl SystemGuard {
         self.hang_timeout.lock().unwrap_or_else(PoisonError::into_inner).at(clock::now())
     }
 
+    /// Whether lease expiry isolates the resources, and spares this node.
+    #[must_use]
+    pub fn isolates(&self) -> bool {
+        self.client.isolation().borrow().enabled
+    }
+
     /// The guard's client, for the sync agent, which shares nothing else with the node.
     #[must_use]
     pub fn client(&self) -> GuardClient {
@@ -106,9 +114,22 @@ impl Guard for SystemGuard {
         let jump = self.clocks.lock().unwrap_or_else(PoisonError::into_inner).check();
         match jump {
             // The expiry was computed from a clock that cannot be trusted.
-            Some(jump) => self.client.stand_down(&jump.to_string()),
-            None => self.client.renew(end),
+            Some(jump) if !self.isolates() => self.client.stand_down(&jump.to_string()),
+            // A guard that isolates subtracts the pause itself.
+            Some(_) | None => self.client.renew(end),
         }
+    }
+
+    fn set_policy(&self, policy: &IsolationPolicy, unchanged: bool) -> Result<bool, String> {
+        self.client.set_policy(policy, unchanged).map_err(|error| error.to_string())
+    }
+
+    fn isolation(&self) -> watch::Receiver<IsolationStatus> {
+        self.client.isolation()
+    }
+
+    fn resume(&self, id: u64, until: Timestamp) {
+        self.client.resume(id, until);
     }
 
     fn lease_end(&self) -> Option<Timestamp> {

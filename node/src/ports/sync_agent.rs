@@ -54,7 +54,13 @@ fn watch(guard: &SystemGuard) {
         {
             report_hang(&client, silent);
         }
-        thread::sleep((lease / LOOKS_A_LEASE).min(MAX_CHECK_INTERVAL));
+        let (interval, asleep) = ((lease / LOOKS_A_LEASE).min(MAX_CHECK_INTERVAL), clock::now());
+        thread::sleep(interval);
+        // The whole machine was paused: the service needs a moment to report again.
+        if clock::now().since(asleep) > interval * 2 && guard.isolates() {
+            client.alive(WatchedComponent::Agent);
+            thread::sleep(interval);
+        }
     }
 }
 
@@ -69,7 +75,7 @@ fn report_hang(client: &GuardClient, silent: Duration) {
     // Notify the guard first, because logging may block.
     client.hangs(&format!("{} made no progress for {} ms", WatchedComponent::Sync, silent.as_millis()));
     tracing::error!(?silent, "the synchronisation service hangs (TSK-1509)");
-    // The guard kills this process now; there is nothing more to watch.
+    // The guard kills this process, now or once the hang exceeds its own limit.
     thread::sleep(MAX_CHECK_INTERVAL);
 }
 

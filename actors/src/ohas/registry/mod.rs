@@ -14,6 +14,7 @@ pub mod raft_node;
 mod record;
 pub mod register;
 mod serve;
+pub(crate) mod store_probe;
 
 use std::sync::Arc;
 

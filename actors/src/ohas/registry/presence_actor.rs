@@ -155,7 +155,11 @@ impl Actor for PresenceActor {
                 state.admission_in_flight = false;
                 state.reconcile(&me);
             }
-            PresenceMsg::Leave(after) => state.leave(ExitAction::Away(after)),
+            PresenceMsg::Leave(after) => {
+                // Told in advance, the guard spares no exempt group if this node dies first.
+                state.set_after_stop(Some(ExitAction::Away(after)));
+                state.leave(ExitAction::Away(after));
+            }
         }
         Ok(())
     }
@@ -205,6 +209,7 @@ impl State {
             return;
         }
         match leaving::decide(&registry, self.context.me()) {
+            Leave::Stays if self.leaving => {}
             Leave::Stays => {
                 self.set_after_stop(None);
                 self.no_lease_since = None;

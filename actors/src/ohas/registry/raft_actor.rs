@@ -3,7 +3,10 @@
 //! Started by the registry's supervisor. A restart loses nothing and reopens the store. This is also the
 //! recovery from a store error, which is fatal to Raft.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
@@ -14,13 +17,13 @@ use tasuki_core::{
 use tasuki_storage::{
     OpenOptions, OpenStore,
     raft_types::Member,
-    registry::{ExpectedIdentity, Identity},
+    registry::{ExpectedIdentity, Identity, StateMachine},
 };
 use tokio::task::JoinHandle;
 
 use super::{
     announce_actor::check_level_supported, network::RaftPorts, raft_heartbeats::DatagramTransport,
-    raft_node::RaftNode,
+    raft_node::RaftNode, store_probe,
 };
 use crate::{
     context::{Context, NodeOptions, StoreLocation},
@@ -74,7 +77,7 @@ impl Actor for RaftActor {
     ) -> Result<State, ActorProcessingErr> {
         let store = open(&context.options).await?;
         check_level_supported(&context, &store.state.borrow())?;
-        let (mut state, mut applied) = (store.state.clone(), store.applied.clone());
+        let (state, machine) = (store.state.clone(), store.machine.clone());
         let present = context.clone();
         let outside = RaftPorts {
             peers: context.ports.peers.clone(),
@@ -91,26 +94,7 @@ impl Actor for RaftActor {
         if context.options.founder {
             raft.found(member_of(&context.options.config, context.me())).await?;
         }
-        let forward = context.clone();
-        let states = task::spawn(async move {
-            loop {
-                let now = state.borrow_and_update().clone();
-                forward.registry.send_replace(now);
-                if state.changed().await.is_err() {
-                    return;
-                }
-            }
-        });
-        let forward = context.clone();
-        let indexes = task::spawn(async move {
-            loop {
-                let now = *applied.borrow_and_update();
-                forward.applied.send_replace(now);
-                if applied.changed().await.is_err() {
-                    return;
-                }
-            }
-        });
+        let states = task::spawn(publish_registry(context.clone(), machine));
         let (forward, followed) = (context.clone(), raft.clone());
         let status = task::spawn(async move {
             let why = followed.follow(|status| {
@@ -126,7 +110,8 @@ impl Actor for RaftActor {
         let gate = task::spawn(async move { kept.keep_gate().await });
         context.raft.send_replace(Some(raft.clone()));
         let found = task::spawn(initialise(context.clone()));
-        Ok(State { context, raft, tasks: vec![states, indexes, status, gate, found] })
+        let probe = task::spawn(store_probe::run(context.clone()));
+        Ok(State { context, raft, tasks: vec![states, status, gate, found, probe] })
     }
 
     async fn handle(
@@ -151,6 +136,25 @@ impl Drop for State {
             task.abort();
         }
         self.context.raft.send_replace(None);
+    }
+}
+
+/// Publishes each state before its log index, so that a lease never takes effect ahead of the registry (R4).
+async fn publish_registry(context: Arc<Context>, machine: StateMachine) {
+    let (mut states, mut indexes) = (machine.watch(), machine.applied());
+    states.mark_changed();
+    loop {
+        let applied = *indexes.borrow_and_update();
+        if states.has_changed().unwrap_or(false) {
+            let state = states.borrow_and_update().clone();
+            context.registry_bound.store(machine.applied_index(), Ordering::SeqCst);
+            context.registry.send_replace(state);
+        }
+        context.applied.send_replace(applied);
+        // Every new state is followed by an index.
+        if indexes.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -189,7 +193,7 @@ async fn initialise(context: Arc<Context>) {
     let mut registry = context.registry.subscribe();
     while context.state().lineage.is_none() {
         let options = &context.options;
-        let mut config = options.config.clone();
+        let mut config = options.config.clone().at_level(options.speaks.level);
         config.settings.timing.automatic &= options.speaks.level >= Level::KNOB;
         let command = Command::Initialise {
             lineage: options.lineage.clone(),

@@ -64,6 +64,8 @@ pub(super) struct RaftGate {
     timing: TimingSource,
     leader_contacts: Mutex<LeaderContacts>,
     election_timer: Mutex<ElectionTimer>,
+    /// The leader of the highest term that has called.
+    newest_leader: Mutex<Option<(Term, RaftId)>>,
 }
 
 /// The successful exchanges with a peer since start-up.
@@ -102,6 +104,7 @@ impl RaftGate {
             metrics: OnceLock::new(),
             held: watch::Sender::new(false),
             contacts: Mutex::default(),
+            newest_leader: Mutex::default(),
         }
     }
 
@@ -117,10 +120,20 @@ impl RaftGate {
     pub(super) fn on_leader_call(&self, by: &Vote) {
         let now = self.clock.now();
         self.leader_contacts().note(Term(by.leader_id().term), now);
+        let mut newest = self.newest_leader.lock().unwrap_or_else(PoisonError::into_inner);
+        *newest = newest.max(Some((Term(by.leader_id().term), RaftId(by.leader_id().voted_for))));
+        drop(newest);
         // A leader of an older term does not count.
         if self.metrics.get().is_none_or(|metrics| *by >= metrics.borrow_watched().vote) {
             self.election_timer().led(now);
         }
+    }
+
+    /// A leader that has called, and that Raft does not report yet.
+    pub(super) fn newer_leader(&self) -> Option<RaftId> {
+        let (term, leader) = (*self.newest_leader.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let known = self.metrics.get()?.borrow_watched().vote;
+        (Vote::new_committed(term.0, leader.0) > known).then_some(leader)
     }
 
     pub(super) fn on_round_acked(&self, term: Term, sent: Timestamp) {
@@ -134,7 +147,13 @@ impl RaftGate {
     }
 
     /// Whether to acknowledge a quorum check: this server follows that leader and has applied its whole log.
-    pub(super) fn should_ack_quorum_check(&self, call: quorum_check::QuorumCheck, leader: RaftId) -> bool {
+    /// `defers_election` says whether the check also counts as a sign of life of the leader's Raft.
+    pub(super) fn should_ack_quorum_check(
+        &self,
+        call: quorum_check::QuorumCheck,
+        leader: RaftId,
+        defers_election: bool,
+    ) -> bool {
         let is_so = self.metrics.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
             let has_all = metrics.last_applied.is_some_and(|id| id.index() >= call.log);
@@ -144,7 +163,7 @@ impl RaftGate {
         });
         let now = self.clock.now();
         let follows = is_so && self.leader_contacts().follows(call.term, now);
-        if follows {
+        if follows && defers_election {
             self.election_timer().led(now);
         }
         follows

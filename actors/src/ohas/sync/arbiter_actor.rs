@@ -81,11 +81,9 @@ impl Actor for ArbiterActor {
             Verdict::Stay => context.tell("verdict-stay", object, "this side has a quorum"),
             Verdict::Wait { until, because } => {
                 let left = until.since(now).as_millis();
-                context.tell(
-                    "verdict-wait",
-                    object,
-                    format!("{because}; this server self-fences in {left} ms"),
-                );
+                let acts =
+                    if context.isolation.borrow().enabled { "isolates its groups" } else { "self-fences" };
+                context.tell("verdict-wait", object, format!("{because}; this server {acts} in {left} ms"));
             }
             Verdict::StandDown { because } => {
                 context.tell("verdict-stand-down", object, format!("{because}: nothing may run here"));

@@ -67,6 +67,8 @@ pub enum LeaseMsg {
     Renewed(PathKey, Grant),
     /// A quorum has acknowledged the round sent at this time, in this term (R1, R3).
     Confirmed(Timestamp, Term),
+    /// The latest Raft round is overdue.
+    RaftLate,
     /// An event of the quorum check.
     Roll(QuorumCheckEvent),
     /// No leader before this term sent a round after this time (R2a).
@@ -93,6 +95,8 @@ pub struct LeaseActor;
 pub struct State {
     context: Arc<Context>,
     links: Arc<Links>,
+    /// The registry that the holder and the grantor have seen.
+    registry: Arc<Registry>,
     holder: Holder,
     grantor: Grantor,
     flap_damping: FlapDamping,
@@ -108,6 +112,9 @@ pub struct State {
     last_round: Timestamp,
     quorum_checker: QuorumChecker,
     quorum_check_timeout: Alarm,
+    raft_round_timeout: Alarm,
+    /// Since when every configured server has been renewing its lease, while this one leads.
+    complete_since: Option<Timestamp>,
     /// Limits the lease RPCs in flight per leader, so that calls unanswered by the previous leader block
     /// nothing.
     rpc_permits: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
@@ -153,6 +160,7 @@ impl Actor for LeaseActor {
         let grantor = Grantor::new(timing.clone());
         let detect_controller = DetectController::new(context.ports.clock.now());
         let mut state = State {
+            registry: context.state(),
             context,
             links,
             holder: Holder::default(),
@@ -167,6 +175,8 @@ impl Actor for LeaseActor {
             last_round: Timestamp(0),
             quorum_checker: QuorumChecker::default(),
             quorum_check_timeout: Alarm::of(me.clone(), || LeaseMsg::Roll(QuorumCheckEvent::Late)),
+            raft_round_timeout: Alarm::of(me.clone(), || LeaseMsg::RaftLate),
+            complete_since: None,
             rpc_permits: (None, Arc::new(tokio::sync::Semaphore::new(0))),
             ticks: 0,
             grants_as_heartbeats: false,
@@ -223,9 +233,13 @@ impl Actor for LeaseActor {
                 state.drive_holder(&me, HolderEvent::Granted(grant));
             }
             LeaseMsg::Confirmed(sent, term) => {
+                if sent >= state.last_round {
+                    state.raft_round_timeout.set(None);
+                }
                 state.drive_quorum_checker(&me, QuorumCheckEvent::ByRaft);
                 state.on_round_confirmed(&me, sent, term);
             }
+            LeaseMsg::RaftLate => state.back_late_round(&me),
             LeaseMsg::Roll(event) => state.drive_quorum_checker(&me, event),
             LeaseMsg::Youngest(term, sent) => {
                 if state.grantor.term() == Some(term) {
@@ -309,6 +323,10 @@ impl State {
 
     fn on_applied_changed(&mut self, me: &ActorRef<LeaseMsg>) {
         let applied = *self.context.applied.borrow();
+        // The barriers must be as recent as this index.
+        if !Arc::ptr_eq(&self.registry, &self.context.state()) {
+            self.on_registry_changed(me);
+        }
         self.drive_holder(me, HolderEvent::Applied(applied));
         self.drive_grantor(me, GrantorEvent::Committed(applied));
         if self.grantor.term().is_none() {
@@ -321,6 +339,9 @@ impl State {
         let (configured, now) = (self.context.timing(), self.context.ports.clock.now());
         self.timing_transition.set(&configured, now);
         self.grantor.set_bounds(&registry, now);
+        let index = self.context.registry_bound.load(Ordering::SeqCst);
+        self.grantor.set_registry(&registry, index, self.context.ports.clock.wall(), now);
+        self.registry = registry.clone();
         let has_bounds = registry.level() >= Level::INCARNATIONS && !planted::is(Planted::ForgetsLongestWait);
         let earlier = if has_bounds { None } else { timing_transition::before(&registry) };
         if std::mem::replace(&mut self.previous_timing, earlier.clone()) != earlier {
@@ -369,7 +390,7 @@ impl State {
         }
     }
 
-    /// R4: a grant carries the leader's last log index at the time of the request.
+    /// R4: a grant's barrier may be the leader's last log index at the time of the request.
     fn request_event(&self, server: ServerName, request: Request) -> Option<GrantorEvent> {
         self.grantor.term()?;
         let last_log = self.context.raft.borrow().as_ref()?.last_log_index();
@@ -387,7 +408,7 @@ impl State {
         for action in self.holder.on(event, now) {
             match action {
                 HolderAction::Ask(request) => {
-                    let leader = self.context.raft_status.borrow().leader.clone();
+                    let leader = self.context.lease_grantor();
                     match leader {
                         Some(leader) if leader == *self.context.me() => {
                             self.on_request(me, leader, request);
@@ -416,7 +437,7 @@ impl State {
 
     /// Requests the lease by RPC.
     fn request_by_rpc(&mut self, me: &ActorRef<LeaseMsg>, request: Request) {
-        let leader = self.context.raft_status.borrow().leader.clone();
+        let leader = self.context.lease_grantor();
         if leader.is_none() || leader.as_ref() == Some(self.context.me()) {
             return;
         }
@@ -457,15 +478,22 @@ impl State {
             GrantorAction::Judge { server, incarnation, silent } => {
                 self.declare_dead(me, server, incarnation, silent);
             }
-            // A server never fences itself; another leader will if necessary.
-            GrantorAction::Fence { server, .. } if server == *self.context.me() => {}
+            GrantorAction::Revoke { server, incarnation, groups, presence, silent } => {
+                self.revoke((server, incarnation), groups, presence, silent);
+            }
+            // A server never fences itself; another leader will if necessary. Isolation alone would not make way for one.
+            GrantorAction::Fence { server, .. } if server == *self.context.me() => {
+                if self.context.is_isolated() {
+                    self.context.ports.guard.stand_down("this leader cannot renew its own lease");
+                }
+            }
             GrantorAction::Fence { server, incarnation, silent } => {
                 self.request_fence(me, server, incarnation, silent);
             }
             GrantorAction::Admit { server, old, new } => self.admit(server, old, new),
             GrantorAction::ReportClone { server, boot } => self.report_clone(&server, &boot),
             GrantorAction::ExpireBounds(servers) => {
-                self.propose_and_forget(Command::ExpireLeaseBounds { servers }, Vec::new());
+                self.propose_and_forget(Command::ExpireLeaseBounds { servers }, None, Vec::new());
             }
         }
     }

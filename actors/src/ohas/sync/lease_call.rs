@@ -101,7 +101,7 @@ pub async fn ask_for_admission(context: &Context, lease: &Slot<LeaseMsg>, new: N
 async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<Bytes> {
     let address = {
         let raft = context.raft.borrow().clone()?;
-        let leader = context.raft_status.borrow().leader.clone()?;
+        let leader = context.lease_grantor()?;
         let (id, ..) = raft.members().into_iter().find(|(_, member, _)| member.server == leader)?;
         raft.member(id)?
     };

@@ -18,6 +18,7 @@ use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName},
     membership::{
         heartbeat_rate::HeartbeatRate,
+        lease::takeover,
         link::{Link, LinkEvent},
         view::PathState,
     },
@@ -207,6 +208,9 @@ pub fn evicted(context: &Context, now: Timestamp) -> BTreeMap<ServerName, Incarn
             && presence.incarnation.0 > 0
             && silence >= timing.lease / 2
             && confirmed
+            // R45: a server whose groups wait for it may return, so it must not stop them.
+            && takeover::server_delay(&state, server).is_zero()
+            && takeover::pause_left(&state, server, context.ports.clock.wall()).is_zero()
         {
             evicted.insert(server.clone(), presence.incarnation);
         }
@@ -400,7 +404,8 @@ impl State {
             self.file_set.lease.cast(LeaseMsg::Stopped(beat.server.clone(), beat.incarnation));
         }
         let mine = context.options.incarnation;
-        if beat.evicts.get(context.me()) == Some(&mine) && context.ports.guard.lease_end().is_some() {
+        let may_run = || context.ports.guard.lease_end().is_some() || context.is_isolated();
+        if beat.evicts.get(context.me()) == Some(&mine) && may_run() {
             let why = format!("{} has evicted this server through {}", beat.server, self.path.display());
             context.tell("evicted", format!("server/{}", context.me()), why.clone());
             context.ports.guard.stand_down(&why);

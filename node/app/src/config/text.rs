@@ -209,6 +209,7 @@ fn truncate_diff(diff: &str) -> String {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
     use tasuki_core::{

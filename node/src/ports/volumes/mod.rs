@@ -28,7 +28,7 @@ use tasuki_net::{
     peer::{Cuts, MirrorDialer, MirrorListener, StreamSettings},
 };
 use tasuki_system::layout::Layout;
-use tasuki_volume::path::{Dialer, Options, StreamAcceptor, Volume};
+use tasuki_volume::path::{Dialer, IoHold, Options, StreamAcceptor, Volume};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,
@@ -60,6 +60,7 @@ pub struct SystemVolumes {
     saved_dir: PathBuf,
     /// Authorises streams and connections.
     revocation_check: RevocationCheck,
+    hold: IoHold,
 }
 
 impl SystemVolumes {
@@ -91,7 +92,14 @@ impl SystemVolumes {
             run_dir: run,
             saved_dir: layout.data_dir().join("saved"),
             revocation_check: registered,
+            hold: IoHold::default(),
         })
+    }
+
+    /// Holds the I/O of every volume while `is_isolated` says so.
+    #[must_use]
+    pub fn held_while(self, is_isolated: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { hold: IoHold::new(is_isolated), ..self }
     }
 
     /// Checks members and certificates against this registry.
@@ -118,6 +126,7 @@ impl SystemVolumes {
             resync_ceiling: config.resync_ceiling,
             compression: config.compression,
             saved: self.saved_dir.clone(),
+            hold: self.hold.clone(),
             ..Options::default()
         }
     }

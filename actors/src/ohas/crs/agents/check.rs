@@ -43,7 +43,11 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
     loop {
         // No checks run while the cluster is suspended.
         let should_probe = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
-        let answer = if should_probe { Some(context.ports.prober.look(&probe).await) } else { None };
+        let answer = if should_probe {
+            Some(context.undisturbed(|| context.ports.prober.look(&probe)).await)
+        } else {
+            None
+        };
         let is_reportable = |answer: &Result<ProbeOutput, ProbeError>| match answer {
             Err(ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
             Err(ProbeError::Failed(_)) => !request.kind.is_silent_about(None),

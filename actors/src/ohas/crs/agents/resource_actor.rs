@@ -143,6 +143,7 @@ impl Actor for ResourceActor {
                 ResourceMsg::Reload(_) | ResourceMsg::Stop(_) => None,
             };
             let work = async {
+                context.until_resumed().await;
                 match message {
                     ResourceMsg::Probe(request) => match agent.probe(&request).await {
                         Ok(RunStatus::Running(ended)) => {
@@ -162,7 +163,13 @@ impl Actor for ResourceActor {
                         let stops = was_failed && !recovers;
                         let stopped = if stops { agent.stop(&request).await } else { Ok(()) };
                         let started = match stopped {
-                            Ok(()) => pace.start(agent.start(&request)).await,
+                            Ok(()) => {
+                                let start = async {
+                                    context.until_resumed().await;
+                                    agent.start(&request).await
+                                };
+                                pace.start(start).await
+                            }
                             Err(error) => Err(error),
                         };
                         emit_warnings(&context, &request);

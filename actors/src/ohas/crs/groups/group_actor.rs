@@ -3,13 +3,17 @@
 //! Started by the groups' supervisor; owns the core's [`Lifecycle`]. A restart does not disturb running
 //! resources: the new actor probes and adopts them.
 
+mod isolation;
 mod outcomes;
 mod reporting;
 pub(super) mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -27,7 +31,9 @@ use tasuki_core::{
     },
 };
 
+pub(super) use self::reporting::clean_up;
 use self::{
+    isolation::Interruptions,
     reporting::{PrerequisiteReporting, Release, Reporting},
     requests::{PendingRequest, RequestKind},
 };
@@ -86,6 +92,8 @@ pub struct Shared {
     pub live: Arc<LiveResources>,
     /// The groups that have a live actor.
     pub places: Arc<GroupSlots>,
+    /// The guard has this node's isolation policy, if the cluster has any. An earlier node's could spare too much.
+    pub has_policy: Arc<AtomicBool>,
 }
 
 pub struct GroupActor;
@@ -113,6 +121,7 @@ pub struct State {
     release: Release,
     /// Exits observed while the cluster was suspended.
     suspended_exits: Vec<(ResourceName, String)>,
+    interruptions: Interruptions,
     /// The failure counters as last seen.
     counters: Item<Failures>,
     /// Revision of the group configuration in use.
@@ -172,6 +181,7 @@ impl Actor for GroupActor {
             slot.cast(GroupMsg::Agent(has_report)); // if lost, the request is repeated
         });
         let mut state = State {
+            interruptions: Interruptions::new(&context),
             context,
             shared,
             me,
@@ -211,6 +221,7 @@ impl Actor for GroupActor {
         message: GroupMsg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
+        let Some(message) = state.unless_interrupted(message) else { return Ok(()) };
         match message {
             GroupMsg::Registry => state.reconcile(),
             GroupMsg::Agent(ResourceNotice::Ready(resource)) => {
@@ -311,10 +322,8 @@ impl State {
     /// R6: running resources are adopted, and nothing starts until this node holds a lease.
     fn begin(&mut self) {
         let complete = self.lifecycle.resources().all(|(name, ..)| self.probe_results.contains_key(name));
-        if self.begun
-            || !complete
-            || !(self.context.holds_lease() || planted::is(Planted::NoLease))
-            || self.releasing.is_some()
+        let may_act = self.context.holds_lease() && self.shared.has_policy.load(Ordering::SeqCst);
+        if self.begun || !complete || !(may_act || planted::is(Planted::NoLease)) || self.releasing.is_some()
         {
             return;
         }

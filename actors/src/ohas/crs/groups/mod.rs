@@ -5,10 +5,11 @@ pub mod group_actor;
 mod group_slot;
 mod live;
 mod recover_commands;
+mod ride_through;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -26,6 +27,7 @@ use self::{
     availability::AvailabilityChecks,
     group_actor::{GroupActor, GroupMsg, Shared},
     recover_commands::RecoverCommands,
+    ride_through::RideThrough,
 };
 use crate::{
     context::Context,
@@ -48,7 +50,8 @@ pub struct Groups {
 impl Groups {
     #[must_use]
     pub fn new(agents: Arc<Agents>) -> Self {
-        let shared = Shared { agents, live: Arc::default(), places: Arc::default() };
+        let shared =
+            Shared { agents, live: Arc::default(), places: Arc::default(), has_policy: Arc::default() };
         Self {
             keeper: Slot::default(),
             supervisor: Slot::default(),
@@ -98,8 +101,10 @@ pub enum GroupsMsg {
     Registry,
     /// The resources left running or frozen at lease expiry, with their epochs.
     Left(Vec<(ResourceKey, Epoch)>),
-    /// A group actor has ended, so the actor of a later epoch may start.
+    /// A group actor has ended, so the actor of a later epoch may start; or an isolation has begun or ended.
     Free,
+    /// Nothing is left of a group that was revoked during an isolation.
+    Cleaned(GroupName),
     /// Liveness probe: the actor calls the function.
     Ping(Box<dyn FnOnce() + Send>),
 }
@@ -113,12 +118,14 @@ pub struct GroupsActor;
 pub struct State {
     context: Arc<Context>,
     groups: Arc<Groups>,
+    me: ActorRef<GroupsMsg>,
+    ride_through: RideThrough,
     /// Resources left at lease expiry and not yet handled.
     survivors: Vec<(ResourceKey, Epoch)>,
     availability: AvailabilityChecks,
     /// The registry and lease state at the last pass, and until when that pass is valid.
     last_pass: Option<(Arc<Registry>, bool, Timestamp)>,
-    _follow: [TaskGuard; 4],
+    _follow: [TaskGuard; 5],
 }
 
 impl Actor for GroupsActor {
@@ -132,17 +139,24 @@ impl Actor for GroupsActor {
         (context, groups): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         groups.keeper.set(me.clone());
+        // An earlier actor knew which groups were revoked.
+        if context.is_isolated() {
+            context.ports.guard.stand_down("the resource manager has restarted during an isolation");
+        }
         let follow = [
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || GroupsMsg::Registry),
             TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
             TaskGuard::changes(groups.shared.places.subscribe_released(), me.clone(), || GroupsMsg::Free),
+            TaskGuard::changes(context.isolation.clone(), me.clone(), || GroupsMsg::Free),
             // Retries any group actor that failed to start.
             TaskGuard::beats(context.born, RECONCILE_INTERVAL, me.clone(), || GroupsMsg::Registry),
         ];
-        find_survivors(&context, me);
+        find_survivors(&context, me.clone());
         let mut state = State {
             context,
             groups,
+            me,
+            ride_through: RideThrough::default(),
             survivors: Vec::new(),
             availability: AvailabilityChecks::default(),
             last_pass: None,
@@ -165,6 +179,10 @@ impl Actor for GroupsActor {
                 state.survivors = left;
                 state.reconcile();
             }
+            GroupsMsg::Cleaned(group) => {
+                state.ride_through.on_cleaned(&group);
+                state.reconcile();
+            }
             GroupsMsg::Ping(answer) => answer(),
         }
         Ok(())
@@ -172,14 +190,14 @@ impl Actor for GroupsActor {
 }
 
 impl State {
-    /// Coalesces bursts of changes, and ignores lease renewals.
+    /// Coalesces bursts of changes, and ignores lease renewals unless one may end an isolation.
     fn is_up_to_date(&mut self) -> bool {
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
         let holds = self.context.holds_lease();
         let same = |(seen, held, until): &(Arc<Registry>, bool, Timestamp)| {
             Arc::ptr_eq(seen, &registry) && *held == holds && now < *until
         };
-        let has = self.last_pass.as_ref().is_some_and(same);
+        let has = self.last_pass.as_ref().is_some_and(same) && !self.context.is_isolated();
         if !has {
             self.last_pass = Some((registry, holds, now + RECONCILE_INTERVAL / 2));
         }
@@ -188,17 +206,30 @@ impl State {
 
     fn reconcile(&mut self) {
         let (context, groups) = (&self.context, &self.groups);
+        // In this order: a lease takes effect only after the revocations before it (R45).
+        let lease = *context.lease.borrow();
         let registry = context.state();
+        if lease.is_some() {
+            self.ride_through.update_policy(context, &registry);
+            groups.shared.has_policy.store(true, Ordering::SeqCst);
+        }
         let mine: Vec<(GroupName, Epoch)> = registry
             .owned_by(context.me())
             .map(|(name, entry)| (name.clone(), entry.ownership.value.epoch))
             .collect();
         let mut owned = groups.owned.lock().unwrap_or_else(PoisonError::into_inner);
-        owned.retain(|key, _| {
+        // The guard's report may still be on its way.
+        let has_revocation =
+            registry.presence(context.me()).is_some_and(|presence| presence.revoked.is_some());
+        let was_revoked = context.is_isolated() || has_revocation && context.isolation.borrow().enabled;
+        owned.retain(|key, slot| {
             let keep = mine.contains(key);
             if !keep {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));
+                if was_revoked {
+                    self.ride_through.on_revoked(key.0.clone(), slot.clone());
+                }
             }
             keep
         });
@@ -213,6 +244,7 @@ impl State {
                 }
                 // R42: without an actor the group is neither started nor released.
                 None if leftovers.contains_key(&key.0) && !planted::is(Planted::StartsOverLeftover) => {}
+                None if self.ride_through.blocks(&key.0) => {}
                 None if groups.shared.places.has_other(&key.0, key.1) => {} // retried when that actor ends
                 None => {
                     let slot = Slot::default();
@@ -223,6 +255,7 @@ impl State {
             }
         }
         drop(owned);
+        self.ride_through.advance(context, &self.me, lease, &registry);
         self.availability.reconcile(&self.context, &registry);
         self.groups.recover_commands.run_due(&self.context, &registry);
         self.clean_up_survivors();

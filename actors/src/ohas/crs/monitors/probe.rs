@@ -46,7 +46,7 @@ impl ProbeRunner {
         let (tx, mut rx) = mpsc::unbounded_channel();
         let task = TaskGuard::task(async move {
             while let Some(number) = rx.recv().await {
-                seen(number, run_probe(&context, &mirrors, &name, &config).await);
+                seen(number, context.undisturbed(|| run_probe(&context, &mirrors, &name, &config)).await);
             }
         });
         Self { requests: tx, _task: task }

@@ -17,10 +17,7 @@ use crate::{follow::until_beat, ohas::sync::links::PathKey};
 impl State {
     /// Requests the lease if needed, and ticks all paths.
     pub(super) fn request_lease_and_tick(&mut self, me: &ActorRef<LeaseMsg>) {
-        let (leader, voters) = {
-            let status = self.context.raft_status.borrow();
-            (status.leader.clone(), status.voters.len())
-        };
+        let (leader, voters) = (self.context.lease_grantor(), self.context.raft_status.borrow().voters.len());
         self.grants_as_heartbeats =
             lease_heartbeat::counts(&self.timing, voters, self.context.state().level());
         let now = self.context.ports.clock.now();

@@ -1,11 +1,11 @@
-//! The leader's proposals after a lease has expired: declare the server dead, fence it, or admit its new
-//! boot.
+//! The leader's proposals after a lease has expired: revoke groups, declare the server dead, fence it, or admit its
+//! new boot.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use ractor::ActorRef;
 use tasuki_core::{
-    ids::{BootId, Incarnation, Revision, ServerName},
+    ids::{BootId, Epoch, GroupName, Incarnation, Revision, ServerName},
     membership::{boot::NewBoot, fencing::is_guarded},
     reason::Reason,
     registry::{Author, Command, Key},
@@ -18,7 +18,8 @@ impl State {
     /// Sets a timer, so that a takeover does not wait for the next tick.
     pub(super) fn schedule_expiry_check(&self, me: &ActorRef<LeaseMsg>) {
         let left = self.grantor.next_judgement().map(|due| due.since(self.context.ports.clock.now()));
-        if let Some(left) = left.filter(|left| *left < self.timing.beat) {
+        // A deadline that has passed waits for a quorum, and so for a tick.
+        if let Some(left) = left.filter(|left| !left.is_zero() && *left < self.timing.beat) {
             me.send_after(left, || LeaseMsg::Due);
         }
     }
@@ -56,13 +57,26 @@ impl State {
         self.propose_expiry(me, server, command, Reason::LeaseRanOut { silent });
     }
 
+    /// R45: takes the groups whose failover delay is over, from a server that may still return to the others.
+    pub(super) fn revoke(
+        &self,
+        (server, incarnation): (ServerName, Incarnation),
+        groups: BTreeMap<GroupName, Epoch>,
+        presence: Revision,
+        silent: Duration,
+    ) {
+        let read = vec![(Key::Presence(server.clone()), presence)];
+        let command = Command::RevokeGroups { server, incarnation, groups };
+        self.propose_and_forget(command, Some(Reason::LeaseRanOut { silent }), read);
+    }
+
     /// R5: the server has rebooted, and the lease of its `old` incarnation has expired.
     pub(super) fn admit(&self, server: ServerName, old: Incarnation, NewBoot { incarnation, boot }: NewBoot) {
         let (registry, key) = (self.context.state(), Key::Presence(server.clone()));
         // The registry may be ahead of the grantor.
         if registry.presence(&server).is_some_and(|presence| presence.incarnation == old) {
             let read = vec![(key.clone(), registry.revision_of(&key))];
-            self.propose_and_forget(Command::ServerStarted { server, incarnation, boot }, read);
+            self.propose_and_forget(Command::ServerStarted { server, incarnation, boot }, None, read);
         }
     }
 
@@ -75,11 +89,16 @@ impl State {
     }
 
     /// For decisions that the grantor repeats until the registry shows them.
-    pub(super) fn propose_and_forget(&self, command: Command, read: Vec<(Key, Revision)>) {
+    pub(super) fn propose_and_forget(
+        &self,
+        command: Command,
+        reason: Option<Reason>,
+        read: Vec<(Key, Revision)>,
+    ) {
         let context = self.context.clone();
         task::spawn(async move {
             let author = Author::Leader(context.me().clone());
-            if let Err(error) = propose(&context, author, command, None, read).await {
+            if let Err(error) = propose(&context, author, command, reason, read).await {
                 tracing::debug!(%error, "a decision about leases was not committed");
             }
         });

@@ -1,7 +1,7 @@
 //! The leader's quorum rounds (R1): through Raft, or as the core's lighter [quorum
 //! check](tasuki_core::membership::lease::quorum_check).
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use ractor::ActorRef;
 use tasuki_core::{
@@ -13,6 +13,7 @@ use tasuki_core::{
             quorum_check::{QuorumCheckAction, QuorumCheckEvent},
         },
     },
+    registry::Level,
     time::Timestamp,
 };
 
@@ -68,6 +69,16 @@ impl State {
         others.values().all(is_server).then_some(QuorumCheckEvent::Due { term, log, others })
     }
 
+    /// R11: a stalled store silences Raft, and must not cost any lease.
+    pub(super) fn back_late_round(&mut self, me: &ActorRef<LeaseMsg>) {
+        let others = self.context.raft.borrow().as_ref().and_then(RaftNode::other_voters);
+        let term = self.grantor.term().filter(|_| !self.context.still.load(Ordering::Relaxed));
+        if let Some((term, others)) = term.zip(others) {
+            self.context.store_probe.request();
+            self.drive_quorum_checker(me, QuorumCheckEvent::RaftLate { term, others });
+        }
+    }
+
     pub(super) fn drive_quorum_checker(&mut self, me: &ActorRef<LeaseMsg>, event: QuorumCheckEvent) {
         let Some(raft) = self.context.raft.borrow().clone() else { return };
         for action in self.quorum_checker.on(event, self.context.ports.clock.now()) {
@@ -98,6 +109,9 @@ impl State {
     }
 
     fn start_raft_round(&mut self, me: &ActorRef<LeaseMsg>, raft: RaftNode) {
+        if self.registry.level() >= Level::ISOLATION {
+            self.raft_round_timeout.set(Some(self.timing.beat / 2));
+        }
         let Ok(permit) = self.round_permits.clone().try_acquire_owned() else { return };
         self.last_round = self.context.ports.clock.now();
         let (me, sent, limit, known) = (me.clone(), self.last_round, self.timing.lease, self.grantor.term());
@@ -112,6 +126,8 @@ impl State {
 
     /// A quorum has acknowledged the round sent at `sent`.
     pub(super) fn on_round_confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
+        let voters = self.context.raft.borrow().as_ref().and_then(RaftNode::voters);
+        self.grantor.set_voters(voters.map_or(0, |voters| voters.configs.iter().map(BTreeSet::len).sum()));
         // R3: the first answered round of a term proves that an entry of it is applied.
         if self.grantor.term() != Some(term) {
             self.on_registry_changed(me); // R2: the table begins with the bounds that earlier leaders left

@@ -113,12 +113,16 @@ impl State {
             |config| concerns(&registry, config, me).iter().any(|(group, _)| *group == self.group);
         let by_a_monitor = monitors.any(recovers_group);
         self.shared.live.record_exit(&(self.group.clone(), resource.clone()), how.clone());
-        let kind = self.lifecycle.config().resources.get(&resource).map(|config| &config.kind);
-        let unwatched = matches!(kind, Some(ResourceKind::Exec(exec)) if !exec.wait && !exec.watch);
         // Monitors cover running resources, not starting ones.
-        if (!by_a_monitor || self.lifecycle.settles(&resource)) && !unwatched {
+        if (!by_a_monitor || self.lifecycle.settles(&resource)) && self.is_watched(&resource) {
             self.on_event(Event::Ended(resource, how));
         }
+    }
+
+    /// Whether its exit asks for recovery.
+    pub(super) fn is_watched(&self, resource: &ResourceName) -> bool {
+        let kind = self.lifecycle.config().resources.get(resource).map(|config| &config.kind);
+        !matches!(kind, Some(ResourceKind::Exec(exec)) if !exec.wait && !exec.watch)
     }
 
     /// A standalone resource that was stopped outside the cluster stays stopped. In a group, which has other

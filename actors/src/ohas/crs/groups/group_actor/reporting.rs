@@ -235,11 +235,11 @@ impl State {
     }
 }
 
-/// Stops the group's resources that are still running but no longer configured.
-async fn clean_up(context: &Context, group: &GroupName) -> Result<(), AgentError> {
+/// Stops the group's resources that are still running, although no actor manages them.
+pub async fn clean_up(context: &Context, group: &GroupName) -> Result<(), AgentError> {
     let agent = &context.ports.agent;
     for (of, resource) in agent.running().await?.iter().filter(|(of, _)| of == group) {
-        tracing::warn!(group = %of, %resource, "stopping a resource that is no longer configured");
+        tracing::warn!(group = %of, %resource, "stopping a resource that this server no longer manages");
         agent.clean(of, resource).await?;
     }
     Ok(())
