@@ -10,7 +10,7 @@
 //! ```
 //!
 //! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of `profile`),
-//! `--auto` (for `detect`) and `--seconds` of faults configure a run; `--jobs` sets the parallelism.
+//! `--auto` (for `detect`), `--isolate` and `--seconds` of faults configure a run; `--jobs` sets the parallelism.
 
 use std::{
     process::{Command, ExitCode, Stdio},
@@ -65,6 +65,7 @@ struct Arguments {
     seconds: u64,
     trace: bool,
     automatic: bool,
+    isolates: bool,
     profile: String,
     disabled_rule: Option<String>,
     mutation_test: bool,
@@ -100,6 +101,7 @@ fn parse() -> Result<Arguments, String> {
         seconds: 40,
         trace: false,
         automatic: false,
+        isolates: false,
         profile: "mixed".into(),
         disabled_rule: None,
         mutation_test: false,
@@ -111,10 +113,11 @@ fn parse() -> Result<Arguments, String> {
         match arg.as_str() {
             "--trace" => parsed.trace = true,
             "--auto" => parsed.automatic = true,
+            "--isolate" => parsed.isolates = true,
             "--mutations" => parsed.mutation_test = true,
             _ => {}
         }
-        if ["--trace", "--auto", "--mutations"].contains(&arg.as_str()) {
+        if ["--trace", "--auto", "--isolate", "--mutations"].contains(&arg.as_str()) {
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
@@ -166,6 +169,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         profile: arguments.profile.clone(),
         faults: arguments.seconds * 1000,
         automatic: arguments.automatic,
+        isolates: arguments.isolates,
         aloud: arguments.trace,
         planted: arguments.disabled_rule.clone(),
     };
@@ -307,6 +311,7 @@ fn kept(list: &str) -> ExitCode {
             seconds: 40,
             trace: false,
             automatic: fields.next() == Some("--auto"),
+            isolates: false,
             profile: profile.to_owned(),
             disabled_rule: None,
             mutation_test: false,
@@ -373,6 +378,7 @@ fn child(arguments: &Arguments, seed: u64) -> std::io::Result<std::process::Chil
     command.args(["--seed", &seed.to_string(), "--seconds", &arguments.seconds.to_string()]);
     command.args(["--tie-break", &arguments.tie_break, "--profile", &arguments.profile]);
     command.args(arguments.automatic.then_some("--auto"));
+    command.args(arguments.isolates.then_some("--isolate"));
     if let Some(rule) = &arguments.disabled_rule {
         command.args(["--planted", rule]);
     }

@@ -98,9 +98,12 @@ fn work_of(which: &ResourceKey) -> Vec<Work> {
 }
 
 impl State {
-    /// Hands every running resource to the cleanup.
+    /// Hands the running resources to the cleanup, except those that the guard spares.
     pub(super) fn clean_all(&mut self, at: usize, deadline: Timestamp) {
-        let running = self.machines[at].running.keys();
+        self.end_isolation(at);
+        let machine = &self.machines[at];
+        let spares = machine.guard.as_ref().is_some_and(|guard| guard.decider.spares_exempt());
+        let running = machine.running.keys().filter(|which| !(spares && machine.is_exempt(which)));
         let work = running.flat_map(|which| work_of(which).into_iter().map(|work| (which.clone(), work)));
         self.clean(at, Event::Found { work: work.collect(), deadline });
     }

@@ -27,6 +27,8 @@ pub struct SimGuard {
     next_id: u64,
     /// The stop in progress.
     stop: Option<Stop>,
+    /// When the isolation in progress is complete. The guard reads nothing until then.
+    isolating_until: Option<Timestamp>,
     /// When its loop went to sleep, and the tick that it requested; `None` while it has work.
     pub sleep: Option<(Timestamp, Option<Timestamp>)>,
     /// How often its timer woke it.
@@ -67,6 +69,7 @@ impl SimGuard {
             ending: BTreeMap::new(),
             next_id: 0,
             stop: None,
+            isolating_until: None,
             sleep: None,
             wakeups: 0,
             held_nothing: false,
@@ -75,7 +78,7 @@ impl SimGuard {
     }
 
     fn is_busy(&self) -> bool {
-        self.stop.as_ref().is_some_and(|stop| stop.busy)
+        self.stop.as_ref().is_some_and(|stop| stop.busy) || self.isolating_until.is_some()
     }
 
     /// Renews the lease, as the real guard's client does.
@@ -108,7 +111,14 @@ impl State {
         }
         self.cleanup_turn(at);
         let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return effects };
-        if let Some(stop) = guard.stop.as_mut().filter(|stop| stop.busy) {
+        if let Some(until) = guard.isolating_until {
+            if now < until {
+                return effects;
+            }
+            guard.isolating_until = None;
+            self.isolate(at);
+            self.guard_takes(at, Event::AllStopped, &mut effects);
+        } else if let Some(stop) = guard.stop.as_mut().filter(|stop| stop.busy) {
             if now < cleaner.exits_at || now < cleaner.deadline && !cleaner.cleanup.is_done() {
                 return effects;
             }
@@ -128,7 +138,9 @@ impl State {
         while let Some(event) = self.next_event(at) {
             self.guard_takes(at, event, &mut effects);
         }
-        self.guard_takes(at, Event::AllHeard, &mut effects);
+        if self.machines[at].guard.as_ref().is_some_and(|guard| guard.isolating_until.is_none()) {
+            self.guard_takes(at, Event::AllHeard, &mut effects);
+        }
         let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return effects };
         guard.sleep = None;
         if guard.is_busy() {
@@ -232,6 +244,22 @@ impl State {
                     _ => self.begin_stop(at, cause, deadline),
                 }
             }
+            Action::Isolate { deadline } => {
+                let left = deadline.since(now).saturating_sub(Duration::from_nanos(3 * STEP));
+                let most = u64::try_from(left.as_millis()).unwrap_or(1).max(1);
+                let takes =
+                    if self.machines[at].whole_budget { most } else { self.dice.between(1, most.min(5)) };
+                let MachineState { guard: Some(guard), isolation, .. } = &mut self.machines[at] else {
+                    return;
+                };
+                guard.isolating_until = Some(now + Duration::from_millis(takes));
+                isolation.in_force.clone_from(&isolation.policy);
+            }
+            Action::ReportIsolation { id } => {
+                let status = &self.machines[at].isolation.status;
+                status.send_if_modified(|status| status.isolated.replace(id) != Some(id));
+            }
+            Action::Resume { isolated_for } => self.resume(at, isolated_for),
             Action::Remember(end) => {
                 let machine = &mut self.machines[at];
                 machine.remembered = end;

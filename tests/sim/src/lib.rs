@@ -33,6 +33,7 @@ pub mod faults;
 pub mod guard;
 pub mod host;
 pub mod invariants;
+pub mod isolation;
 pub mod machine;
 pub mod members;
 pub mod mutations;

@@ -8,6 +8,7 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Clock, Guard, Prober, ResourceAgent, ResourceRequest, RunStatus};
 use tasuki_core::{
+    group::isolation::{IsolationPolicy, IsolationStatus},
     ids::{BootId, Epoch, GroupName, Incarnation, RaftId, ResourceName, ServerName},
     membership::hang::WatchedComponent,
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
@@ -17,12 +18,13 @@ use tasuki_core::{
 };
 use tasuki_storage::MemoryDisk;
 use tasuki_system::guard::decide::{Decider, Event as GuardEvent};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::{
     cleanup::{Cleaner, Obstacle, TIMEOUT},
     fact::{FactKind, ResourceKey, StopCause},
     guard::SimGuard,
+    isolation::Isolation,
     watchdog::Watchdog,
     world::{State, World},
 };
@@ -43,6 +45,15 @@ pub struct Run {
     pub epoch: Epoch,
     /// Tasks waiting for it to exit.
     pub watchers: Vec<oneshot::Sender<String>>,
+}
+
+impl Run {
+    /// Tells the watchers that it was killed.
+    pub fn kill(self) {
+        for watcher in self.watchers {
+            let _ = watcher.send("killed by SIGKILL".into());
+        }
+    }
 }
 
 pub struct MachineState {
@@ -70,6 +81,7 @@ pub struct MachineState {
     /// Armed by the guard when the cluster is configured with one.
     pub watchdog: Option<Watchdog>,
     pub running: BTreeMap<ResourceKey, Run>,
+    pub isolation: Isolation,
     /// Faults that keep resources from stopping.
     pub obstacles: BTreeMap<ResourceKey, Obstacle>,
     /// The guard's cleanup.
@@ -119,6 +131,7 @@ impl MachineState {
             timing: None,
             watchdog: None,
             running: BTreeMap::new(),
+            isolation: Isolation::default(),
             obstacles: BTreeMap::new(),
             cleaner: Cleaner::default(),
             disk,
@@ -147,10 +160,10 @@ impl MachineState {
         self.guard.as_ref()?.decider.lease_end().filter(|end| *end > self.now())
     }
 
-    /// A resource runs, or is not known to have stopped.
+    /// A resource runs that is not exempt, or one is not known to have stopped.
     #[must_use]
     pub fn needs_lease(&self) -> bool {
-        !self.running.is_empty() || !self.cleaner.cleanup.is_done()
+        self.running.keys().any(|which| !self.is_exempt(which)) || !self.cleaner.cleanup.is_done()
     }
 
     /// Whether processes execute here.
@@ -189,7 +202,7 @@ impl State {
         let mut guard = SimGuard::new(
             Decider::new(timing.guard_budget, timing.lease).with_watchdog(machine.watchdog.is_some()),
         );
-        let runs = machine.needs_lease();
+        let runs = machine.needs_lease() || machine.isolation.in_force.is_some();
         guard.inbox.push_back(GuardEvent::Started { remembered: machine.remembered, runs, old_node: false });
         machine.guard = Some(guard);
     }
@@ -204,7 +217,7 @@ impl State {
         machine.frozen = None;
         machine.guard = None;
         (machine.guard_crashed, machine.remembered, machine.watchdog) = (false, None, None);
-        machine.cleaner = Cleaner::default();
+        (machine.cleaner, machine.isolation) = (Cleaner::default(), Isolation::default());
         machine.disk.lose_power(survive);
         self.stop_all(at, &StopCause::Power);
         self.network.forget(at);
@@ -221,9 +234,7 @@ impl State {
     pub fn kill_service(&mut self, at: usize, which: &ResourceKey) {
         if let Some(run) = self.machines[at].running.remove(which) {
             self.happened(at, FactKind::Stopped { which: which.clone(), cause: StopCause::Itself });
-            for watcher in run.watchers {
-                let _ = watcher.send("killed by SIGKILL".into());
-            }
+            run.kill();
         }
     }
 }
@@ -237,6 +248,7 @@ pub struct Ports {
 impl Ports {
     #[must_use]
     pub fn new(world: World, at: usize) -> Self {
+        world.state().machines[at].isolation.status = watch::Sender::default();
         Self { world, at }
     }
 
@@ -252,7 +264,8 @@ impl Ports {
 
     fn watch(&self, which: &ResourceKey) -> Option<oneshot::Receiver<String>> {
         let mut state = self.world.state();
-        let run = state.machines[self.at].running.get_mut(which)?;
+        let MachineState { running, isolation, .. } = &mut state.machines[self.at];
+        let run = running.get_mut(which).or(isolation.frozen.get_mut(which))?;
         let (tx, ended) = oneshot::channel();
         run.watchers.push(tx);
         Some(ended)
@@ -309,6 +322,27 @@ impl Guard for Ports {
         self.notify_guard(GuardEvent::Hangs { why: format!("{part} {why}") });
     }
 
+    fn set_policy(&self, policy: &IsolationPolicy, _unchanged: bool) -> Result<bool, String> {
+        let mut state = self.world.state();
+        if !state.guards_isolate {
+            return Ok(true);
+        }
+        let MachineState { isolation, guard, .. } = &mut state.machines[self.at];
+        isolation.policy = Some(policy.clone());
+        if isolation.status.send_if_modified(|status| !std::mem::replace(&mut status.enabled, true)) {
+            guard.iter_mut().for_each(|guard| guard.inbox.push_back(GuardEvent::HasPolicy));
+        }
+        Ok(isolation.in_force.is_none())
+    }
+
+    fn isolation(&self) -> watch::Receiver<IsolationStatus> {
+        self.world.state().machines[self.at].isolation.status.subscribe()
+    }
+
+    fn resume(&self, id: u64, until: Timestamp) {
+        self.notify_guard(GuardEvent::Resume { id, until });
+    }
+
     async fn end_lease(&self) -> Result<(), String> {
         let ended = {
             let mut state = self.world.state();
@@ -354,6 +388,9 @@ impl ResourceAgent for Ports {
         let which = (request.group.clone(), request.resource.clone());
         self.world.state().happened(self.at, FactKind::Starts(which.clone()));
         self.work().await;
+        while self.world.state().machines[self.at].isolation.in_force.is_some() {
+            tokio::time::sleep(Duration::from_millis(10)).await; // the real launcher waits for the guard's lock
+        }
         {
             let mut state = self.world.state();
             let machine = &mut state.machines[self.at];
@@ -366,6 +403,7 @@ impl ResourceAgent for Ports {
                 let leased = machine.lease().is_some();
                 let run = Run { epoch: request.epoch, watchers: Vec::new() };
                 machine.running.insert(which.clone(), run);
+                state.starts += 1;
                 state.happened(
                     self.at,
                     FactKind::Started { which: which.clone(), epoch: request.epoch, leased },
@@ -422,6 +460,7 @@ impl Ports {
             return Err(AgentError::Failed(format!("{obstacle:?}")));
         }
         let mut state = self.world.state();
+        state.machines[self.at].isolation.frozen.remove(which);
         if state.machines[self.at].running.remove(which).is_some() {
             let what = FactKind::Stopped { which: which.clone(), cause: StopCause::Asked(epoch) };
             state.happened(self.at, what);

@@ -42,7 +42,7 @@ const fn of(
 
 /// The limits are about four times the observed counts, because any change to the nodes' messages changes the
 /// run that a seed produces.
-pub const MUTATIONS: [Mutation; 41] = [
+pub const MUTATIONS: [Mutation; 45] = [
     of("R1", 3, "none", "unanswered", 1, Some(8)),
     of("R2", 3, "none", "mixed", 1, Some(10)),
     of("R2a-ack", 3, "none", "quorum-checks", 1, Some(4)),
@@ -84,6 +84,10 @@ pub const MUTATIONS: [Mutation; 41] = [
     of("R23", 3, "none", "forgets", 1, Some(6)),
     of("R24", 2, "files", "record", 1, Some(4)),
     of("R38", 3, "none", "clocks", 1, Some(8)),
+    of("R43-thaw", 3, "none", "isolation", 1, Some(8)),
+    of("R43-renewal", 3, "none", "isolation", 1, None),
+    of("R44", 3, "none", "isolation", 1, Some(8)),
+    of("R45", 3, "none", "isolation", 1, Some(8)),
 ];
 
 // Former names.

@@ -55,9 +55,13 @@ pub enum Profile {
     Leftovers,
     /// Resources that cannot be stopped and guards that crash, among the ordinary faults (R10, R42).
     Agents,
+    /// Disturbances that are no failures, through which every resource must survive (R43, R45).
+    RideThrough,
+    /// Groups that are revoked from isolated servers, and exempt ones, among the ordinary faults (R43 to R45).
+    Isolation,
 }
 
-pub const PROFILES: [(&str, Profile); 24] = [
+pub const PROFILES: [(&str, Profile); 26] = [
     ("mixed", Profile::Mixed),
     ("deposed", Profile::Deposed),
     ("unanswered", Profile::Unanswered),
@@ -82,6 +86,8 @@ pub const PROFILES: [(&str, Profile); 24] = [
     ("watchdogs", Profile::Watchdogs),
     ("leftovers", Profile::Leftovers),
     ("agents", Profile::Agents),
+    ("ride-through", Profile::RideThrough),
+    ("isolation", Profile::Isolation),
 ];
 
 impl Profile {
@@ -111,6 +117,7 @@ impl Profile {
                 | Self::OneWay
                 | Self::Retimed
                 | Self::Leftovers
+                | Self::RideThrough
         )
     }
 }

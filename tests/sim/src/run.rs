@@ -26,7 +26,7 @@ use super::{
     faults, members, out_of_band,
     profile::Profile,
     rng::SeededRng,
-    scripts::{detect, leftovers, one_way, stores, times},
+    scripts::{detect, isolation, leftovers, one_way, stores, times},
 };
 use crate::{fake, invariants::Violation};
 
@@ -44,6 +44,8 @@ pub struct Options {
     pub faults: u64,
     /// The cluster adapts `detect` itself and has reached the minimum.
     pub automatic: bool,
+    /// Guards isolate at lease expiry, and groups have failover delays. The profiles of isolation imply it.
+    pub isolates: bool,
     /// Prints every line of the trace.
     pub aloud: bool,
     /// A disabled rule: see `tasuki_core::planted` and [`OUTSIDE`].
@@ -97,7 +99,7 @@ pub fn run(options: &Options) -> Report {
         out_of_band::add(&mut config, options.seed);
     }
     // Only clusters that set `detect` themselves use quorum checks.
-    if options.automatic || profile == Some(Profile::QuorumChecks) {
+    if options.automatic || matches!(profile, Some(Profile::QuorumChecks | Profile::RideThrough)) {
         config.settings.timing = adaptive_detect::timing(adaptive_detect::LEAST, &config.settings);
     }
     match profile {
@@ -112,6 +114,10 @@ pub fn run(options: &Options) -> Report {
         }
         _ => {}
     }
+    let isolates = options.isolates || matches!(profile, Some(Profile::RideThrough | Profile::Isolation));
+    if isolates {
+        isolation::configure(&mut config, profile == Some(Profile::RideThrough));
+    }
     let mut driver = Driver::new(options.seed, config, options.aloud);
     for pace in &driver.paces {
         pace.set_lies(options.planted.as_deref() == Some("R23"));
@@ -119,6 +125,7 @@ pub fn run(options: &Options) -> Report {
     {
         let mut state = driver.world.state();
         state.votes.fences = options.tie_break == TieBreak::Fence;
+        state.guards_isolate = isolates;
         state.slow_guards = options.planted.as_deref() == Some("R10");
         state.blind_guards = options.planted.as_deref() == Some("R38");
     }

@@ -4,6 +4,7 @@
 //! A script may read the simulation's global state, but does only what could happen to real machines.
 
 pub(super) mod detect;
+pub(super) mod isolation;
 mod leases;
 pub(super) mod leftovers;
 pub(super) mod one_way;
@@ -60,6 +61,8 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Retimed => &[times::change],
         Profile::Leftovers => &[leftovers::lease_expires],
         Profile::Agents => &[leftovers::among_faults, leftovers::among_faults, leftovers::guard_restarts],
+        Profile::RideThrough => &[isolation::switches_away, isolation::stores_stall, isolation::owner_away],
+        Profile::Isolation => &[isolation::revoked, isolation::unpinned, isolation::any_fault],
         Profile::QuorumChecks => &[quorum_checks::leader_cut_off, quorum_checks::leader_replaced],
         Profile::DetectChanges => &[detect::while_cut_off, detect::while_cut_off, detect::among_faults],
         Profile::Watchdogs => &[detect::while_guard_fails, detect::while_guard_fails, detect::among_faults],
@@ -485,6 +488,7 @@ pub fn fits(profile: Profile, servers: usize, tie_break: &TieBreak) -> bool {
         | Profile::DetectChanges
         | Profile::Watchdogs
         | Profile::Leftovers
+        | Profile::RideThrough
         | Profile::Retimed => servers > 2,
         Profile::Members => servers > 2 || record,
         Profile::Forgets => servers == 3,

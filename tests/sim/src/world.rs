@@ -36,6 +36,10 @@ pub struct State {
     pub slow_guards: bool,
     /// Guards do not detect a stopped clock (an injected bug).
     pub blind_guards: bool,
+    /// Guards can isolate, as with cgroups. Otherwise they stop everything at lease expiry.
+    pub guards_isolate: bool,
+    /// How many resources have started, not counting those that were thawed.
+    pub starts: u64,
     /// Events that the invariants have not checked yet.
     pub facts: Vec<Fact>,
 }
@@ -54,6 +58,8 @@ impl World {
             votes: VotesState::default(),
             slow_guards: false,
             blind_guards: false,
+            guards_isolate: false,
+            starts: 0,
             facts: Vec::new(),
         })))
     }

@@ -51,7 +51,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 /// The kinds of run that [`new_seeds_pass_too`] takes in turn.
-const SHAPES: [&[&str]; 8] = [
+const SHAPES: [&[&str]; 12] = [
     &["--servers", "5"],
     &["--servers", "2", "--tie-break", "files"],
     &["--servers", "3"],
@@ -60,6 +60,10 @@ const SHAPES: [&[&str]; 8] = [
     &["--servers", "3", "--profile", "quorum-checks"],
     &["--servers", "3", "--profile", "agents"],
     &["--servers", "3", "--profile", "any"],
+    &["--servers", "3", "--profile", "ride-through"],
+    &["--servers", "3", "--profile", "isolation"],
+    &["--servers", "5", "--isolate"],
+    &["--servers", "2", "--tie-break", "files", "--isolate"],
 ];
 
 #[test]

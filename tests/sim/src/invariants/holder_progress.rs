@@ -1,9 +1,13 @@
-//! A half-hung node must not keep its lease (R8): a lease holder has applied every entry that all others
-//! applied two leases ago, and its group actors respond.
+//! A half-hung node must not keep its lease (R8): a lease holder has applied every change of its presence that
+//! all others applied two leases ago, and its group actors respond.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use tasuki_core::timing::Timing;
+use tasuki_core::{
+    ids::Revision,
+    registry::{Key, State as Registry},
+    timing::Timing,
+};
 
 use super::Invariant;
 use crate::{
@@ -16,7 +20,7 @@ pub struct HolderProgress {
     /// slowest clock.
     grace: u64,
     /// What each machine's node has applied, and since when.
-    applied: Vec<VecDeque<(u64, u64)>>,
+    applied: Vec<VecDeque<(u64, Arc<Registry>)>>,
 }
 
 impl HolderProgress {
@@ -26,9 +30,13 @@ impl HolderProgress {
     }
 
     /// What a machine's node had applied one grace period ago; `None` if no node was running.
-    fn old(&self, at: usize, now: u64) -> Option<u64> {
+    fn old(&self, at: usize, now: u64) -> Option<&Registry> {
         let before = now.checked_sub(self.grace)?;
-        self.applied[at].iter().take_while(|(since, _)| *since <= before).last().map(|(_, index)| *index)
+        self.applied[at]
+            .iter()
+            .take_while(|(since, _)| *since <= before)
+            .last()
+            .map(|(_, registry)| &**registry)
     }
 }
 
@@ -48,9 +56,9 @@ impl Invariant for HolderProgress {
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         self.applied.resize(world.machines.len(), VecDeque::new());
         match &fact.what {
-            FactKind::Committed { index, .. } => {
+            FactKind::Applied(registry) => {
                 let applied = &mut self.applied[fact.machine];
-                applied.push_back((fact.at, *index));
+                applied.push_back((fact.at, registry.clone()));
                 while applied.get(1).is_some_and(|(since, _)| since + self.grace < fact.at) {
                     applied.pop_front();
                 }
@@ -85,12 +93,14 @@ impl Invariant for HolderProgress {
             }
             // The grantor is among the others.
             let others = (0..world.machines.len()).filter(|other| *other != at);
-            let all: Option<Vec<u64>> = others.map(|other| self.old(other, world.now)).collect();
+            let concern =
+                |other| Some(self.old(other, world.now)?.revision_of(&Key::Presence(machine.name.clone())));
+            let (mine, all): (_, Option<Vec<Revision>>) = (mine.revision, others.map(concern).collect());
             if let Some(floor) = all.and_then(|all| all.into_iter().min())
-                && *mine < floor
+                && mine < floor
             {
                 return Err(format!(
-                    "{} holds a lease, and has applied entry {mine} only; all others have had {floor} for long",
+                    "{} holds a lease, and has applied revision {mine} only; all others have had {floor} for long",
                     machine.name
                 ));
             }

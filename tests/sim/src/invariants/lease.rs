@@ -1,6 +1,6 @@
 //! Leases never overlap takeovers: when a server is declared dead by lease expiry, its lease and guard budget
 //! have passed on its own clock and it runs nothing. No resource runs without a lease for longer than the
-//! budget. Rules R1 to R6, R9, R10.
+//! budget, unless it is exempt (R44). Rules R1 to R6, R9, R10.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +81,10 @@ impl Invariant for Lease {
         if let FactKind::Started { which, leased: false, .. } = &fact.what {
             let machine = &world.machines[fact.machine];
             // Frozen between the lease check and the start: the guard stops it (R36).
-            if machine.thawed.is_none_or(|(at, _)| fact.at > at + self.lease) {
+            // So does one that is about to isolate: the start was under way before the expiry.
+            let is_isolating = world.guards_isolate
+                && machine.guard.as_ref().is_some_and(|guard| guard.decider.lease_end().is_some());
+            if !is_isolating && machine.thawed.is_none_or(|(at, _)| fact.at > at + self.lease) {
                 return Err(format!("{} started {}/{} without a lease", machine.name, which.0, which.1));
             }
         }
@@ -125,7 +128,9 @@ impl Invariant for Lease {
                 let left = end.since(machine.now()).as_millis();
                 return Err(format!("{} was judged lost {left} ms before its lease ends", machine.name));
             }
-            if let Some(which) = machine.running.keys().find(|which| !machine.cannot_end(which)) {
+            if let Some(which) =
+                machine.running.keys().find(|which| !machine.cannot_end(which) && !machine.is_exempt(which))
+            {
                 return Err(format!(
                     "{} was judged lost while {}/{} runs there",
                     machine.name, which.0, which.1
@@ -139,7 +144,10 @@ impl Invariant for Lease {
         self.renewed_after_declared_dead(world)?;
         self.bare.resize(world.machines.len(), None);
         for (at, machine) in world.machines.iter().enumerate() {
-            let stopped = machine.running.keys().all(|which| machine.cleaner.stuck.contains(which));
+            let stopped = machine
+                .running
+                .keys()
+                .all(|which| machine.cleaner.stuck.contains(which) || machine.is_exempt(which));
             if stopped || machine.lease().is_some() {
                 self.bare[at] = None;
                 continue;

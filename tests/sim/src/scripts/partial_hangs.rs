@@ -1,13 +1,22 @@
 //! Partial hangs: one part of a server hangs while the rest keeps working (R8).
 
+use tasuki_core::{registry::Command, time::WallTime};
+
 use super::{
     super::{
         driver::Driver,
-        faults::{log_fault, machine, name},
+        faults::{log_fault, machine, name, tell},
         rng::SeededRng,
     },
     heal, leader, other, set,
 };
+
+/// Changes a server's presence, which it must apply to keep its lease.
+fn concern(driver: &mut Driver, leads: usize, at: usize) {
+    let server = driver.world.state().machines[at].name.clone();
+    let until = Some(WallTime(driver.now() / 1_000_000)); // long past, so it postpones nothing
+    tell(driver, leads, Command::ServerPause { server, until });
+}
 
 /// R8: a machine's disk hangs.
 pub fn behind(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
@@ -17,6 +26,7 @@ pub fn behind(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     log_fault(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
     driver.paces[at].set_sync(sync);
     driver.later(millis, move |driver| driver.paces[at].set_sync(0));
+    concern(driver, leads, at);
     millis + sync + dice.between(0, 1000)
 }
 
@@ -39,5 +49,6 @@ pub fn black_hole(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let short = driver.world.state().network.beat + 40;
     set(driver, &links, |quality| quality.most = short);
     driver.later(millis, move |driver| heal(driver, &links));
+    concern(driver, leads, at);
     millis + dice.between(500, 1500)
 }

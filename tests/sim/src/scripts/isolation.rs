@@ -1,0 +1,173 @@
+//! Servers that lose their lease and return (R43 to R45).
+
+use std::time::Duration;
+
+use tasuki_core::{
+    config::{ClusterConfig, QuorumLoss},
+    ids::GroupName,
+    registry::Command,
+};
+
+use super::{
+    super::{
+        driver::Driver,
+        fact::FactKind,
+        faults::{self, log_fault, name, tell, wires},
+        machine::Freeze,
+        rng::SeededRng,
+    },
+    alone, heal, leader, leases,
+    one_way::unserved,
+    other, set,
+    stores::is_whole,
+};
+
+/// The group with one permitted server.
+const PINNED: &str = "solo";
+const DELAY: Duration = Duration::from_secs(3);
+/// Milliseconds from the end of a disturbance until everything runs again.
+const RESUMES: u64 = 1000;
+
+/// Lets every group ride through, and adds an exempt one. `data` waits for its server, and with `all_wait` so does `web`.
+pub fn configure(config: &mut ClusterConfig, all_wait: bool) {
+    for (name, group) in &mut config.groups {
+        group.on_quorum_loss = QuorumLoss::Isolate;
+        group.failover_delay = Some(DELAY).filter(|_| all_wait || name.as_str() == "data");
+    }
+    let mut pinned = config.groups[&GroupName::from("web")].clone();
+    pinned.servers.truncate(1);
+    pinned.failover_delay = None;
+    config.groups.insert(PINNED.into(), pinned);
+}
+
+/// Checks that everything runs soon after a disturbance of `millis`, and that nothing was started for it.
+fn must_survive(driver: &mut Driver, dice: &mut SeededRng, millis: u64) -> u64 {
+    let before = driver.world.state().starts;
+    driver.later(millis + RESUMES, move |driver| {
+        let (down, starts) = (unserved(driver), driver.world.state().starts - before);
+        if !down.is_empty() || starts > 0 {
+            let why = format!(
+                "after a disturbance of {millis} ms, {starts} resources were started and {down:?} do not run"
+            );
+            driver.world.state().happened(0, FactKind::Settled(Err(why)));
+        }
+    });
+    millis + RESUMES + dice.between(1000, 2000)
+}
+
+/// No server reaches any other.
+pub fn switches_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    if !is_whole(driver) {
+        return 300;
+    }
+    let millis = dice.between(200, 6000);
+    log_fault(driver, &format!("all switches are away for {millis} ms"));
+    let links = (0..driver.hosts.len()).flat_map(|at| alone(at, driver)).collect();
+    wires(driver, links, millis, |quality| quality.cut = true);
+    must_survive(driver, dice, millis)
+}
+
+/// R4, R11: all stores stall, or one. No lease may expire.
+pub fn stores_stall(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    if !is_whole(driver) {
+        return 300;
+    }
+    let (millis, one) = (dice.between(600, 5000), dice.permille(400).then(|| faults::machine(driver, dice)));
+    let which = one.map_or("every server".to_owned(), |at| name(driver, at));
+    log_fault(driver, &format!("a sync takes {millis} ms on {which}"));
+    let stalled = driver.paces.iter().enumerate().filter(|(at, _)| one.is_none_or(|one| one == *at));
+    stalled.for_each(|(_, pace)| pace.set_sync(millis));
+    driver.later(500, |driver| driver.paces.iter().for_each(|pace| pace.set_sync(0)));
+    watch_serving(driver, (millis + 500) / 20);
+    must_survive(driver, dice, millis + 500)
+}
+
+fn watch_serving(driver: &mut Driver, polls: u64) {
+    let down = unserved(driver);
+    if !down.is_empty() {
+        driver
+            .world
+            .state()
+            .happened(0, FactKind::Settled(Err(format!("a stalled store has stopped {down:?}"))));
+    } else if polls > 0 {
+        driver.later(20, move |driver| watch_serving(driver, polls - 1));
+    }
+}
+
+/// A server is cut off or paused for less than its groups' failover delay.
+pub fn owner_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    let at = faults::machine(driver, dice);
+    // One without groups would be declared dead at once.
+    if !is_whole(driver)
+        || driver.world.state().machines[at].running.keys().all(|(group, _)| group.as_str() == PINNED)
+    {
+        return 100;
+    }
+    let millis = dice.between(200, 2500);
+    log_fault(driver, &format!("{} is away for {millis} ms", name(driver, at)));
+    match dice.below(3) {
+        0 => wires(driver, alone(at, driver), millis, |quality| quality.cut = true),
+        1 => driver.freeze(at, Freeze::Machine, millis),
+        _ => driver.freeze(at, Freeze::Clock, millis),
+    }
+    must_survive(driver, dice, millis)
+}
+
+/// R45: an owner returns after one of its groups was revoked, and gets its grants before that entry of the log.
+pub fn revoked(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    let Some(leads) = leader(driver) else { return 200 };
+    let at = leases::owner(driver, dice, leads).unwrap_or_else(|| other(driver, dice, leads));
+    let server = driver.world.state().machines[at].name.clone();
+    for group in ["web", "data"] {
+        tell(
+            driver,
+            leads,
+            Command::MoveGroup { group: group.into(), to: Some(server.clone()), force: true },
+        );
+    }
+    let (cut, late) = (dice.between(1300, 2800), dice.between(0, 900));
+    driver.later(1000, move |driver| {
+        log_fault(driver, &format!("{server} is cut off for {cut} ms, and then its syncs take {late} ms"));
+        let links = alone(at, driver);
+        set(driver, &links, |quality| quality.cut = true);
+        driver.paces[at].set_sync(late);
+        driver.later(cut, move |driver| heal(driver, &links));
+        driver.later(cut + late, move |driver| driver.paces[at].set_sync(0));
+    });
+    1000 + cut + late + dice.between(1000, 2500)
+}
+
+/// R44: an exempt group is given more servers at about the time when its own is cut off.
+pub fn unpinned(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    let (cut, after) = (dice.between(2000, 6000), dice.between(0, 1500));
+    let by = other(driver, dice, 0);
+    driver.later(200, move |driver| {
+        log_fault(driver, &format!("{} is cut off for {cut} ms", name(driver, 0)));
+        wires(driver, alone(0, driver), cut, |quality| quality.cut = true);
+    });
+    driver.later(after, move |driver| permit(driver, by, usize::MAX));
+    // It is exempt again from its next start.
+    driver.later(cut + 1500, move |driver| permit(driver, by, 1));
+    driver.later(cut + 1600, move |driver| {
+        tell(driver, by, Command::StopGroup { group: PINNED.into(), force: true })
+    });
+    driver.later(cut + 2200, move |driver| {
+        tell(driver, by, Command::StartGroup { group: PINNED.into(), on: None })
+    });
+    cut + 3000
+}
+
+fn permit(driver: &mut Driver, by: usize, servers: usize) {
+    let Some(mut config) = driver.newest.config() else { return };
+    let all = config.servers_by_number().into_iter().filter(|(_, server)| server.role.runs_groups());
+    let permitted = all.map(|(name, _)| name.clone()).take(servers).collect();
+    if let Some(group) = config.groups.get_mut(&GroupName::from(PINNED)) {
+        group.servers = permitted;
+    }
+    tell(driver, by, Command::SetConfig { config });
+}
+
+pub fn any_fault(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    faults::one(driver, dice);
+    dice.between(100, 2000)
+}
