@@ -17,14 +17,7 @@ fn three(detect: Duration) -> Option<Cluster> {
         println!("skipped, because {why}");
         return None;
     }
-    let cluster = Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap();
-    // Alerts need a feature level, which is raised only once every server has announced its own.
-    await_true("the feature level", || {
-        let changes = cluster.calls().history(&cluster.data(0), 200).unwrap_or_default();
-        Ok(changes.iter().any(|change| change.what.starts_with("the registry is at level")))
-    })
-    .unwrap();
-    Some(cluster)
+    Some(Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap())
 }
 
 fn alerts(cluster: &Cluster) -> String {

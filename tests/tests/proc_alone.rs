@@ -16,7 +16,6 @@ fn an_isolated_server_does_not_show_stopped_resources_as_online() {
     let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("alone", &web(trio.subnet).unwrap());
-    let config = config.replace("[[group]]\n", "[[group]]\non_quorum_loss = \"stop\"\n");
     trio.found_all(&config).unwrap();
     let ask = |args: &[&str]| trio.servers[0].tasuki(args).unwrap();
     assert!(ask(&["group", "status"]).status.success());

@@ -122,7 +122,7 @@ fn new_keys_while_everything_runs() {
 
 /// A registry that older members can read, whose certificates do not expire.
 fn of_before(config: &str) -> State {
-    let config = tasuki_config::parse(config, "before.toml").unwrap().config;
+    let config = tasuki_config::parse(config, "before.toml").unwrap().config.at_level(Level::SHARED);
     let mut state = State::default();
     let speaks = SupportedVersion { level: Level::SHARED, version: "0.1.0".into() };
     let (founder, lineage) = (ServerName::new("kiki"), Lineage::new("before"));

@@ -48,7 +48,9 @@ impl App {
     pub(super) fn state_for_display(&self) -> Arc<State> {
         let (state, node) = (self.applied(), self.node.status());
         let has_lease = node.lease_end.is_some_and(|end| end > node.now);
-        if has_lease || node.raft.leader.is_some() || state.settings.is_none() {
+        // An isolated node still names the last leader that it knew.
+        let is_joining = node.lease_end.is_none() && node.raft.leader.is_some();
+        if has_lease || is_joining || state.settings.is_none() {
             return state;
         }
         // The task-local is unset when a test calls this directly.

@@ -165,7 +165,7 @@ localise(document.querySelectorAll("time"));
   }
 
   document.addEventListener("keydown", (event) => {
-    const typed = event.target.closest("input, textarea, select, dialog");
+    const typed = event.target.closest("input, textarea, select, dialog[open]");
     if (typed || off.checked || event.ctrlKey || event.altKey || event.metaKey) return;
     const page = leads && pages.find((one) => one.dataset.key === event.key);
     leads = !leads && event.key === "g";

@@ -7,7 +7,11 @@ use tasuki_actors::{NodeHandle, NodeOptions, StoreLocation, ports::Ports};
 use tasuki_core::{
     config::{ClusterConfig, Role},
     ids::{Lineage, RaftId, ServerName},
-    registry::{State as Registry, state::AfterStop},
+    registry::{
+        Level, State as Registry,
+        level::{KNOWN, SupportedVersion},
+        state::AfterStop,
+    },
     time::Timestamp,
 };
 
@@ -50,6 +54,8 @@ pub struct Driver {
     pub quiet: Option<usize>,
     /// No client talks to any machine, so the log is idle.
     pub idle: bool,
+    /// The feature level that the nodes advertise.
+    pub level: Level,
 }
 
 impl Driver {
@@ -95,6 +101,7 @@ impl Driver {
             founder: 0,
             quiet: None,
             idle: false,
+            level: KNOWN,
         }
     }
 
@@ -298,7 +305,7 @@ impl Driver {
                 // A founder that lost its store does not bootstrap again.
                 founder: at == self.founder && machine.raft_id == RaftId(at as u64 + 1),
                 store_exists: incarnation.0 > 1 && machine.disk.vote().is_some(),
-                speaks: tasuki_core::registry::level::SupportedVersion::here("sim"),
+                speaks: SupportedVersion { level: self.level, ..SupportedVersion::here("sim") },
             };
             let clock = machine.clock;
             state.happened(at, FactKind::NodeStarts);

@@ -12,7 +12,7 @@ use tasuki_core::{
     ids::{Epoch, Revision, ServerName},
     membership::adaptive_detect,
     registry::{
-        Author, Command, Key, State as Registry,
+        Author, Command, Key, Level, State as Registry,
         state::{ClusterMode, GroupState, Target},
     },
     time::WallTime,
@@ -119,6 +119,10 @@ pub fn run(options: &Options) -> Report {
         isolation::configure(&mut config, profile == Some(Profile::RideThrough));
     }
     let mut driver = Driver::new(options.seed, config, options.aloud);
+    // From level 12 on, a leader without a quorum declares nobody dead, which would hide a breach of R3.
+    if profile == Some(Profile::Deposed) && !isolates {
+        driver.level = Level::INCARNATIONS;
+    }
     for pace in &driver.paces {
         pace.set_lies(options.planted.as_deref() == Some("R23"));
     }

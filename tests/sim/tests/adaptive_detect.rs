@@ -119,7 +119,7 @@ async fn a_server_that_is_late_again_and_again_gets_more_time_and_keeps_what_it_
         cluster.isolate(std::slice::from_ref(&slow));
         sleep(Duration::from_millis(200)).await;
         cluster.heal();
-        sleep(Duration::from_millis(500)).await;
+        sleep(Duration::from_millis(510)).await; // so that the cuts meet every phase of the leader's rounds
     }
     println!("after {tries} short cuts: {:?}", detect(&cluster.newest()));
     assert_eq!((cluster.online("web"), cluster.machine(&slow).starts()), (Some(slow), starts));

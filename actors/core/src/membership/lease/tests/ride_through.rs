@@ -151,6 +151,16 @@ fn started(server: &str) -> Command {
     Command::ServerStarted { server: server.into(), incarnation: Incarnation(1), boot: BootId::new("boot-1") }
 }
 
+/// A change that does not concern kiki.
+fn unrelated() -> Command {
+    Command::IssueToken {
+        id: "token".into(),
+        digest: "digest".into(),
+        server: None,
+        expires: WallTime(u64::MAX),
+    }
+}
+
 fn pause(until: Option<u64>) -> Command {
     Command::ServerPause { server: KIKI.into(), until: until.map(WallTime) }
 }
@@ -178,7 +188,7 @@ fn revoke_web() -> Command {
 #[test]
 fn r4_only_the_presence_and_the_timing_move_a_barrier_at_once() {
     let mut leader = Leader::granting(&[("web", 0)]);
-    leader.commit(started("lala"));
+    leader.commit(unrelated());
     leader.commit(release_web());
     assert_eq!(leader.ask(FIRST), Some(FIRST));
     leader.commit(pause(Some(5000)));
@@ -201,7 +211,7 @@ fn r4_the_barrier_is_the_whole_log_until_the_inherited_log_is_applied() {
 #[test]
 fn r8_a_lagging_server_keeps_its_lease_but_is_not_fit() {
     let mut leader = Leader::granting(&[("web", 0)]);
-    leader.commit(started("lala"));
+    leader.commit(unrelated());
     for (now, is_fit) in [(400, true), (800, true), (801, false)] {
         assert_eq!(leader.run(now), None);
         assert_eq!((leader.ask(FIRST), leader.is_fit()), (Some(FIRST), is_fit), "{now}");
@@ -227,7 +237,7 @@ fn r8_a_lagging_server_loses_its_lease_once_a_group_has_waited_a_minute_for_it()
 fn r45_a_revocation_withholds_grants_and_is_repeated_until_the_presence_changes() {
     let mut leader = Leader::granting(&[("web", 0), ("db", 3)]);
     assert_eq!(leader.revokes_web_at(), WAIT);
-    leader.commit(started("lala"));
+    leader.commit(unrelated());
     assert_eq!(leader.ask(leader.index), None);
     assert_eq!(leader.revokes_web_at(), WAIT + 800);
     leader.commit(revoke_web());
