@@ -109,9 +109,10 @@ pub(super) fn configuration(lab_addresses: LabAddresses, program: &Path) -> Stri
     let quoted = |text: &str| Value::from(text).to_string();
     let servers = SERVERS.map(quoted).join(", ");
     let command = [&program.display().to_string(), "__demo-http", "--listen", &service.to_string()];
+    // The servers share one network stack, so a frozen service would keep its port from the next owner.
     let _ = write!(
         text,
-        "\n[[group]]\nname = \"demo\"\nservers = [{servers}]\n\
+        "\n[[group]]\nname = \"demo\"\nservers = [{servers}]\non_quorum_loss = \"stop\"\n\
          \n[[group.resource]]\nname = \"address\"\ntype = \"floating_ip\"\naddress = \"{}\"\n\
          \n[[group.resource]]\nname = \"web\"\ntype = \"exec\"\nstart = [{}]\nwait = false\n\
          on_start_failure = {{ retries = 5, failovers = 1, final = \"none\" }}\n",

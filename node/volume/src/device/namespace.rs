@@ -63,6 +63,8 @@ mod tests {
         let early = reader.read(&mut [0]).unwrap_err();
         assert_eq!(early.kind(), io::ErrorKind::WouldBlock, "the writer is closed already");
         drop(kept);
+        // Blocking, because another test's child may hold a copy of the socket until it executes.
+        rustix::fs::fcntl_setfl(&reader, flags).unwrap();
         assert_eq!(reader.read(&mut [0]).unwrap(), 0);
     }
 }
