@@ -47,6 +47,7 @@ fn ready(programs: &[&str]) -> Option<()> {
 
 /// A device over an in-memory volume that has its own thread, like the data path.
 struct Bench {
+    name: &'static str,
     runtime: Runtime,
     dir: TempDir,
     memory: Memory,
@@ -56,16 +57,20 @@ struct Bench {
 
 impl Bench {
     fn new(size: usize) -> Self {
+        Self::named("data", size)
+    }
+
+    fn named(name: &'static str, size: usize) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (memory, handle) = runtime.block_on(async { Memory::serve(size) });
-        let mut bench = Self { runtime, dir: TempDir::new().unwrap(), memory, handle, device: None };
+        let mut bench = Self { name, runtime, dir: TempDir::new().unwrap(), memory, handle, device: None };
         bench.device = Some(bench.attach(None).unwrap());
         bench
     }
 
     fn spec(&self, link: Option<PathBuf>) -> DeviceSpec {
         DeviceSpec {
-            name: "data".to_owned(),
+            name: self.name.to_owned(),
             backend: Some(DeviceBackend::Loop),
             door: self.handle.clone(),
             link,
@@ -280,7 +285,8 @@ fn an_externally_detached_device_is_noticed() {
 #[test]
 fn a_device_that_an_administrator_detaches_is_noticed() {
     let Some(()) = ready(&["losetup"]) else { return };
-    let bench = Bench::new(8 * MIB);
+    // The other tests' devices may get its number, and only the name tells them apart.
+    let bench = Bench::named("detached", 8 * MIB);
     good(Command::new("losetup").arg("-d").arg(bench.device().node()));
     let lost = bench.runtime.block_on(bench.device().lost());
     assert!(lost.contains("TSK-1839"), "{lost}");

@@ -116,7 +116,7 @@ pub fn run(options: &Options) -> Report {
     }
     let isolates = options.isolates || matches!(profile, Some(Profile::RideThrough | Profile::Isolation));
     if isolates {
-        isolation::configure(&mut config, profile == Some(Profile::RideThrough));
+        isolation::configure(&mut config);
     }
     let mut driver = Driver::new(options.seed, config, options.aloud);
     // From level 12 on, a leader without a quorum declares nobody dead, which would hide a breach of R3.

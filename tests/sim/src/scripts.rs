@@ -61,7 +61,12 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Retimed => &[times::change],
         Profile::Leftovers => &[leftovers::lease_expires],
         Profile::Agents => &[leftovers::among_faults, leftovers::among_faults, leftovers::guard_restarts],
-        Profile::RideThrough => &[isolation::switches_away, isolation::stores_stall, isolation::owner_away],
+        Profile::RideThrough => &[
+            isolation::switches_away,
+            isolation::stores_stall,
+            isolation::owner_away,
+            isolation::declared_dead,
+        ],
         Profile::Isolation => &[isolation::revoked, isolation::unpinned, isolation::any_fault],
         Profile::QuorumChecks => &[quorum_checks::leader_cut_off, quorum_checks::leader_replaced],
         Profile::DetectChanges => &[detect::while_cut_off, detect::while_cut_off, detect::among_faults],
@@ -488,9 +493,8 @@ pub fn fits(profile: Profile, servers: usize, tie_break: &TieBreak) -> bool {
         | Profile::DetectChanges
         | Profile::Watchdogs
         | Profile::Leftovers
-        | Profile::RideThrough
         | Profile::Retimed => servers > 2,
-        Profile::Members => servers > 2 || record,
+        Profile::Members | Profile::RideThrough => servers > 2 || record,
         Profile::Forgets => servers == 3,
         Profile::Restored => servers == 2 && record,
         _ => !matches!(tie_break, TieBreak::UnsafePing { .. }),

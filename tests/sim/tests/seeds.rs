@@ -37,6 +37,14 @@ fn clusters_that_set_detect_themselves_pass() {
 }
 
 #[test]
+fn r43_disturbances_that_are_no_failures_restart_nothing() {
+    for shape in [&["--servers", "3"][..], &["--servers", "2", "--tie-break", "witness"]] {
+        let output = simulate(&[&["--profile", "ride-through", "--runs", "4"], shape].concat());
+        assert!(output.status.success(), "{}", text(&output));
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let mut runs = std::collections::BTreeSet::new();
     for seed in 1..=8 {
@@ -51,7 +59,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 /// The kinds of run that [`new_seeds_pass_too`] takes in turn.
-const SHAPES: [&[&str]; 12] = [
+const SHAPES: [&[&str]; 11] = [
     &["--servers", "5"],
     &["--servers", "2", "--tie-break", "files"],
     &["--servers", "3"],
@@ -60,7 +68,6 @@ const SHAPES: [&[&str]; 12] = [
     &["--servers", "3", "--profile", "quorum-checks"],
     &["--servers", "3", "--profile", "agents"],
     &["--servers", "3", "--profile", "any"],
-    &["--servers", "3", "--profile", "ride-through"],
     &["--servers", "3", "--profile", "isolation"],
     &["--servers", "5", "--isolate"],
     &["--servers", "2", "--tie-break", "files", "--isolate"],

@@ -8,7 +8,10 @@ use std::{
     os::unix::fs::FileExt as _,
     path::Path,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -32,6 +35,8 @@ const SAMPLES: usize = 3;
 pub(crate) struct StoreProbe {
     /// When each ended, and how long it took; the oldest first.
     samples: Mutex<VecDeque<(Timestamp, Duration)>>,
+    /// When the probe in progress began, in nanoseconds of the boot clock; zero if there is none.
+    began: AtomicU64,
     requested: Notify,
 }
 
@@ -50,6 +55,12 @@ impl StoreProbe {
         self.requested.notify_one();
     }
 
+    /// Whether a write that began before `since` is still in progress. Requests a probe, for the next call.
+    pub(crate) fn is_stalled(&self, since: Timestamp) -> bool {
+        self.request();
+        (1..since.0).contains(&self.began.load(Ordering::Relaxed))
+    }
+
     /// Whether a write has succeeded after `since`. Requests another probe, for the next call.
     pub(crate) fn has_worked(&self, since: Timestamp) -> bool {
         self.request();
@@ -62,6 +73,7 @@ pub(super) async fn run(context: Arc<Context>) {
     let (probe, clock, me) = (&context.store_probe, &context.ports.clock, context.me());
     loop {
         let began = clock.now();
+        probe.began.store(began.0, Ordering::Relaxed);
         let mut write = pin!(write(&context.options.store));
         let written = match timeout(STALL_TIMEOUT, &mut write).await {
             Ok(written) => written,
@@ -80,6 +92,7 @@ pub(super) async fn run(context: Arc<Context>) {
                 written
             }
         };
+        probe.began.store(0, Ordering::Relaxed);
         // A store that fails is Raft's to report.
         if written.is_ok() {
             let mut samples = probe.samples();

@@ -14,7 +14,7 @@ use tasuki_core::{
         tie_break::{OwnLog, Record},
         two_node::{NodeStartKind, TieBreakRank, claim_delay, other_of_two, patience, time_to_come_up},
     },
-    registry::{State as Registry, state::ServerMode},
+    registry::{Level, State as Registry, state::ServerMode},
     time::Timestamp,
 };
 
@@ -130,6 +130,11 @@ impl State {
             return;
         };
         let now = self.context.ports.clock.now();
+        let name = raft.member(other).map(|member| member.server);
+        let silent = name.as_ref().is_none_or(|name| self.is_silent(name));
+        if !silent && registry.level() >= Level::ISOLATION {
+            self.excuse_own_stall(now);
+        }
         let exchanges = self.update_exchanges(&raft, &own, other, now);
         let (since, none_yet) = (now.since(exchanges.last_change), exchanges.none_yet);
         let replicated = exchanges.replicated == Some(own.number);
@@ -137,8 +142,6 @@ impl State {
         if kind == TieBreak::None {
             raft.lift_hold(); // the tie-break was removed: a partition now stops both servers
         }
-        let name = raft.member(other).map(|member| member.server);
-        let silent = name.as_ref().is_none_or(|name| self.is_silent(name));
         let beginning = if none_yet {
             self.classify_startup(me, &registry, &own, silent)
         } else {
@@ -183,6 +186,16 @@ impl State {
                 }
                 self.set_wait_reason(Some(why));
             }
+        }
+    }
+
+    /// Nothing is exchanged while this server's own store is stalled, which says nothing against a peer that is heard.
+    /// Quorum checks renew both leases meanwhile (R11).
+    fn excuse_own_stall(&mut self, now: Timestamp) {
+        let recently = now.before(self.context.present_timing().lease / 4);
+        let overdue = self.other.as_mut().filter(|exchanges| exchanges.last_change < recently);
+        if let Some(exchanges) = overdue.filter(|_| self.context.store_probe.is_stalled(recently)) {
+            exchanges.last_change = now;
         }
     }
 

@@ -27,12 +27,13 @@ const PINNED: &str = "solo";
 const DELAY: Duration = Duration::from_secs(3);
 /// Milliseconds from the end of a disturbance until everything runs again.
 const RESUMES: u64 = 1000;
+const POLL_MS: u64 = 20;
 
-/// Lets every group ride through, and adds an exempt one. `data` waits for its server, and with `all_wait` so does `web`.
-pub fn configure(config: &mut ClusterConfig, all_wait: bool) {
+/// Lets every group ride through, and adds an exempt one. Only `data` waits for its server.
+pub fn configure(config: &mut ClusterConfig) {
     for (name, group) in &mut config.groups {
         group.on_quorum_loss = QuorumLoss::Isolate;
-        group.failover_delay = Some(DELAY).filter(|_| all_wait || name.as_str() == "data");
+        group.failover_delay = Some(DELAY).filter(|_| name.as_str() == "data");
     }
     let mut pinned = config.groups[&GroupName::from("web")].clone();
     pinned.servers.truncate(1);
@@ -55,7 +56,7 @@ fn must_survive(driver: &mut Driver, dice: &mut SeededRng, millis: u64) -> u64 {
     millis + RESUMES + dice.between(1000, 2000)
 }
 
-/// No server reaches any other.
+/// No server reaches any other, or the tie-break.
 pub fn switches_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     if !is_whole(driver) {
         return 300;
@@ -64,6 +65,8 @@ pub fn switches_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     log_fault(driver, &format!("all switches are away for {millis} ms"));
     let links = (0..driver.hosts.len()).flat_map(|at| alone(at, driver)).collect();
     wires(driver, links, millis, |quality| quality.cut = true);
+    driver.world.state().votes.unreachable.extend((0..driver.hosts.len()).map(|at| (at, true)));
+    driver.later(millis, |driver| driver.world.state().votes.unreachable.clear());
     must_survive(driver, dice, millis)
 }
 
@@ -78,30 +81,35 @@ pub fn stores_stall(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let stalled = driver.paces.iter().enumerate().filter(|(at, _)| one.is_none_or(|one| one == *at));
     stalled.for_each(|(_, pace)| pace.set_sync(millis));
     driver.later(500, |driver| driver.paces.iter().for_each(|pace| pace.set_sync(0)));
-    watch_serving(driver, (millis + 500) / 20);
+    watch_serving(driver, None, (millis + 500) / POLL_MS);
     must_survive(driver, dice, millis + 500)
 }
 
-fn watch_serving(driver: &mut Driver, polls: u64) {
-    let down = unserved(driver);
+/// Checks that a group keeps running, or all of them.
+fn watch_serving(driver: &mut Driver, only: Option<&'static str>, polls: u64) {
+    let mut down = unserved(driver);
+    down.retain(|group| only.is_none_or(|only| group.as_str() == only));
     if !down.is_empty() {
         driver
             .world
             .state()
-            .happened(0, FactKind::Settled(Err(format!("a stalled store has stopped {down:?}"))));
+            .happened(0, FactKind::Settled(Err(format!("{down:?} should have kept running"))));
     } else if polls > 0 {
-        driver.later(20, move |driver| watch_serving(driver, polls - 1));
+        driver.later(POLL_MS, move |driver| watch_serving(driver, only, polls - 1));
     }
 }
 
 /// A server is cut off or paused for less than its groups' failover delay.
 pub fn owner_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
-    let at = faults::machine(driver, dice);
-    // One without groups would be declared dead at once.
-    if !is_whole(driver)
-        || driver.world.state().machines[at].running.keys().all(|(group, _)| group.as_str() == PINNED)
-    {
-        return 100;
+    let owner = |group: &str| {
+        let state = driver.world.state();
+        state.machines.iter().position(|machine| machine.running.keys().any(|(of, _)| of.as_str() == group))
+    };
+    let Some(at) = owner("data").filter(|_| is_whole(driver)) else { return 300 };
+    if owner("web") == Some(at) {
+        let to = driver.world.state().machines[other(driver, dice, at)].name.clone();
+        tell(driver, at, Command::MoveGroup { group: "data".into(), to: Some(to), force: true });
+        return 1500;
     }
     let millis = dice.between(200, 2500);
     log_fault(driver, &format!("{} is away for {millis} ms", name(driver, at)));
@@ -111,6 +119,18 @@ pub fn owner_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         _ => driver.freeze(at, Freeze::Clock, millis),
     }
     must_survive(driver, dice, millis)
+}
+
+/// R44: the server of the exempt group is declared dead, and returns. That group never stops.
+pub fn declared_dead(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    if !is_whole(driver) {
+        return 300;
+    }
+    let millis = dice.between(7000, 9000);
+    log_fault(driver, &format!("{} is cut off for {millis} ms", name(driver, 0)));
+    wires(driver, alone(0, driver), millis, |quality| quality.cut = true);
+    watch_serving(driver, Some(PINNED), (millis + 2000) / POLL_MS);
+    millis + 3000
 }
 
 /// R45: an owner returns after one of its groups was revoked, and gets its grants before that entry of the log.

@@ -35,8 +35,6 @@ pub struct Grantor {
     bounds: Bounds,
     barriers: Barriers,
     delays: Delays,
-    /// This server is the only voter.
-    is_alone: bool,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
@@ -123,7 +121,6 @@ impl Grantor {
             bounds: Bounds::default(),
             barriers: Barriers::default(),
             delays: Delays::default(),
-            is_alone: false,
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
@@ -157,11 +154,6 @@ impl Grantor {
             slot.revocation.take_if(|revocation| revocation.presence != self.delays.presence(server));
             slot.delay = Duration::ZERO;
         }
-    }
-
-    /// A sole voter has not regained a quorum, but won the tie-break: it does not wait for others to return.
-    pub fn set_voters(&mut self, voters: usize) {
-        self.is_alone = voters == 1;
     }
 
     /// The term in which this server leads and may decide (R3).
@@ -253,7 +245,7 @@ impl Grantor {
         };
         let gap = now.since(leading.confirmed.unwrap_or(leading.elected_at));
         leading.confirmed = leading.confirmed.max(Some(sent));
-        if gap > timeout && !self.is_alone {
+        if gap > timeout {
             self.delays.on_quorum_regained(gap, now);
         }
     }
@@ -300,9 +292,9 @@ impl Grantor {
     fn shorten_inherited_leases(&mut self, sent: Timestamp, now: Timestamp) {
         let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
-        // An election after the loss of one leader takes less than a lease.
+        // An election or a tie-break after the loss of one server takes less than a lease.
         let gap = leading.elected_at.since(sent);
-        if gap > self.timings.timing.lease && !self.is_alone {
+        if gap > self.timings.timing.lease {
             self.delays.on_quorum_regained(gap, now);
         }
         for (server, slot) in &mut leading.table {

@@ -62,7 +62,9 @@ impl RideThrough {
     /// Hands the guard the policy of `registry`, which must have been read under a lease of this node or later: an older
     /// one could name an exemption that has ended.
     pub(super) fn update_policy(&mut self, context: &Arc<Context>, registry: &Registry) {
-        let Some(policy) = IsolationPolicy::of(registry, context.me()) else { return };
+        // A server that was declared dead owns nothing, but its exempt groups must survive the stop that follows.
+        let policy = IsolationPolicy::of(registry, context.me()).filter(|_| is_up(context, registry));
+        let Some(policy) = policy else { return };
         match context.ports.guard.set_policy(&policy, self.policy.as_ref() == Some(&policy)) {
             Ok(is_in_force) => {
                 self.is_in_force = is_in_force;
@@ -111,12 +113,8 @@ impl RideThrough {
     ) {
         let status = context.isolation.borrow().clone();
         self.emit_events(context, status.isolated, status.resumed.as_deref());
-        let incarnation = *context.incarnation.borrow();
         // A node that was declared dead has asked the guard to stop everything.
-        if !registry
-            .presence(context.me())
-            .is_some_and(|presence| presence.up && presence.incarnation == incarnation)
-        {
+        if !is_up(context, registry) {
             return;
         }
         self.abandon_revoked(context);
@@ -183,6 +181,11 @@ impl RideThrough {
             );
         }
     }
+}
+
+fn is_up(context: &Context, registry: &Registry) -> bool {
+    let incarnation = *context.incarnation.borrow();
+    registry.presence(context.me()).is_some_and(|presence| presence.up && presence.incarnation == incarnation)
 }
 
 /// The guard and the next node stop what resists, and block its group meanwhile (R42).

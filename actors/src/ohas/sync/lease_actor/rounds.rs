@@ -1,7 +1,7 @@
 //! The leader's quorum rounds (R1): through Raft, or as the core's lighter [quorum
 //! check](tasuki_core::membership::lease::quorum_check).
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use ractor::ActorRef;
 use tasuki_core::{
@@ -126,8 +126,6 @@ impl State {
 
     /// A quorum has acknowledged the round sent at `sent`.
     pub(super) fn on_round_confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
-        let voters = self.context.raft.borrow().as_ref().and_then(RaftNode::voters);
-        self.grantor.set_voters(voters.map_or(0, |voters| voters.configs.iter().map(BTreeSet::len).sum()));
         // R3: the first answered round of a term proves that an entry of it is applied.
         if self.grantor.term() != Some(term) {
             self.on_registry_changed(me); // R2: the table begins with the bounds that earlier leaders left

@@ -279,12 +279,11 @@ fn r45_a_pause_that_ends_early_leaves_one_lease_to_renew() {
 
 #[test]
 fn r45_a_leader_takes_nothing_without_a_quorum_and_then_waits_as_long_as_the_gap() {
-    for (voters, gap, dead_at) in [(3, 2000, 4000), (3, 10_000, 13_000), (1, 2000, 2000)] {
+    for (gap, dead_at) in [(2000, 4000), (10_000, 13_000)] {
         let mut leader = Leader::granting(&[("web", 0)]);
-        leader.grantor.set_voters(voters);
         leader.now = gap;
         assert_eq!(leader.on(GrantorEvent::Tick), None);
-        assert_eq!(leader.declares_dead_at(), dead_at, "{voters} voters");
+        assert_eq!(leader.declares_dead_at(), dead_at, "{gap}");
     }
 }
 
