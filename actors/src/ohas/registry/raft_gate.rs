@@ -147,7 +147,7 @@ impl RaftGate {
     }
 
     /// Whether to acknowledge a quorum check: this server follows that leader and has applied its whole log.
-    /// `defers_election` says whether the check also counts as a sign of life of the leader's Raft.
+    /// `defers_election` says whether the check also counts as a Raft heartbeat from the leader.
     pub(super) fn should_ack_quorum_check(
         &self,
         call: quorum_check::QuorumCheck,
