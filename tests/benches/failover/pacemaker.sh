@@ -1,3 +1,4 @@
+#!/bin/sh
 # Runs Corosync and Pacemaker on one lab machine, with a floating IP address and two services in one group. The
 # mounts belong to that machine's namespace. Environment: SERVER, STORE (the directory for Pacemaker's state),
 # TOTEM (extra settings), ADDRESS, WEB and SESSION (command lines).

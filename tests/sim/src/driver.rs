@@ -299,8 +299,8 @@ impl Driver {
                 incarnation,
                 store: StoreLocation::Memory(machine.disk.clone()),
                 journal: None,
+                text: crate::fake::stored_text(&config),
                 config,
-                text: None,
                 role,
                 // A founder that lost its store does not bootstrap again.
                 founder: at == self.founder && machine.raft_id == RaftId(at as u64 + 1),

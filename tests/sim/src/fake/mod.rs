@@ -23,8 +23,8 @@ use tasuki_core::{
     config::{
         Automatic, Cardinality, ClusterConfig, ClusterSettings, ExecConfig, FinalAction, GroupConfig,
         HeartbeatPath, MonitorConfig, MonitorKind, MonitorTiming, Network, NetworkUse, PlacementPolicy,
-        RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind, ServerConfig,
-        StartFailurePolicy, Startup,
+        QuorumLoss, RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind,
+        ServerConfig, StartFailurePolicy, Startup,
     },
     ids::{Incarnation, Lineage, RaftId, Revision, ServerName},
     registry::{
@@ -53,6 +53,11 @@ pub const NAMES: [&str; 16] = [
 #[must_use]
 pub fn name(server: usize) -> ServerName {
     NAMES.get(server).map_or_else(|| ServerName::new(format!("s{server}")), |name| ServerName::from(*name))
+}
+
+/// The founder's stored file. Without one, `on_quorum_loss = "stop"` would count as the default of an old release.
+pub(crate) fn stored_text(config: &ClusterConfig) -> Option<String> {
+    config.groups.values().any(|group| group.on_quorum_loss == QuorumLoss::Stop).then(String::new)
 }
 
 /// A cluster in this process.
@@ -254,7 +259,7 @@ impl TestCluster {
             },
             store,
             config: self.config.clone(),
-            text: None,
+            text: stored_text(&self.config),
             role: self.config.servers[server].role,
             founder: number == 1,
             store_exists: incarnation > 1,

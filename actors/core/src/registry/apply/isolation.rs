@@ -111,15 +111,15 @@ impl Change<'_> {
     }
 
     /// The cluster has reached level 12. Earlier levels store the default `on_quorum_loss` as `stop`, so only the
-    /// operator's file tells the two apart: if it asks for `stop` nowhere, the groups take the new default.
+    /// operator's file tells the two apart: if it asks for `stop` nowhere, the groups take the new default. So do those
+    /// of a configuration from before files were stored. An empty text stands for a file that was too long to keep.
     pub(super) fn begin_isolation(&mut self) {
         let asks_for_stop = |text: &str| {
             let values = text.split("on_quorum_loss").skip(1).filter_map(|rest| rest.lines().next());
             text.is_empty() || values.into_iter().any(|value| value.contains("stop"))
         };
         let last = self.state.versions.back_mut();
-        if let Some(last) = last.filter(|last| last.text.as_deref().is_some_and(|text| !asks_for_stop(text)))
-        {
+        if let Some(last) = last.filter(|last| !last.text.as_deref().is_some_and(asks_for_stop)) {
             let groups = &mut Arc::make_mut(last).config.groups;
             let stopping = groups.values_mut().filter(|group| group.on_quorum_loss == QuorumLoss::Stop);
             stopping.for_each(|group| group.on_quorum_loss = QuorumLoss::Isolate);

@@ -383,13 +383,13 @@ fn policies(config: &ClusterConfig) -> Vec<QuorumLoss> {
 }
 
 #[test]
-fn r43_the_upgrade_replaces_a_stop_only_if_the_file_shows_that_it_was_the_default() {
+fn r43_the_upgrade_replaces_a_stop_unless_the_stored_file_may_ask_for_it() {
     for (text, policy) in [
         (Some("[[group]]\nname = \"web\"\n"), QuorumLoss::Isolate),
         (Some("on_quorum_loss = \"freeze\"\nstop_timeout = \"5s\"\n"), QuorumLoss::Isolate),
         (Some("on_quorum_loss = \"freeze\"\non_quorum_loss='stop'"), QuorumLoss::Stop),
         (Some(""), QuorumLoss::Stop),
-        (None, QuorumLoss::Stop),
+        (None, QuorumLoss::Isolate),
     ] {
         let mut fixture = before_the_upgrade(text);
         fixture.ok(Command::RaiseLevel { level: Level::ISOLATION });
