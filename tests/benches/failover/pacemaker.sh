@@ -35,7 +35,7 @@ END
 agent=/usr/lib/ocf/resource.d/pacemaker/program
 cat >$agent <<END
 #!/bin/sh
-export TASUKI_SERVER=$SERVER
+export TASUKI_SERVER=$SERVER TASUKI_EPOCH=1
 END
 cat >>$agent <<'END'
 file=/run/$OCF_RESOURCE_INSTANCE.pid
