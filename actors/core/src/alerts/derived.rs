@@ -161,6 +161,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 };
                 emit("copy-behind", server, format!("volume/{volume}/{server}"), text);
             }
+            if let Some(server) = &item.value.opened_by {
+                let text = if item.value.differences().is_empty() {
+                    Err(format!("the replicas of {volume} no longer differ"))
+                } else {
+                    Ok(format!("the replicas of {volume} differ: one of them has corrupt data"))
+                };
+                emit("replicas-differ", server, format!("volume/{volume}"), text);
+            }
         }
         _ => {}
     }

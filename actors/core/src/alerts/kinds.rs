@@ -81,6 +81,7 @@ pub const KINDS: &[Kind] = &[
     registry_event("resource-failed", Warning, "TSK-1904"),
     registry_condition("monitor-error", Error, "TSK-1905", true),
     registry_condition("copy-behind", Warning, "TSK-1906", false),
+    registry_condition("replicas-differ", Error, "TSK-1911", true),
     registry_condition("fence-failed", Error, "TSK-1736", true),
     registry_condition("leftover", Error, "TSK-1506", true),
     path_condition("path-lost", "path-normal", "TSK-1907"),

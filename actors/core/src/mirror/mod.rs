@@ -12,6 +12,7 @@
 //! | `history` | data generations: same, ahead, behind or diverged |
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
+//! | `verification` | the schedule of verifications, and the differences that are stored |
 //! | `mutant` | rules that mutation tests disable |
 //! | `geometry` | extents and regions |
 //! | `events` | the data path's events and status |
@@ -26,6 +27,7 @@ pub(crate) mod mutant;
 pub mod resync;
 pub mod state;
 mod states;
+pub mod verification;
 pub mod wire;
 
 pub use self::states::{Colour, DiskState, LinkState, Role};

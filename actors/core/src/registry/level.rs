@@ -56,11 +56,13 @@ impl Level {
     pub const INCARNATIONS: Self = Self(11);
     /// Isolation instead of a stop at lease expiry, failover delays, announced pauses and exempt groups.
     pub const ISOLATION: Self = Self(12);
+    /// The results of verifying a mirrored volume, its `verify_every` and its `disk_timeout`.
+    pub const INTEGRITY: Self = Self(13);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::ISOLATION;
+pub const KNOWN: Level = Level::INTEGRITY;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
@@ -219,6 +221,7 @@ fn of_volume(command: &VolumeCommand) -> Level {
         | VolumeCommand::Close { .. }
         | VolumeCommand::Force { .. }
         | VolumeCommand::Forget => Level::BASE,
+        VolumeCommand::Verified { .. } => Level::INTEGRITY,
     }
 }
 

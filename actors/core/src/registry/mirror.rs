@@ -66,6 +66,33 @@ pub struct Volume {
     pub compare: BTreeSet<ServerName>,
     /// The last time that an operator forced a replica that was not good.
     pub forced: Option<ForcedReplica>,
+    /// Needs level 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified: Option<Verification>,
+}
+
+impl Volume {
+    /// When the last complete verification ended.
+    #[must_use]
+    pub fn verified_at(&self) -> Option<WallTime> {
+        self.verified.as_ref()?.at
+    }
+
+    /// The ranges in which the replicas are known to differ: offsets and lengths in bytes.
+    #[must_use]
+    pub fn differences(&self) -> &[(u64, u64)] {
+        self.verified.as_ref().map(|verified| verified.different.as_slice()).unwrap_or_default()
+    }
+}
+
+/// The results of verifying a volume's replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verification {
+    /// When the last complete verification ended, by its proposer's clock.
+    pub at: Option<WallTime>,
+    /// Offsets and lengths in bytes, [`bounded`](crate::mirror::verification::bounded). Only a complete
+    /// verification removes any.
+    pub different: Vec<(u64, u64)>,
 }
 
 /// An operator forced a volume to continue from a replica that was not known to be good.
@@ -123,6 +150,15 @@ pub enum VolumeCommand {
         /// The new size in bytes; never smaller than before.
         size: u64,
     },
+    /// The owner has compared the replicas. Needs level 13.
+    Verified {
+        server: ServerName,
+        epoch: Epoch,
+        /// The ranges that differ and were not repaired: offsets and lengths in bytes.
+        different: Vec<(u64, u64)>,
+        /// The whole volume was compared, so these replace the known differences instead of adding to them.
+        complete: bool,
+    },
     /// The owner has closed it cleanly.
     Close { server: ServerName, epoch: Epoch },
     /// An operator makes this replica the only good one, regardless of the others' data.
@@ -149,6 +185,11 @@ impl fmt::Display for VolumeCommand {
             }
             Self::UpToDate { copy, .. } => write!(f, "the copy on {copy} is up to date"),
             Self::Resize { size, .. } => write!(f, "grown to {size} bytes"),
+            Self::Verified { server, different, complete, .. } => {
+                let partly = if *complete { "" } else { "partly " };
+                let result = if different.is_empty() { "no difference" } else { "the replicas differ" };
+                write!(f, "{partly}verified by {server}: {result}")
+            }
             Self::Close { server, epoch } => write!(f, "closed on {server}, epoch {epoch}"),
             Self::Force { server } => write!(f, "the copy on {server} is the good one by an operator's word"),
             Self::Forget => f.write_str("configured no more"),

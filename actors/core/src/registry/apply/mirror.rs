@@ -9,10 +9,13 @@ use super::Change;
 use crate::{
     config::ClusterConfig,
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
-    mirror::mutant::{self, MirrorMutant},
+    mirror::{
+        mutant::{self, MirrorMutant},
+        verification::bounded,
+    },
     registry::{
         Key, Refusal,
-        mirror::{ForcedReplica, Volume, VolumeCommand, configured_volume},
+        mirror::{ForcedReplica, Verification, Volume, VolumeCommand, configured_volume},
     },
 };
 
@@ -52,6 +55,17 @@ impl Change<'_> {
             VolumeCommand::Resize { server, epoch, size } => {
                 let mut volume = self.volume_opened_by(name, server, *epoch)?;
                 volume.size = volume.size.max(*size);
+                volume
+            }
+            VolumeCommand::Verified { server, epoch, different, complete } => {
+                let mut volume = self.volume_opened_by(name, server, *epoch)?;
+                let (at, kept) = if *complete {
+                    (Some(self.at), &[][..])
+                } else {
+                    (volume.verified_at(), volume.differences())
+                };
+                let different = bounded(&[kept, different.as_slice()].concat());
+                volume.verified = Some(Verification { at, different });
                 volume
             }
             VolumeCommand::Close { server, epoch } => {
@@ -127,6 +141,7 @@ impl Change<'_> {
             generation: Generation(1),
             compare: BTreeSet::new(),
             forced: None,
+            verified: None,
         })
     }
 

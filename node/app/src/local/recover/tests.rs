@@ -118,6 +118,7 @@ fn left(good: &str) -> TempDir {
         generation: Generation(1),
         compare: BTreeSet::new(),
         forced: None,
+        verified: None,
     };
     let revision = state.revision;
     let item = Item { value: volume, created: revision, modified: revision, at: WallTime(1000) };

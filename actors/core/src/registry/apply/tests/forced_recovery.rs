@@ -52,6 +52,7 @@ fn with_good_replicas(good: &[&str]) -> Fixture {
         generation: Generation(4),
         compare: BTreeSet::new(),
         forced: None,
+        verified: None,
     };
     let revision = fixture.state.revision;
     let item = Item { value: volume, created: revision, modified: revision, at: WallTime(1) };

@@ -6,7 +6,10 @@ use super::*;
 use crate::{
     config::MirrorDiskConfig,
     ids::{Generation, VolumeName},
-    registry::mirror::{Volume, VolumeCommand},
+    registry::{
+        Level,
+        mirror::{Volume, VolumeCommand},
+    },
 };
 
 fn data() -> VolumeName {
@@ -70,6 +73,15 @@ fn outdate(copies: &[&str]) -> VolumeCommand {
 
 fn up_to_date(copy: &str) -> VolumeCommand {
     VolumeCommand::UpToDate { server: "kiki".into(), epoch: Epoch(1), copy: copy.into() }
+}
+
+fn verified(different: &[(u64, u64)], complete: bool) -> VolumeCommand {
+    VolumeCommand::Verified {
+        server: "kiki".into(),
+        epoch: Epoch(1),
+        different: different.to_vec(),
+        complete,
+    }
 }
 
 #[test]
@@ -185,4 +197,54 @@ fn a_configuration_does_not_remove_the_only_good_replica() {
     fixture.configure_web(|web| web.servers = vec!["lala".into()]);
     assert_eq!(fixture.volume_facts().good, set(&["lala"]));
     assert_eq!(fixture.volume_facts().compare, set(&["kiki"]), "nobody records what it lacks from here on");
+}
+
+#[test]
+fn a_verification_needs_level_13_and_the_owner_of_the_epoch() {
+    let mut fixture = Fixture::data_on_kiki();
+    let early = fixture.volume(verified(&[], true));
+    assert!(matches!(early, Err(Refusal::NotYet { needs: Level::INTEGRITY, .. })), "{early:?}");
+    fixture.raise_to_newest_level();
+    let by_lala = VolumeCommand::Verified {
+        server: "lala".into(),
+        epoch: Epoch(1),
+        different: Vec::new(),
+        complete: true,
+    };
+    assert!(matches!(fixture.volume(by_lala), Err(Refusal::OtherVolumeEpoch { .. })));
+}
+
+#[test]
+fn only_a_complete_verification_removes_differences_and_counts_for_the_schedule() {
+    let mut fixture = Fixture::data_on_kiki();
+    fixture.raise_to_newest_level();
+    fixture.volume(verified(&[(512, 512)], false)).unwrap();
+    fixture.volume(verified(&[(0, 512)], false)).unwrap();
+    assert_eq!(fixture.volume_facts().differences(), [(0, 1024)]);
+    assert_eq!(fixture.volume_facts().verified_at(), None);
+    fixture.volume(verified(&[(2048, 512)], true)).unwrap();
+    let at = fixture.state.volumes[&data()].at;
+    fixture.volume(verified(&[], false)).unwrap();
+    assert_eq!(fixture.volume_facts().differences(), [(2048, 512)]);
+    assert_eq!(fixture.volume_facts().verified_at(), Some(at));
+    let many: Vec<(u64, u64)> = (0..2000).map(|number| (number * 2, 1)).collect();
+    fixture.volume(verified(&many, true)).unwrap();
+    assert_eq!(fixture.volume_facts().differences().len(), 1000);
+}
+
+#[test]
+fn a_known_difference_is_an_alert_until_it_is_cleared() {
+    let mut fixture = Fixture::data_on_kiki();
+    fixture.raise_to_newest_level();
+    let resolved = |fixture: &Fixture| -> Vec<bool> {
+        let alerts = fixture.state.alerts.kept.iter();
+        alerts.filter(|alert| alert.kind == "replicas-differ").map(|alert| alert.over).collect()
+    };
+    fixture.volume(verified(&[], true)).unwrap();
+    fixture.volume(verified(&[(0, 512)], true)).unwrap();
+    fixture.volume(outdate(&["lala"])).unwrap();
+    fixture.volume(up_to_date("lala")).unwrap();
+    assert_eq!(resolved(&fixture), [false], "a resync copies only what was written meanwhile");
+    fixture.volume(verified(&[], true)).unwrap();
+    assert_eq!(resolved(&fixture), [false, true]);
 }
