@@ -8,8 +8,8 @@ const DURATION_UNITS: [(&str, u64); 6] =
 /// The number of units used for output: up to hours.
 const OUTPUT_DURATION_UNITS: usize = 4;
 
-/// A longer duration is probably a typo, and could overflow sums.
-const MAX_DURATION: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The usual limit of a duration. A longer one is probably a typo, and could overflow sums.
+pub(crate) const MAX_DAYS: u64 = 30;
 
 /// Why a text is not a duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,8 @@ pub(crate) enum DurationError {
     NoNumber,
     /// Finer than a millisecond.
     TooFine,
-    TooLong,
+    /// Longer than this many days.
+    TooLong(u64),
 }
 
 impl DurationError {
@@ -29,12 +30,12 @@ impl DurationError {
             Self::UnknownUnit(unit) => format!("`{unit}` is not a valid unit; use ms, s, m, h, d or w"),
             Self::NoNumber => "write a number and its unit, such as \"500ms\"".to_owned(),
             Self::TooFine => "use whole milliseconds".to_owned(),
-            Self::TooLong => "use at most 30 days (720h)".to_owned(),
+            Self::TooLong(days) => format!("use at most {days} days ({}h)", days * 24),
         }
     }
 }
 
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
+pub(crate) fn parse_duration(text: &str, max_days: u64) -> Result<Duration, DurationError> {
     let text = text.trim();
     let split = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, unit) = (&text[..split], text[split..].trim());
@@ -50,8 +51,8 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if whole.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.contains('.') {
         return Err(DurationError::NoNumber);
     }
-    let whole: u64 = whole.parse().map_err(|_| DurationError::TooLong)?;
-    let mut millis = whole.checked_mul(factor).ok_or(DurationError::TooLong)?;
+    let whole: u64 = whole.parse().map_err(|_| DurationError::TooLong(max_days))?;
+    let mut millis = whole.checked_mul(factor).ok_or(DurationError::TooLong(max_days))?;
     if !fraction.is_empty() {
         let digits = u32::try_from(fraction.len()).ok().filter(|digits| *digits <= 9);
         let scale = 10u64.pow(digits.ok_or(DurationError::TooFine)?);
@@ -59,9 +60,12 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         if parts % scale != 0 {
             return Err(DurationError::TooFine);
         }
-        millis = millis.checked_add(parts / scale).ok_or(DurationError::TooLong)?;
+        millis = millis.checked_add(parts / scale).ok_or(DurationError::TooLong(max_days))?;
     }
-    Some(Duration::from_millis(millis)).filter(|span| *span <= MAX_DURATION).ok_or(DurationError::TooLong)
+    let longest = Duration::from_secs(max_days * 24 * 3600);
+    Some(Duration::from_millis(millis))
+        .filter(|span| *span <= longest)
+        .ok_or(DurationError::TooLong(max_days))
 }
 
 /// Writes a duration in the largest unit that divides it: what [`parse_duration`] reads back.
@@ -193,10 +197,10 @@ mod tests {
             ("1.2.3s", Err(DurationError::NoNumber)),
             ("5us", Err(DurationError::UnknownUnit("us".to_owned()))),
             ("0.5ms", Err(DurationError::TooFine)),
-            ("721h", Err(DurationError::TooLong)),
-            ("99999999999999999999s", Err(DurationError::TooLong)),
+            ("721h", Err(DurationError::TooLong(MAX_DAYS))),
+            ("99999999999999999999s", Err(DurationError::TooLong(MAX_DAYS))),
         ] {
-            assert_eq!(parse_duration(text), want, "{text:?}");
+            assert_eq!(parse_duration(text, MAX_DAYS), want, "{text:?}");
         }
     }
 
@@ -207,7 +211,7 @@ mod tests {
         {
             let span = Duration::from_millis(millis);
             assert_eq!(format_duration(span), text);
-            assert_eq!(parse_duration(text), Ok(span));
+            assert_eq!(parse_duration(text, MAX_DAYS), Ok(span));
         }
     }
 }

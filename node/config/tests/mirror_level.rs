@@ -1,7 +1,8 @@
 //! R33: a mirrored disk acknowledges a write only when both replicas have it. Keys that ask for a weaker
-//! level are rejected.
+//! level are rejected. Other keys need a feature level.
 
 use tasuki_config::{Code, parse};
+use tasuki_core::{config::ResourceKind, registry::Level};
 
 const LEVEL: &str = "acknowledge = \"receive\"";
 
@@ -17,4 +18,26 @@ fn r33_a_level_at_which_a_good_replica_may_lack_an_acked_write_is_refused() {
         assert_eq!(codes, [Code::UnknownKey], "{errors}");
     }
     assert!(parse(&receive.replace(LEVEL, ""), "level.toml").is_ok(), "nothing else is wrong with it");
+}
+
+#[test]
+fn verify_every_and_disk_timeout_are_stored_and_need_level_13_only_if_they_are_not_the_default() {
+    let file = crate::golden::patched(include_str!("bad/mirror_answers_early.diff"));
+    for (key, is_set) in [
+        ("disk_timeout = \"30s\"", false),
+        ("disk_timeout = \"0s\"", true),
+        ("verify_every = \"1s\"", true),
+        ("verify_every = \"366d\"", true),
+    ] {
+        let config = parse(&file.replace(LEVEL, key), "level.toml").unwrap().config;
+        let mut kinds = config.all_resources().map(|resource| &resource.kind);
+        let disk = kinds.find(|kind| kind.is_storage()).unwrap();
+        assert_eq!(disk.level(), if is_set { Level::INTEGRITY } else { Level::BASE }, "{key}");
+        let stored = serde_json::to_string(disk).unwrap();
+        assert_eq!(stored.contains("verify_every") || stored.contains("disk_timeout"), is_set, "{stored}");
+        assert_eq!(serde_json::from_str::<ResourceKind>(&stored).unwrap(), *disk);
+    }
+    for key in ["verify_every = \"0s\"", "verify_every = \"999ms\"", "verify_every = \"367d\""] {
+        assert!(parse(&file.replace(LEVEL, key), "level.toml").is_err(), "{key}");
+    }
 }

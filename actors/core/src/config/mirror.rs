@@ -16,6 +16,9 @@ use crate::{
 /// The default TCP port for replication, as in CLUSTERPRO.
 pub const MIRROR_PORT: u16 = 29051;
 
+/// The default of [`MirrorDiskConfig::disk_timeout`].
+const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A block device replicated to every server of its group. The volume has the resource's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorDiskConfig {
@@ -63,6 +66,25 @@ pub struct MirrorDiskConfig {
     pub stop_timeout: Duration,
     #[serde(default, skip_serializing_if = "MountUsers::is_usual")]
     pub mount_users: MountUsers,
+    /// The interval of scheduled verifications. Needs feature level 13.
+    #[serde(default, with = "millis::optional", skip_serializing_if = "Option::is_none")]
+    pub verify_every: Option<Duration>,
+    /// A request to the primary's own disk that takes longer counts as a disk failure, if the peer is in sync.
+    /// Zero waits for ever. Any but the default needs feature level 13.
+    #[serde(
+        default = "default_disk_timeout",
+        with = "millis",
+        skip_serializing_if = "is_default_disk_timeout"
+    )]
+    pub disk_timeout: Duration,
+}
+
+fn default_disk_timeout() -> Duration {
+    DISK_TIMEOUT
+}
+
+fn is_default_disk_timeout(timeout: &Duration) -> bool {
+    *timeout == DISK_TIMEOUT
 }
 
 /// The areas of one server.
@@ -168,7 +190,14 @@ impl MirrorDiskConfig {
             start_timeout: Duration::from_secs(300),
             stop_timeout: Duration::from_secs(60),
             mount_users: MountUsers::End,
+            verify_every: None,
+            disk_timeout: DISK_TIMEOUT,
         }
+    }
+
+    /// Whether it sets a key that needs feature level 13.
+    pub(crate) fn has_integrity_keys(&self) -> bool {
+        self.verify_every.is_some() || self.disk_timeout != DISK_TIMEOUT
     }
 
     /// The areas on one server.

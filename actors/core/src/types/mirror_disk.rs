@@ -86,6 +86,16 @@ pub(super) const TYPE: ResourceType = ResourceType {
         .default(Preset::Seconds(10))
         .range(0, DAY_MS),
         attribute(
+            "disk_timeout",
+            DURATION,
+            "A request to the primary's own disk that takes longer counts as a disk failure, if the peer is in \
+             sync; 0 waits for ever.",
+        )
+        .default(Preset::Seconds(30))
+        .range(0, DAY_MS),
+        attribute("verify_every", DURATION, "The interval at which the replicas are compared; by default never.")
+            .range(1000, 366 * DAY_MS),
+        attribute(
             "resync",
             AttributeKind::Table,
             "The resync rate: at least `floor`, at most `ceiling` per second.",

@@ -60,6 +60,7 @@ fn defaults_are_those_of_the_code() {
     assert_eq!(of_disk("start_timeout"), millis(disk.start_timeout));
     assert_eq!(of_disk("stop_timeout"), millis(disk.stop_timeout));
     assert_eq!(of_disk("peer_timeout"), millis(disk.peer_timeout));
+    assert_eq!(of_disk("disk_timeout"), millis(disk.disk_timeout));
     assert_eq!(of_disk("port"), Some(Value::Integer(disk.port.into())));
     assert_eq!(of_disk("filesystem"), Some(Value::String(disk.filesystem)));
     assert_eq!(of_disk("fsck"), Some(Value::Boolean(disk.check)));

@@ -8,7 +8,7 @@ use super::{Section, describe};
 use crate::{
     problem::Code,
     spell::{did_you_mean, nearest, one_of, parse_bool_like},
-    units::{DurationError, SizeError, parse_duration, parse_size},
+    units::{DurationError, MAX_DAYS, SizeError, parse_duration, parse_size},
     write::text::quoted,
 };
 
@@ -63,10 +63,14 @@ impl Section<'_> {
     }
 
     pub(crate) fn duration(&self, key: &str) -> Option<Spanned<Duration>> {
+        self.duration_up_to(key, MAX_DAYS)
+    }
+
+    pub(crate) fn duration_up_to(&self, key: &str, max_days: u64) -> Option<Spanned<Duration>> {
         let value = self.get(key)?;
         let expected = "a duration with its unit, such as \"500ms\", \"1s\" or \"2m\"";
         let (text, parsed) = match value.get_ref() {
-            DeValue::String(text) => (text.to_string(), parse_duration(text)),
+            DeValue::String(text) => (text.to_string(), parse_duration(text, max_days)),
             DeValue::Integer(number) => (number.to_string(), Err(DurationError::NoUnit)),
             _ => return self.wrong_type(value, &self.label(key), expected),
         };

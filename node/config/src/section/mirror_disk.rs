@@ -19,13 +19,15 @@
 //! | `resync` | The minimum and maximum resync rate per second: `{ floor, ceiling }` | 10 MiB, no limit |
 //! | `on_disk_failure` | If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group | `diskless` |
 //! | `peer_timeout` | A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up | `10s` |
+//! | `disk_timeout` | A request to the primary's own disk that takes longer counts as a disk failure, provided the peer is in sync. `0s` waits for ever. Needs feature level 13 | `30s` |
+//! | `verify_every` | The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`. Needs feature level 13 | never |
 //! | `compression` | One of `none`, `lz4` and `zstd` | `none` |
 //! | `backend` | The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop` | `auto` |
 //! | `export_port` | Also exports the volume over NBD with TLS, on this port of the replication network | not exported |
 //! | `mount_users` | For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain | `end` |
 //! | `start_timeout`, `stop_timeout` | The timeout for opening, checking and mounting; the timeout for unmounting | `5m`, `1m` |
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use tasuki_core::{
     config::{
@@ -39,7 +41,7 @@ use crate::{
     draft::{AreasDraft, MirrorDraft, Name},
     problem::Code,
     reader::Section,
-    section::keys,
+    section::{keys, resource_type::within_bounds},
     units::format_size,
 };
 
@@ -69,6 +71,8 @@ pub(crate) const FORCE: &str = "force";
 const MIN_EXTENT_BYTES: u64 = 4096;
 /// In bytes; a smaller volume cannot hold a file system.
 const MIN_VOLUME_BYTES: u64 = 1024 * 1024;
+/// The longest `verify_every`.
+const MAX_VERIFY_DAYS: u64 = 366;
 
 pub(crate) fn defaults() -> MirrorDiskConfig {
     MirrorDiskConfig::of(PathBuf::new(), PathBuf::new())
@@ -91,6 +95,8 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
             .choice("on_disk_failure", &ON_DISK_FAILURE)
             .map_or(default.on_disk_failure, Spanned::into_inner),
         peer_timeout: time("peer_timeout", default.peer_timeout),
+        disk_timeout: time("disk_timeout", default.disk_timeout),
+        verify_every: verify_every(section),
         resync_floor: floor.unwrap_or(default.resync_floor),
         resync_ceiling: ceiling.unwrap_or(default.resync_ceiling),
         compression: section
@@ -137,6 +143,13 @@ fn device(section: &Section<'_>) -> Option<PathBuf> {
         .remedy("choose an unused name under /dev; /dev/tasuki is created automatically");
     section.reading.add(problem);
     None
+}
+
+fn verify_every(section: &Section<'_>) -> Option<Duration> {
+    let key = "verify_every";
+    let range = types::attribute(key).and_then(|(_, attribute)| attribute.range);
+    let every = section.duration_up_to(key, MAX_VERIFY_DAYS)?;
+    within_bounds(section, key, &every, range).then_some(every.into_inner())
 }
 
 fn filesystem(section: &Section<'_>) -> Option<String> {

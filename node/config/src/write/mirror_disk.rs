@@ -6,7 +6,7 @@ use tasuki_core::config::{InitialCopy, MirrorDiskConfig};
 
 use super::{
     sheet::TomlSection,
-    text::{inline, keyword_for, quoted, quoted_key, string_list},
+    text::{inline, keyword_for, quoted, quoted_key, string_list, time},
 };
 use crate::{
     section::mirror_disk::{BACKENDS, COMPRESSION, FORCE, MOUNT_USERS, ON_DISK_FAILURE, defaults},
@@ -63,6 +63,10 @@ pub(super) fn write(section: &mut TomlSection, disk: &MirrorDiskConfig) {
         failure(disk.on_disk_failure),
     );
     section.time_unless_default(default.peer_timeout, "peer_timeout", disk.peer_timeout);
+    section.time_unless_default(default.disk_timeout, "disk_timeout", disk.disk_timeout);
+    if let Some(every) = disk.verify_every {
+        section.pair_unless_default("", "verify_every", time(every));
+    }
     let compression = |compression| quoted(keyword_for(&COMPRESSION, compression));
     section.pair_unless_default(
         &compression(default.compression),

@@ -21,6 +21,7 @@ pub(super) struct Disk {
     modes: DiskModes,
     rates: Rates,
     times: (Duration, Duration, Duration),
+    verify_every: Option<Duration>,
     last: tasuki_core::config::FinalAction,
 }
 
@@ -49,9 +50,16 @@ pub(super) fn disks() -> impl Strategy<Value = Vec<Disk>> {
         ]),
     );
     let rates = (0u64..1 << 30, 1u64 << 30..1 << 40, flag(), flag());
-    let disk = (storage, modes, rates, (duration(), duration(), duration()), final_action());
-    let disk =
-        disk.prop_map(|(storage, modes, rates, times, last)| Disk { storage, modes, rates, times, last });
+    let verify_every = option::of((1u64..=366 * 24 * 3600).prop_map(Duration::from_secs));
+    let disk = (storage, modes, rates, (duration(), duration(), duration()), verify_every, final_action());
+    let disk = disk.prop_map(|(storage, modes, rates, times, verify_every, last)| Disk {
+        storage,
+        modes,
+        rates,
+        times,
+        verify_every,
+        last,
+    });
     collection::vec(disk, 0..4)
 }
 
@@ -89,6 +97,8 @@ pub(super) fn put_on(mut config: ClusterConfig, disks: Vec<Disk>) -> ClusterConf
             automatic: limited,
             on_disk_failure,
             peer_timeout: if single { Duration::ZERO } else { disk.times.0 },
+            disk_timeout: if tcp { Duration::ZERO } else { disk.times.1 },
+            verify_every: disk.verify_every,
             resync_floor: floor,
             resync_ceiling: if limited { ceiling } else { 0 },
             compression,
