@@ -122,7 +122,7 @@ codes! {
     MirrorArea = "1075",
     /// A voting file on a mirrored disk.
     VotingFileOnMirror = "1076",
-    /// Warning: a restart of the node interrupts a mirrored disk.
+    /// No longer raised: a mirrored disk now survives a restart of the node.
     MirrorRestart = "1077",
     /// A port conflict of mirrored disks.
     MirrorPort = "1078",

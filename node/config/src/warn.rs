@@ -12,7 +12,7 @@ use std::path::Path;
 use tasuki_core::config::{ClusterConfig, NetworkUse};
 
 use crate::{
-    check::{fences, mirrors, votes, witnesses},
+    check::{fences, votes, witnesses},
     draft::{Draft, HeartbeatKind, KindDraft, Name, label},
     problem::{Code, Problem},
     source::{Reading, Span},
@@ -42,7 +42,6 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     warnings.extend(witnesses::unused_warning(reading, draft));
     warnings.extend(votes::unsafe_ping_warning(reading, draft));
     warnings.extend(fences::unused_warnings(reading, draft));
-    warnings.extend(mirrors::restart_warning(reading, draft));
     warnings.extend(agents::slow_stops(reading, draft));
     warnings.extend(draft.groups.iter().flat_map(|group| quorum_loss::read_only(reading, group)));
     warnings

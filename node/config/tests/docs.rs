@@ -84,9 +84,7 @@ fn the_example_about_mirrored_disks_is_one() {
     let examples = examples(include_str!("../../../docs/mirror.md"));
     let file = format!("{BEGINNING}\n{examples}");
     let loaded = tasuki_config::parse(&file, "mirror.md").unwrap_or_else(|errors| panic!("{errors}"));
-    // The page also warns that a node restart interrupts it.
-    let codes: Vec<_> = loaded.warnings.iter().map(|warning| warning.code).collect();
-    assert_eq!(codes, [tasuki_config::Code::MirrorRestart]);
+    assert_eq!(loaded.warnings, []);
     let monitors: Vec<&str> = loaded.config.monitors.keys().map(|name| name.as_str()).collect();
     assert_eq!(monitors, ["mdnw1", "mdw1"]);
 }
@@ -100,9 +98,7 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"pdu\"\n");
     let file = format!("{fenced}\n{examples}");
     let loaded = tasuki_config::parse(&file, "coming-from.md").unwrap_or_else(|errors| panic!("{errors}"));
-    // The page on mirrored disks warns that a node restart interrupts them.
-    let codes: Vec<_> = loaded.warnings.iter().map(|warning| warning.code).collect();
-    assert_eq!(codes, [tasuki_config::Code::MirrorRestart]);
+    assert_eq!(loaded.warnings, []);
     let groups: Vec<&str> = loaded.config.groups.keys().map(|name| name.as_str()).collect();
     assert_eq!(groups, ["orders", "pgsql", "share", "shop", "site", "web"]);
 }

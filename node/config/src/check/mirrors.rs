@@ -11,7 +11,7 @@ use toml::Spanned;
 use super::references::DefinedNames;
 use crate::{
     draft::{Draft, GroupDraft, KindDraft, MirrorDraft, Name, label},
-    problem::{Code, Problem},
+    problem::Code,
     source::{Reading, Span},
     spell::one_of,
 };
@@ -291,23 +291,4 @@ fn check_voting_files(reading: &Reading, draft: &Draft) {
             .remedy("put it on a shared disk or on NFS, or use a [[witness]]");
         reading.add(problem);
     }
-}
-
-/// R34: one warning, at the first disk.
-pub(crate) fn restart_warning(reading: &Reading, draft: &Draft) -> Option<Problem> {
-    let (_, name, disk) = disks(draft).next()?;
-    let outlives = "a device that outlives the node process; this version has none";
-    Some(
-        reading
-            .problem(
-                Code::MirrorRestart,
-                &disk.span,
-                format!(
-                    "a restart of the node interrupts {name}: resources that use its device are restarted"
-                ),
-            )
-            .found("a device that is served by the node process")
-            .expected(outlives)
-            .remedy("none needed, if an interruption as long as a failover is acceptable when the node process dies"),
-    )
 }
