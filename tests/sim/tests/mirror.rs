@@ -13,12 +13,14 @@ use std::{
 
 use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
-    config::{ClusterConfig, InitialCopy, MirrorDiskConfig, ResourceConfig, ResourceKind},
+    config::{ClusterConfig, InitialCopy, MirrorDiskConfig, ResourceConfig, ResourceKind, mirror_monitors},
     ids::{ServerName, VolumeName},
     mirror::{DiskState, LinkState, Role, state::ResyncRequest, wire::WireVersions},
     registry::{
         Author, Command, State,
+        level::KNOWN,
         mirror::{Volume, VolumeCommand},
+        state::MonitorState,
     },
 };
 use tasuki_sim::fake::{TestCluster, config, online_on, servers, until, volumes::BLOCKS};
@@ -546,4 +548,46 @@ async fn a_stopped_group_closes_its_volume() {
     propose(&cluster, &lala(), Command::StartGroup { group: "web".into(), on: None }).await;
     cluster.until_online("web", &servers(&["kiki", "lala"])).await;
     assert_eq!(cluster.disks().resynced(), at_first, "nothing is copied");
+}
+
+/// A new mirror, a move and a requested rebuild raise no monitor error, but a cut link does.
+#[tokio::test(start_paused = true)]
+async fn planned_work_raises_no_error() {
+    fn has_raised_error(state: &State) -> bool {
+        state.alerts.kept.iter().any(|alert| alert.kind == "monitor-error")
+    }
+    async fn assert_no_error(cluster: &TestCluster, work: &str) {
+        until_good(cluster, &["kiki", "lala"]).await;
+        tokio::time::sleep(Duration::from_secs(15)).await; // every monitor probes again
+        let state = cluster.newest();
+        assert!(!has_raised_error(&state), "{work}: {:?}", state.alerts.kept);
+        for server in [kiki(), lala()] {
+            for monitor in ["mdw1", "mdnw1"] {
+                let report = &state.monitors[&monitor.into()].reports[&server].value;
+                assert_eq!(report.state, MonitorState::Normal, "{work}: {monitor} on {server}");
+            }
+        }
+    }
+
+    let cluster = form(config(3, DETECT)).await;
+    cluster.until("alerts are recorded", |state| state.level() == KNOWN).await;
+    propose(&cluster, &kiki(), Command::StopGroup { group: "web".into(), force: false }).await;
+    cluster.until("it is stopped", |state| state.groups[&"web".into()].ownership.value.owner.is_none()).await;
+    let mut config = mirrored(3, 2, |disk| disk.initial = InitialCopy::Copy);
+    config.monitors.extend(mirror_monitors(&config.groups, &config.monitors));
+    propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+    propose(&cluster, &kiki(), Command::StartGroup { group: "web".into(), on: Some(kiki()) }).await;
+    assert_no_error(&cluster, "a new mirror").await;
+
+    cluster.move_to("web", &lala()).await;
+    assert_no_error(&cluster, "a move").await;
+
+    let before = cluster.disks().resynced();
+    let request = ResyncRequest::Rebuild { peer: kiki(), full: true, discard: false };
+    cluster.node(&lala()).unwrap().mirrors().wish(&VOLUME.into(), request).unwrap();
+    until("everything is copied", || cluster.disks().resynced() - before >= BLOCKS as u64).await;
+    assert_no_error(&cluster, "a rebuild").await;
+
+    cluster.cut_network("inter");
+    cluster.until("a monitor reports the cut link", has_raised_error).await;
 }

@@ -1,13 +1,15 @@
 //! The probes of the mirrored disk monitors: the local replica (`mdw`) and the replication link (`mdnw`).
 //! They read the registry and the volume's local state.
 
+use std::time::Duration;
+
 use tasuki_core::{
-    config::MonitorConfig,
+    config::{MonitorConfig, ResourceKind},
     ids::{Revision, ServerName, VolumeName},
     mirror::{DiskState, LinkState, Role},
     registry::{State, mirror::Volume},
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::probe::ProbeOutcome;
 use crate::{
@@ -15,6 +17,23 @@ use crate::{
     ohas::mirrors::MirrorsHandle,
     ports::volumes::{PeerView, VolumeView},
 };
+
+/// How long a fault must last to count. The registry records a move, a new mirror or a rebuild a moment before
+/// the replicas connect.
+const FAULT_GRACE: Duration = Duration::from_secs(3);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Repeats a probe that finds a fault, until that has cleared or has outlasted the grace period.
+pub async fn confirmed(config: &MonitorConfig, probe: impl Fn() -> ProbeOutcome) -> ProbeOutcome {
+    let deadline = Instant::now() + FAULT_GRACE.min(config.timeout);
+    loop {
+        match probe() {
+            ProbeOutcome::Judged(Err(_)) if Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RECHECK_INTERVAL).await;
+    }
+}
 
 /// Waits while the replica is being opened, as at node start. Its state is unknown until then, and a result
 /// would stand until the next probe.
@@ -35,7 +54,14 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let Some(name) = volume(config) else { return healthy() };
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
-    check_replica(facts, view(mirrors, &name).as_ref(), context.me())
+    let automatic = resyncs_automatically(&registry, config);
+    check_replica(facts, view(mirrors, &name).as_ref(), context.me(), automatic)
+}
+
+fn resyncs_automatically(registry: &State, config: &MonitorConfig) -> bool {
+    let groups = registry.groups.values().filter_map(|group| group.config.as_ref());
+    let mut targets = groups.filter_map(|group| group.value.resources.get(config.target.as_ref()?));
+    targets.any(|target| matches!(&target.kind, ResourceKind::MirrorDisk(disk) if disk.automatic))
 }
 
 /// Probes the replication link from this side.
@@ -63,7 +89,12 @@ fn unhealthy(why: impl Into<String>) -> ProbeOutcome {
     ProbeOutcome::Judged(Err(why.into()))
 }
 
-fn check_replica(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
+fn check_replica(
+    facts: Option<&Volume>,
+    view: Option<&VolumeView>,
+    me: &ServerName,
+    automatic: bool,
+) -> ProbeOutcome {
     let Some(facts) = facts else {
         return ProbeOutcome::Doubtful("never opened yet: it has no data".to_owned());
     };
@@ -73,8 +104,14 @@ fn check_replica(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerN
         let paused = if source.link == LinkState::Paused { ", paused" } else { "" };
         return ProbeOutcome::Doubtful(format!("resyncing from {}{paused}", source.server));
     }
+    let is_connected =
+        view.role == Role::Secondary && view.peers.iter().any(|one| one.link == LinkState::Connected);
     match DiskState::of(view.disk, Some(facts.good.contains(me))) {
         DiskState::UpToDate => healthy(),
+        // Its resync is about to start, or has ended and is not committed yet.
+        DiskState::Outdated | DiskState::Inconsistent if is_connected && automatic => {
+            ProbeOutcome::Doubtful("connected, but not resynced yet".to_owned())
+        }
         other => unhealthy(format!("the local replica is {other}")),
     }
 }
@@ -102,6 +139,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use tasuki_core::{
+        config::MonitorKind,
         ids::{Epoch, Generation},
         mirror::state::PeerMode,
     };
@@ -118,6 +156,7 @@ mod tests {
             good: good.iter().map(|name| ServerName::new(*name)).collect::<BTreeSet<_>>(),
             generation: Generation(1),
             forced: None,
+            verified: None,
             opened_by: None,
             compare: BTreeSet::new(),
         }
@@ -147,14 +186,47 @@ mod tests {
         let both = facts(Some("kiki"), &["kiki", "lala"]);
         let one = facts(Some("kiki"), &["kiki"]);
         let fine = seen(Role::Secondary, DiskState::Consistent, Some(LinkState::Connected));
-        assert_eq!(check_replica(Some(&both), Some(&fine), &lala), healthy());
+        assert_eq!(check_replica(Some(&both), Some(&fine), &lala, true), healthy());
         let copied = seen(Role::Secondary, DiskState::Inconsistent, Some(LinkState::SyncTarget));
-        assert!(matches!(check_replica(Some(&one), Some(&copied), &lala), ProbeOutcome::Doubtful(_)));
+        assert!(matches!(check_replica(Some(&one), Some(&copied), &lala, true), ProbeOutcome::Doubtful(_)));
         let old = seen(Role::Secondary, DiskState::Consistent, None);
-        assert_eq!(check_replica(Some(&one), Some(&old), &lala), unhealthy("the local replica is Outdated"));
+        assert_eq!(
+            check_replica(Some(&one), Some(&old), &lala, true),
+            unhealthy("the local replica is Outdated")
+        );
         let failed = seen(Role::Secondary, DiskState::Failed, None);
-        assert_eq!(check_replica(Some(&one), Some(&failed), &lala), unhealthy("the local replica is Failed"));
-        assert!(matches!(check_replica(None, Some(&old), &lala), ProbeOutcome::Doubtful(_)));
+        assert_eq!(
+            check_replica(Some(&one), Some(&failed), &lala, true),
+            unhealthy("the local replica is Failed")
+        );
+        assert!(matches!(check_replica(None, Some(&old), &lala, true), ProbeOutcome::Doubtful(_)));
+    }
+
+    #[test]
+    fn a_connected_replica_is_caution_only_if_its_resync_will_follow() {
+        let (lala, one) = (ServerName::new("lala"), facts(Some("kiki"), &["kiki"]));
+        let check = |role, disk, automatic| {
+            check_replica(Some(&one), Some(&seen(role, disk, Some(LinkState::Connected))), &lala, automatic)
+        };
+        for disk in [DiskState::Consistent, DiskState::Inconsistent] {
+            assert!(matches!(check(Role::Secondary, disk, true), ProbeOutcome::Doubtful(_)));
+            assert!(matches!(check(Role::Secondary, disk, false), ProbeOutcome::Judged(Err(_))));
+            assert!(matches!(check(Role::Primary, disk, true), ProbeOutcome::Judged(Err(_))));
+        }
+        assert_eq!(check(Role::Secondary, DiskState::Failed, true), unhealthy("the local replica is Failed"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fault_counts_only_if_it_outlasts_the_grace_period() {
+        let usual = MonitorConfig::of_mirror(MonitorKind::MirrorLink, &"data".into(), &[]);
+        let short = MonitorConfig { timeout: Duration::from_secs(1), ..usual.clone() };
+        for (config, seconds, expected) in
+            [(&usual, 2, healthy()), (&usual, 4, unhealthy("cut")), (&short, 2, unhealthy("cut"))]
+        {
+            let clears = Instant::now() + Duration::from_secs(seconds);
+            let probe = || if Instant::now() < clears { unhealthy("cut") } else { healthy() };
+            assert_eq!(confirmed(config, probe).await, expected, "a fault of {seconds} s");
+        }
     }
 
     #[test]

@@ -82,8 +82,8 @@ async fn run_probe(
         return not_yet;
     }
     match &config.kind {
-        MonitorKind::Mirror => mirror::copy(context, mirrors, config),
-        MonitorKind::MirrorLink => mirror::link(context, mirrors, config),
+        MonitorKind::Mirror => mirror::confirmed(config, || mirror::copy(context, mirrors, config)).await,
+        MonitorKind::MirrorLink => mirror::confirmed(config, || mirror::link(context, mirrors, config)).await,
         _ => ProbeOutcome::Judged(Ok(())), // process exits are reported, not polled
     }
 }
