@@ -22,8 +22,9 @@ use tasuki_core::{
     mirror::{
         Colour, DiskState, LinkState, Role as CopyRole,
         state::{PeerMode, ResyncRequest},
+        verification::bounded,
     },
-    registry::State,
+    registry::{Level, State},
     time::WallTime,
 };
 
@@ -53,8 +54,13 @@ pub trait Mirrors: Send + Sync + 'static {
         };
         self.list().into_iter().any(|copy| link(copy) == Some(LinkState::Diverged))
     }
-    /// Starts comparing the replicas.
+    /// Starts comparing the replicas. It changes nothing, whatever `repair` is.
     fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError>;
+    /// Starts comparing the replicas, and overwriting the blocks that differ with those of `from`, which is
+    /// this server or `peer`.
+    fn repair(&self, volume: &VolumeName, _peer: &ServerName, _from: &ServerName) -> Result<(), MirrorError> {
+        Err(MirrorError::NotPrimary(volume.clone()))
+    }
     /// Puts the local replica back in use after its failed disk was repaired.
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError>;
     /// Grows the volume to the size that the data areas allow.
@@ -81,6 +87,10 @@ impl Mirrors for MirrorsHandle {
 
     fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {
         Self::verify(self, volume, peer, repair)
+    }
+
+    fn repair(&self, volume: &VolumeName, peer: &ServerName, from: &ServerName) -> Result<(), MirrorError> {
+        Self::repair(self, volume, peer, from)
     }
 
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
@@ -111,6 +121,13 @@ pub struct VolumeStatus {
     pub forced: Option<ForcedStatus>,
     /// One for each server of its group, in that order.
     pub copies: Vec<CopyStatus>,
+    /// When the last complete verification ended; `None` below feature level 13.
+    #[serde(default)]
+    pub verified_at: Option<WallTime>,
+    /// The ranges in which a verification found the replicas to differ, until they are repaired: offsets and
+    /// lengths in bytes.
+    #[serde(default)]
+    pub different: Vec<(u64, u64)>,
 }
 
 /// Records that an operator forced the use of a replica that was not known to be up to date.
@@ -221,8 +238,11 @@ pub struct VerifyResult {
     pub compared: u64,
     /// Spans that differ: offset and length in bytes.
     pub different: Vec<(u64, u64)>,
-    /// They were marked to be copied.
+    /// They have been overwritten.
     pub repaired: bool,
+    /// The image of the overwritten blocks, on the server that reports this.
+    #[serde(default)]
+    pub saved: Option<PathBuf>,
     /// Why it ended early.
     pub problem: String,
 }
@@ -266,6 +286,7 @@ impl From<VerifyReport> for VerifyResult {
             compared: report.compared,
             different: report.different,
             repaired: report.repaired,
+            saved: report.saved,
             problem: report.problem.unwrap_or_default(),
         }
     }
@@ -457,6 +478,7 @@ fn merged_status(
         copies.iter().find(|copy| copy.volume == name).cloned()
     };
     let primary = group.servers.iter().filter_map(own).find(|copy| copy.role == CopyRole::Primary);
+    let different = known_differences(state, &name, primary.as_ref());
     let copies = group.servers.iter().map(|server| {
         let here = own(server);
         let silent = match of(server) {
@@ -469,7 +491,10 @@ fn merged_status(
         let colour = match &here {
             // The server responds, but cannot use its replica.
             Some(copy) if copy.disk == DiskState::Diskless && !copy.problem.is_empty() => Colour::Red,
-            Some(copy) => Colour::of(copy.disk, link),
+            Some(copy) => match Colour::of(copy.disk, link) {
+                Colour::Green if !different.is_empty() => Colour::Yellow,
+                colour => colour,
+            },
             None => Colour::Grey,
         };
         let areas = disk.areas(server);
@@ -500,7 +525,24 @@ fn merged_status(
         }),
         name,
         copies,
+        verified_at: facts.and_then(|facts| facts.verified_at()),
+        different,
     }
+}
+
+/// The unrepaired differences that verifications have found. Below feature level 13, only the primary knows them.
+fn known_differences(state: &State, volume: &VolumeName, primary: Option<&LocalReplica>) -> Vec<(u64, u64)> {
+    if state.level() >= Level::INTEGRITY {
+        return state.volumes.get(volume).map(|item| item.value.differences().to_vec()).unwrap_or_default();
+    }
+    let report = primary.and_then(|primary| primary.verified.as_ref()).filter(|report| !report.repaired);
+    report.map(|report| bounded(&report.different)).unwrap_or_default()
+}
+
+/// The disks whose replicas the registry knows to differ, with their groups.
+pub(crate) fn differing_disks(state: &State) -> impl Iterator<Item = (&VolumeName, &GroupName)> {
+    let differing = state.volumes.iter().filter(|(_, item)| !item.value.differences().is_empty());
+    differing.map(|(name, item)| (name, &item.value.group))
 }
 
 /// A replica's link state: the primary's view of it if there is one, otherwise the worst of its own links.

@@ -22,6 +22,7 @@ use super::{
     App, AppError, Caller, Role,
     config::parse,
     error::Exit,
+    mirrors::differing_disks,
     status::{self, ServerState},
 };
 
@@ -156,7 +157,9 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
         reason: step.reason.map(|reason| reason.to_string()),
     });
     let (settled, ending) = describe_outcome(&ended, &isolated);
-    let ending = ending + &describe_leftovers(snapshot, &ended, &[]);
+    let ending = ending
+        + &describe_leftovers(snapshot, &ended, &[])
+        + &describe_differences(&snapshot.state, &interruptions);
     let needs_force = needs_force(snapshot, scenario, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
@@ -221,6 +224,16 @@ fn describe_leftovers(snapshot: &ClusterSnapshot, ended: &ForecastOutcome, cut_o
     let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
     let spared = spared(&snapshot.state, |server| all || cut_off.contains(server));
     spared.iter().map(|one| format!("; {one}")).collect()
+}
+
+/// Names the disks with known differences whose group changes to the other replica.
+fn describe_differences(state: &State, interruptions: &[Interruption]) -> String {
+    let moved = differing_disks(state).filter_map(|(disk, group)| {
+        let moves = interruptions.iter().find(|one| one.group == *group && one.from != one.to)?;
+        let to = moves.to.as_ref()?;
+        Some(format!("; the replicas of {disk} differ, so {group} may read corrupt data on {to} (TSK-1911)"))
+    });
+    moved.collect()
 }
 
 /// The groups on the servers that lose their lease and are not powered `off`.

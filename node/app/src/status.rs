@@ -21,6 +21,7 @@ use tasuki_core::{
 };
 
 use super::{
+    mirrors::differing_disks,
     monitors::{self, MonitorStatus},
     plan, wall_now,
 };
@@ -291,6 +292,7 @@ pub(super) fn cluster_with_cache(
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
             .chain(leftover_warnings(state))
+            .chain(difference_warnings(state))
             .collect(),
         level: state.level(),
         servers,
@@ -307,6 +309,13 @@ fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
             "TSK-1506: {server} could not stop {}",
             tasuki_core::registry::leftovers::describe(left)
         ))
+    })
+}
+
+/// One warning for each mirrored disk whose replicas are known to differ.
+fn difference_warnings(state: &State) -> impl Iterator<Item = String> {
+    differing_disks(state).map(|(disk, _)| {
+        format!("TSK-1911: the replicas of {disk} differ; see `tasuki mirror status {disk}`")
     })
 }
 

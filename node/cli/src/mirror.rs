@@ -85,9 +85,12 @@ pub enum MirrorVerb {
         /// Compare only with the replica on this server
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
-        /// Copy the blocks that differ
+        /// Save the blocks that differ, then overwrite them; without --from, only compare
         #[arg(long)]
         repair: bool,
+        /// The server whose data is right, primary or secondary
+        #[arg(long, value_name = "SERVER", requires = "repair")]
+        from: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
         wait: WaitOptions,
@@ -182,9 +185,13 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             };
             return follow::rebuild(context, &client, &volume, (before, done), wait).await;
         }
-        MirrorVerb::Verify { volume, server, repair, wait } => {
-            let volume = VolumeName::new(volume);
-            let request = MirrorRequest::Verify { server: server.map(ServerName::new), repair };
+        MirrorVerb::Verify { volume, server, repair, from, wait } => {
+            let (volume, server) = (VolumeName::new(volume), server.map(ServerName::new));
+            let request = match from.filter(|_| repair) {
+                Some(from) => MirrorRequest::Repair { server, from: ServerName::new(from) },
+                // With `repair`, a node of an earlier version would overwrite the secondary.
+                None => MirrorRequest::Verify { server, repair: false },
+            };
             let done = client.mirror_order(&volume, &request).await?;
             return follow::verify(context, &client, &volume, done, wait).await;
         }

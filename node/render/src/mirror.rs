@@ -1,8 +1,10 @@
 //! Sizes, and the result of verifying a mirror.
 
+use tasuki_app::mirrors::{CopyStatus, VerifyResult, VolumeStatus};
+
 /// Summarises the result of a verification.
 #[must_use]
-pub fn verdict(verified: &tasuki_app::mirrors::VerifyResult) -> String {
+pub fn verdict(verified: &VerifyResult) -> String {
     let against = verified.server.as_ref().map_or_else(String::new, |server| format!(" with {server}"));
     let compared = bytes(verified.compared);
     let differs: u64 = verified.different.iter().map(|(_, length)| length).sum();
@@ -15,12 +17,36 @@ pub fn verdict(verified: &tasuki_app::mirrors::VerifyResult) -> String {
         ),
     };
     if verified.repaired && differs > 0 {
-        text += ", marked to be copied";
+        text += ", repaired";
+    }
+    if let Some(image) = &verified.saved {
+        text += &format!("; their former content is saved on the primary as {}", image.display());
     }
     if !verified.problem.is_empty() {
         text += &format!("; ended early: {}", verified.problem);
     }
     text
+}
+
+/// Summarises offsets and lengths, as `8.0 KiB in 1 range`.
+#[must_use]
+pub fn amount(ranges: &[(u64, u64)]) -> String {
+    let total: u64 = ranges.iter().map(|(_, length)| length).sum();
+    format!("{} in {} {}", bytes(total), ranges.len(), if ranges.len() == 1 { "range" } else { "ranges" })
+}
+
+/// The remedy for replicas that differ, with the complete command for each choice.
+#[must_use]
+pub fn repair_advice(volume: &VolumeStatus) -> String {
+    let name = &volume.name;
+    let command =
+        |copy: &CopyStatus| format!("`tasuki mirror verify {name} --repair --from {}`", copy.server);
+    let commands: Vec<String> = volume.copies.iter().map(command).collect();
+    format!(
+        "Tasuki cannot know which replica is right. `tasuki mirror differences {name}` lists the ranges and \
+         files; then name the server whose data to keep: {}",
+        commands.join(" or ")
+    )
 }
 
 /// Formats a size in binary units.

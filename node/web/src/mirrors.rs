@@ -9,7 +9,7 @@ use tasuki_core::{
     ids::{ServerName, VolumeName},
     mirror::{Colour, LinkState, Role as CopyRole},
 };
-use tasuki_render::mirror::{bytes, verdict};
+use tasuki_render::mirror::{amount, bytes, verdict};
 
 use super::{
     actions::open_on,
@@ -36,7 +36,7 @@ pub async fn all(seen: &PageContext<'_>) -> Result<Page, AppError> {
                         td data-label="Primary" { (owner(volume)) }
                         td data-label="Replicas" { @for copy in &volume.copies {
                             div { (server_link(&copy.server)) " " (state_badge(copy)) }
-                        } }
+                        } @if !volume.different.is_empty() { div { (Badge::Caution.says("The replicas differ")) } } }
                     }
                 } }
             }
@@ -61,6 +61,16 @@ pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
             @if let Some(forced) = &volume.forced {
                 dt { "Forced" }
                 dd { (at(forced.at)) ", from the replica on " (forced.server) }
+            }
+            @if let Some(when) = volume.verified_at { dt { "Verified" } dd { (at(when)) } }
+            @if !volume.different.is_empty() {
+                dt { "Differences" }
+                dd {
+                    (Badge::Caution.says("The replicas differ")) " " (amount(&volume.different))
+                    " (TSK-1911). Tasuki cannot know which replica is right: check the differences, then repair"
+                    " from the server whose data to keep."
+                    (byte_ranges(&volume.different))
+                }
             }
         }
         div.sides { @for copy in &volume.copies { (replica_card(seen, volume, copy, open.as_ref())) } }
@@ -119,6 +129,7 @@ fn replica_card(
                     Some(_) => p.acts { (resync_actions(volume, copy)) },
                     None => (force_action(seen, volume, copy)),
                 }
+                @if open.is_some() { (repair_action(volume, copy)) }
             }
             (details(copy))
         }
@@ -159,7 +170,6 @@ fn resync_actions(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
             },
             _ if is_good => {
                 (replica_action_link("Verify", volume, copy, "mirror-verify", None)) " "
-                (replica_action_link("Verify and repair", volume, copy, "mirror-verify", Some("repair"))) " "
                 (replica_action_link("Full resync", volume, copy, "mirror-rebuild", Some("full")))
             },
             _ => {
@@ -168,6 +178,14 @@ fn resync_actions(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
             },
         }
     }
+}
+
+/// Offers to keep this replica's data where the replicas are known to differ.
+fn repair_action(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+    let is_ready = |one: &CopyStatus| volume.good.contains(&one.server) && one.progress.is_none();
+    let is_offered = !volume.different.is_empty() && volume.copies.iter().all(is_ready);
+    let label = format!("Repair from {}", copy.server);
+    html! { @if is_offered { p.acts { (replica_action_link(&label, volume, copy, "mirror-repair", None)) } } }
 }
 
 /// Offers to force this replica if no up-to-date one is reachable. That may lose data.
@@ -257,7 +275,11 @@ fn difference(one: &Difference) -> Markup {
         article {
             h2 { (one.server) }
             @if let Some(lacks) = &one.lacks {
-                p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " ranges that " (lacks) " may lack." }
+                @if one.mismatch {
+                    p { "Differs from " (lacks) ": " (amount(&one.places)) ". Either replica may be the wrong one." }
+                } @else {
+                    p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " ranges that " (lacks) " may lack." }
+                }
             }
             @if !one.note.is_empty() { p { (one.note) } }
             @if !one.files.is_empty() {
@@ -265,12 +287,16 @@ fn difference(one: &Difference) -> Markup {
                 ul { @for file in one.files.iter().take(MAX_LISTED) { li { (file) } } }
                 @if one.files.len() > MAX_LISTED { p { "and " (one.files.len() - MAX_LISTED) " more" } }
             }
-            @else if !one.places.is_empty() {
-                details {
-                    summary { "Byte ranges" }
-                    ul { @for (from, length) in one.places.iter().take(MAX_LISTED) { li { (from) " to " (from + length) } } }
-                }
-            }
+            @else if !one.places.is_empty() { (byte_ranges(&one.places)) }
+        }
+    }
+}
+
+fn byte_ranges(ranges: &[(u64, u64)]) -> Markup {
+    html! {
+        details {
+            summary { "Byte ranges" }
+            ul { @for (from, length) in ranges.iter().take(MAX_LISTED) { li { (from) " to " (from + length) } } }
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Lists the extents, and if possible the files, that differ between the replicas of a disk. After a split
-//! brain, this helps an operator choose which side to discard.
+//! brain or a verification, this helps an operator choose which side to keep.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use tasuki_core::{
     registry::State,
 };
 
-use super::{disks, endpoint_of, failed};
+use super::{LocalReplica, disks, endpoint_of, failed, known_differences};
 use crate::{App, AppError, Caller, Role};
 
 /// The maximum number of extents listed.
@@ -33,6 +33,9 @@ pub struct Difference {
     /// The files with data in those extents, by path in the file system.
     pub files: Vec<String>,
     pub note: String,
+    /// A verification found these extents to differ, so either replica may be the wrong one.
+    #[serde(default)]
+    pub mismatch: bool,
 }
 
 impl Difference {
@@ -40,7 +43,17 @@ impl Difference {
     #[must_use]
     pub fn unknown(server: ServerName, note: String) -> Self {
         let (places, files, filesystem) = (Vec::new(), Vec::new(), String::new());
-        Self { server, lacks: None, bytes: 0, places, places_in_all: 0, filesystem, files, note }
+        Self {
+            server,
+            lacks: None,
+            bytes: 0,
+            places,
+            places_in_all: 0,
+            filesystem,
+            files,
+            note,
+            mismatch: false,
+        }
     }
 }
 
@@ -113,12 +126,22 @@ impl App {
     ) -> Result<Vec<Difference>, AppError> {
         let me = self.node.status().server;
         let found = disks(state).find(|(name, ..)| name == volume);
-        let (Some(mirrors), Some((.., disk))) = (&self.mirrors, found) else { return Ok(Vec::new()) };
-        let is_open = mirrors.list().iter().any(|copy| {
-            copy.volume == *volume && copy.path.as_ref().is_some_and(|path| path.device.is_some())
-        });
+        let (Some(mirrors), Some((_, _, group, disk))) = (&self.mirrors, found) else {
+            return Ok(Vec::new());
+        };
+        let own = mirrors.list().into_iter().find(|copy| copy.volume == *volume).map(LocalReplica::from);
+        let is_open = own.as_ref().is_some_and(|own| own.device.is_some());
+        let lacks = mirrors.lacks(volume).map_err(failed)?;
+        let mut parts: Vec<_> = lacks.into_iter().map(|(peer, ranges)| (peer, ranges, false)).collect();
+        // One server lists what verifications have found: the primary, or else the first good replica.
+        let facts = state.volumes.get(volume).map(|item| &item.value);
+        if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me)
+            && let Some(peer) = group.servers.iter().find(|server| **server != me)
+        {
+            parts.push((peer.clone(), known_differences(state, volume, own.as_ref()), true));
+        }
         let mut all = Vec::new();
-        for (peer, ranges) in mirrors.lacks(volume).map_err(failed)? {
+        for (peer, ranges, mismatch) in parts {
             if ranges.is_empty() {
                 continue;
             }
@@ -146,6 +169,7 @@ impl App {
                 filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
                 files: found.files,
                 note: found.note,
+                mismatch,
             });
         }
         Ok(all)

@@ -1,4 +1,4 @@
-//! Operators' requests for mirrored disks: rebuild, verify, resize, create and force.
+//! Operators' requests for mirrored disks: rebuild, verify, repair, resize, create and force.
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::ohas::mirrors::MirrorError;
@@ -32,8 +32,15 @@ pub enum MirrorRequest {
     Verify {
         /// Only with this server's.
         server: Option<ServerName>,
-        /// Resync the differences.
+        /// Ignored: only [`Repair`](Self::Repair) names the replica that is right.
         repair: bool,
+    },
+    /// Compares the replicas, saves the blocks that differ, and overwrites them.
+    Repair {
+        /// Only with this server's.
+        server: Option<ServerName>,
+        /// The server whose data is kept: the primary or the secondary.
+        from: ServerName,
     },
     /// Cancels a running rebuild or verification.
     Stop,
@@ -77,6 +84,11 @@ impl App {
         if request == MirrorRequest::Mend {
             return self.repair_local_replica(volume).await;
         }
+        // A primary of an earlier version would overwrite the secondary.
+        let request = match request {
+            MirrorRequest::Verify { server, .. } => MirrorRequest::Verify { server, repair: false },
+            other => other,
+        };
         let facts = state.volumes.get(volume).map(|item| &item.value).filter(|facts| state.is_open(facts));
         let owner = facts.and_then(|facts| facts.owner.clone());
         let owner = owner.ok_or_else(|| not_open(volume, &group_name))?;
@@ -148,6 +160,14 @@ impl App {
                 None => Ok(peers().cloned().collect()),
             }
         };
+        let good_peer = |only: Option<&ServerName>| -> Result<ServerName, AppError> {
+            chosen(only)?.into_iter().find(|copy| good.contains(copy)).ok_or_else(|| {
+                refusal(
+                    format!("no other replica of {volume} is up to date: there is nothing to compare"),
+                    "wait for the resync to finish, or see `tasuki mirror rebuild`",
+                )
+            })
+        };
         let mut done = MirrorRequestResult { server: me.clone(), copies: Vec::new(), size: 0 };
         match request {
             MirrorRequest::Rebuild { server, full, discard } => {
@@ -183,24 +203,31 @@ impl App {
                 }
                 done.copies = copies;
             }
-            MirrorRequest::Verify { server, repair } => {
-                let mut copies = chosen(server.as_ref())?;
-                copies.retain(|copy| good.contains(copy));
-                let Some(peer) = copies.first().cloned() else {
-                    let why =
-                        format!("no other replica of {volume} is up to date: there is nothing to compare");
+            MirrorRequest::Verify { server, .. } => {
+                let peer = good_peer(server.as_ref())?;
+                mirrors.verify(volume, &peer, false).map_err(failed)?;
+                done.copies = vec![peer];
+            }
+            MirrorRequest::Repair { server, from } => {
+                let peer = good_peer(server.as_ref())?;
+                if !good.contains(&from) || (from != me && from != peer) {
                     return Err(refusal(
-                        why,
-                        "wait for the resync to finish, or see `tasuki mirror rebuild`",
+                        format!("{from} has no up-to-date replica of {volume} to repair from"),
+                        "`tasuki mirror status` shows the servers with replicas",
                     ));
-                };
-                mirrors.verify(volume, &peer, repair).map_err(failed)?;
+                }
+                mirrors.repair(volume, &peer, &from).map_err(failed)?;
                 done.copies = vec![peer];
             }
             MirrorRequest::Stop => mirrors.stop(volume).map_err(failed)?,
             MirrorRequest::Pause => mirrors.wish(volume, ResyncRequest::Pause).map_err(failed)?,
             MirrorRequest::Resume => mirrors.wish(volume, ResyncRequest::Resume).map_err(failed)?,
-            MirrorRequest::Resize => done.size = mirrors.resize(volume).await.map_err(failed)?,
+            MirrorRequest::Resize => {
+                done.size = mirrors.resize(volume).await.map_err(failed)?;
+                if state.volumes.get(volume).is_some_and(|item| done.size <= item.value.size) {
+                    return Err(not_grown(volume, done.size));
+                }
+            }
             MirrorRequest::Mend => return self.repair_local_replica(volume).await,
         }
         Ok(done)
@@ -266,6 +293,15 @@ impl App {
 
 fn refusal(message: String, remedy: &str) -> AppError {
     coded("TSK-1818", message, remedy, Exit::Refused)
+}
+
+fn not_grown(volume: &VolumeName, size: u64) -> AppError {
+    coded(
+        "TSK-1864",
+        format!("{volume} did not grow: its size is still {} MiB ({size} bytes)", size >> 20),
+        "enlarge the data areas on both servers first (`lvextend`, `truncate`), then resize again",
+        Exit::Refused,
+    )
 }
 
 /// The error for a volume without a primary.

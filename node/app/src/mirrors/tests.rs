@@ -4,7 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use tasuki_core::config::MirrorDiskConfig;
+use tasuki_core::{
+    config::MirrorDiskConfig,
+    ids::Revision,
+    registry::{
+        Item,
+        mirror::{Verification, Volume},
+    },
+};
 
 use super::*;
 
@@ -32,12 +39,16 @@ fn peer(server: &str, link: LinkState, dirty: u64) -> PeerStatus {
 }
 
 fn put_together(reports: Vec<(&str, Result<Vec<LocalReplica>, String>)>) -> VolumeStatus {
+    put_together_in(&State::default(), reports)
+}
+
+fn put_together_in(state: &State, reports: Vec<(&str, Result<Vec<LocalReplica>, String>)>) -> VolumeStatus {
     let servers = vec!["kiki".into(), "lala".into()];
     let group = GroupConfig { servers, ..GroupConfig::default() };
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
     let reports: Vec<_> =
         reports.into_iter().map(|(server, reports)| (ServerName::new(server), reports)).collect();
-    merged_status(&State::default(), "md".into(), "db".into(), &group, &disk, &reports)
+    merged_status(state, "md".into(), "db".into(), &group, &disk, &reports)
 }
 
 #[test]
@@ -99,4 +110,43 @@ fn the_colour_of_a_replica_shows_whether_it_is_usable() {
     let status = put_together(vec![("kiki", Ok(vec![shut])), ("lala", Err("the server is down".into()))]);
     let colours: Vec<Colour> = status.copies.iter().map(|copy| copy.colour).collect();
     assert_eq!(colours, [Colour::Red, Colour::Grey]);
+}
+
+/// The colours and differences of two up-to-date replicas, whose primary reports this verification.
+fn after_verification(state: &State, verified: Option<VerifyResult>) -> (Vec<Colour>, Vec<(u64, u64)>) {
+    let primary = LocalReplica { verified, ..here(CopyRole::Primary, DiskState::UpToDate, Vec::new()) };
+    let secondary = here(CopyRole::Secondary, DiskState::UpToDate, Vec::new());
+    let status = put_together_in(state, vec![("kiki", Ok(vec![primary])), ("lala", Ok(vec![secondary]))]);
+    (status.copies.iter().map(|copy| copy.colour).collect(), status.different)
+}
+
+#[test]
+fn a_known_difference_makes_both_replicas_yellow() {
+    fn item<T>(value: T) -> Item<T> {
+        Item { value, created: Revision(1), modified: Revision(1), at: WallTime(0) }
+    }
+    let (green, yellow) = ((vec![Colour::Green; 2], Vec::new()), (vec![Colour::Yellow; 2], vec![(0, 4096)]));
+    let found = VerifyResult { different: vec![(0, 4096)], ..VerifyResult::default() };
+    let repaired = VerifyResult { repaired: true, ..found.clone() };
+    let mut state = State::default();
+    assert_eq!(after_verification(&state, Some(found.clone())), yellow);
+    assert_eq!(after_verification(&state, Some(repaired)), green);
+
+    state.level = Some(item(Level::INTEGRITY));
+    assert_eq!(after_verification(&state, Some(found)), green, "only the registry counts now");
+    let volume = Volume {
+        group: "db".into(),
+        size: 1 << 30,
+        epoch: Epoch(3),
+        owner: None,
+        opened_by: None,
+        good: ["kiki", "lala"].map(ServerName::from).into(),
+        generation: Generation(2),
+        compare: Default::default(),
+        forced: None,
+        verified: Some(Verification { at: None, different: vec![(0, 4096)] }),
+    };
+    state.volumes.insert("md".into(), item(volume));
+    assert_eq!(after_verification(&state, None), yellow);
+    assert_eq!(differing_disks(&state).count(), 1);
 }

@@ -1,10 +1,12 @@
 //! Renders the differences between replicas.
 
 use tasuki_app::mirrors::Difference;
-use tasuki_render::mirror::bytes;
+use tasuki_render::mirror::{amount, bytes};
 
 /// Maximum number of files listed; `--json` has the rest.
 const MAX_LISTED_FILES: usize = 100;
+/// The same for ranges.
+const MAX_LISTED_RANGES: usize = 20;
 
 /// Renders one paragraph per replica.
 pub(super) fn render(parts: &[Difference]) -> String {
@@ -14,15 +16,30 @@ pub(super) fn render(parts: &[Difference]) -> String {
     parts.iter().map(render_difference).collect::<Vec<_>>().join("\n")
 }
 
+/// Renders offsets and lengths, each on a new line.
+pub(super) fn render_ranges(ranges: &[(u64, u64)]) -> String {
+    let line = |(offset, length): &(u64, u64)| format!("\n  {} at byte {offset}", bytes(*length));
+    let mut text: String = ranges.iter().take(MAX_LISTED_RANGES).map(line).collect();
+    if ranges.len() > MAX_LISTED_RANGES {
+        text += &format!("\n  and {} more: --json lists them", ranges.len() - MAX_LISTED_RANGES);
+    }
+    text
+}
+
 fn render_difference(part: &Difference) -> String {
     let Some(target) = &part.lacks else { return format!("{}: {}", part.server, part.note) };
     let ranges = if part.places_in_all == 1 { "range" } else { "ranges" };
-    let mut text = format!(
-        "{} has {} in {} {ranges} that {target} may lack",
-        part.server,
-        bytes(part.bytes),
-        part.places_in_all,
-    );
+    let mut text = if part.mismatch {
+        let (server, amount) = (&part.server, amount(&part.places));
+        format!("the replicas on {server} and {target} differ: {amount}{}", render_ranges(&part.places))
+    } else {
+        format!(
+            "{} has {} in {} {ranges} that {target} may lack",
+            part.server,
+            bytes(part.bytes),
+            part.places_in_all,
+        )
+    };
     if !part.filesystem.is_empty() {
         let count = part.files.len();
         let files = if count == 1 { "file" } else { "files" };
@@ -55,7 +72,12 @@ mod tests {
             filesystem: "ext4".into(),
             files: vec!["/a".into()],
             note: String::new(),
+            mismatch: false,
         };
+        assert_eq!(
+            render(&[Difference { mismatch: true, ..kiki.clone() }]),
+            "the replicas on kiki and lala differ: 8.0 KiB in 1 range\n  8.0 KiB at byte 0\n  1 file (ext4)\n    /a"
+        );
         let lala = Difference::unknown("lala".into(), "it is off".into());
         assert_eq!(
             render(&[kiki, lala]),

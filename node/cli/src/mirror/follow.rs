@@ -5,12 +5,13 @@ use std::{process::ExitCode, time::Duration};
 use tasuki_app::{
     AppError,
     error::Exit,
-    mirrors::{LocalReplica, MirrorRequestResult, VerifyResult, VolumeStatus},
+    mirrors::{CopyStatus, LocalReplica, MirrorRequestResult, VerifyResult, VolumeStatus},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
     mirror::{Colour, DiskState, LinkState},
 };
+use tasuki_render::mirror::repair_advice;
 use tasuki_rpc::client::Client;
 use tokio::time::{Instant, timeout};
 
@@ -31,6 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 enum Step {
     Done(String),
     Failed(String),
+    /// A verification has found differences, and left them.
+    Differs(String),
     Underway(String),
     /// No activity is visible.
     Idle,
@@ -152,8 +155,7 @@ pub(super) async fn wait_until_up_to_date(
             Some((server, far)) => {
                 Step::Underway(format!("{volume} to {server} {}", tables::progress_bar(far)))
             }
-            // Check the colour: a replica whose server was lost may still be recorded as up to date.
-            None if status.copies.iter().all(|copy| copy.colour == Colour::Green) => {
+            None if status.copies.iter().all(is_up_to_date) => {
                 Step::Done(format!("every replica of {volume} is up to date"))
             }
             None => Step::Idle,
@@ -162,7 +164,13 @@ pub(super) async fn wait_until_up_to_date(
     watch(context, client, volume, wait, check).await
 }
 
-/// Waits for the result of a verification.
+/// A replica whose server was lost may still be recorded as up to date. A known difference does not count,
+/// because waiting does not end it.
+fn is_up_to_date(copy: &CopyStatus) -> bool {
+    copy.here.as_ref().is_some_and(|here| Colour::of(here.disk, copy.link) == Colour::Green)
+}
+
+/// Waits for the result of a verification or repair.
 pub(super) async fn verify(
     context: &Context,
     client: &Client,
@@ -197,8 +205,13 @@ pub(super) async fn verify(
 
 fn verify_outcome(verified: &VerifyResult) -> Step {
     let verdict = tables::verdict(verified);
-    let sound = verified.problem.is_empty() && (verified.different.is_empty() || verified.repaired);
-    if sound { Step::Done(verdict) } else { Step::Failed(verdict) }
+    if !verified.problem.is_empty() {
+        Step::Failed(verdict)
+    } else if verified.different.is_empty() || verified.repaired {
+        Step::Done(verdict)
+    } else {
+        Step::Differs(verdict)
+    }
 }
 
 async fn watch(
@@ -223,6 +236,10 @@ async fn watch(
                 match check(&status) {
                     Step::Done(text) => return Ok((status, text)),
                     Step::Failed(why) => return Err(AppError::Failed(why)),
+                    Step::Differs(message) => {
+                        let (code, remedy) = ("TSK-1809".to_owned(), repair_advice(&status));
+                        return Err(AppError::Coded { code, message, remedy, exit: Exit::Failed });
+                    }
                     Step::Underway(text) => {
                         idle_since = Instant::now();
                         line.show(&text);
@@ -269,7 +286,7 @@ mod tests {
         let clean = VerifyResult { compared: 4096, ..VerifyResult::default() };
         assert!(matches!(verify_outcome(&clean), Step::Done(_)));
         let differs = VerifyResult { different: vec![(0, 4096)], ..clean.clone() };
-        assert!(matches!(verify_outcome(&differs), Step::Failed(_)));
+        assert!(matches!(verify_outcome(&differs), Step::Differs(_)));
         assert!(matches!(verify_outcome(&VerifyResult { repaired: true, ..differs }), Step::Done(_)));
         assert!(matches!(verify_outcome(&VerifyResult { problem: "cut".into(), ..clean }), Step::Failed(_)));
     }

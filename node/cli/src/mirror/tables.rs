@@ -2,8 +2,10 @@
 
 use tasuki_app::mirrors::{CopyStatus, ProgressView, VolumeStatus, remedy};
 use tasuki_core::mirror::{Colour, DiskState, LinkState, Role};
+use tasuki_render::mirror::{amount, repair_advice};
 pub use tasuki_render::mirror::{bytes, verdict};
 
+use super::differences::render_ranges;
 use crate::output::{Cell, Style, table};
 
 /// Renders one row per replica.
@@ -49,6 +51,11 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
                 volume.name, volume.name, volume.name, copy.server, copy.server
             );
         }
+        if !volume.different.is_empty() {
+            let (name, amount) = (&volume.name, amount(&volume.different));
+            text +=
+                &format!("TSK-1911: the replicas of {name} differ: {amount}. {}\n", repair_advice(volume));
+        }
     }
     text
 }
@@ -66,6 +73,7 @@ fn row(volume: &VolumeStatus, copy: &CopyStatus) -> Vec<Cell> {
     };
     let note = match &copy.here {
         Some(here) if !here.problem.is_empty() => here.problem.clone(),
+        Some(_) if !volume.different.is_empty() => "differs from the other replica".to_owned(),
         _ => copy.silent.clone(),
     };
     vec![
@@ -137,6 +145,14 @@ pub fn detail(volume: &VolumeStatus, color: bool) -> String {
                 copy.server, volume.name
             ),
         );
+    }
+    line("verified", volume.verified_at.map(|at| at.to_string()).unwrap_or_default());
+    if !volume.different.is_empty() {
+        line(
+            "differences",
+            format!("TSK-1911: {}{}", amount(&volume.different), render_ranges(&volume.different)),
+        );
+        line("remedy", repair_advice(volume));
     }
     for copy in &volume.copies {
         text += &format!("\n{}\n", Style::Bold.paint(copy.server.as_str(), color));

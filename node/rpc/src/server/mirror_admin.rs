@@ -37,7 +37,7 @@ calls! {
         |app, by| app.mirror_force(&by, &volume, &server, &confirm).await;
 }
 
-/// Serves resync, verify and resize requests.
+/// Serves resync, verify, repair and resize requests.
 pub(super) fn serve_requests(served: &mut HandlerTable) {
     served.answer("mirror_order", |app, by, request: wire::MirrorOrderRequest| async move {
         // Authorises before parsing, so that a viewer gets no parse errors.
@@ -63,7 +63,9 @@ impl Client {
 }
 
 messages! {
-    VolumeStatus = MirrorVolume { name, group, size, owner, epoch, generation, good, forced, copies }
+    VolumeStatus = MirrorVolume {
+        name, group, size, owner, epoch, generation, good, forced, copies, different; verified_at = verified_at_ms
+    }
     ForcedStatus = MirrorForced { server, instead_of; at = at_ms }
     CopyStatus = MirrorCopy { server, data, metadata, here, silent, link, colour, dirty, progress }
     LocalReplica = MirrorHere {
@@ -72,8 +74,10 @@ messages! {
     Counters = MirrorCounters { reads, writes, flushes, read_bytes, written_bytes, in_flight }
     PeerStatus = MirrorPeer { server, link, mode, dirty, progress }
     ProgressView = MirrorProgress { total, done, sent, rate, remaining_ms }
-    VerifyResult = MirrorVerified { server, compared, different, repaired, problem }
-    Difference = MirrorDifference { server, lacks, bytes, places, places_in_all, filesystem, files, note }
+    VerifyResult = MirrorVerified { server, compared, different, repaired, saved, problem }
+    Difference = MirrorDifference {
+        server, lacks, bytes, places, places_in_all, filesystem, files, note, mismatch
+    }
     MirrorRequestResult = MirrorOrderResponse { server, copies, size }
 }
 wrapped! {
@@ -109,6 +113,11 @@ pub(super) fn request_to_wire(
             repair: *repair,
             ..plain("verify")
         },
+        MirrorRequest::Repair { server, from } => wire::MirrorOrderRequest {
+            server: server.clone().into_wire(),
+            source: from.to_string(),
+            ..plain("repair")
+        },
         MirrorRequest::Stop => plain("stop"),
         MirrorRequest::Pause => plain("pause"),
         MirrorRequest::Resume => plain("resume"),
@@ -122,6 +131,8 @@ fn request_from_wire(request: wire::MirrorOrderRequest) -> Result<MirrorRequest,
     Ok(match request.order.as_str() {
         "rebuild" => MirrorRequest::Rebuild { server, full: request.full, discard: request.discard },
         "verify" => MirrorRequest::Verify { server, repair: request.repair },
+        "repair" if request.source.is_empty() => return Err(Malformed("source")),
+        "repair" => MirrorRequest::Repair { server, from: ServerName::new(request.source) },
         "stop" => MirrorRequest::Stop,
         "pause" => MirrorRequest::Pause,
         "resume" => MirrorRequest::Resume,
@@ -155,6 +166,7 @@ mod tests {
             compared: 7,
             different: vec![(4096, 8192)],
             repaired: true,
+            saved: Some("/var/lib/tasuki/saved/md.img".into()),
             problem: "cut".into(),
         };
         let here = LocalReplica {
@@ -207,6 +219,8 @@ mod tests {
                 copy(Some(here.clone()), LinkState::SyncSource, Colour::Green),
                 copy(None, LinkState::Disconnected, Colour::Grey),
             ],
+            verified_at: Some(WallTime(8)),
+            different: vec![(0, 4096)],
         };
         let message: wire::MirrorVolume = volume.clone().into_wire();
         assert_eq!(VolumeStatus::from_wire(message), Ok(volume));
@@ -223,6 +237,7 @@ mod tests {
             MirrorRequest::Rebuild { server: server.clone(), full: true, discard: false },
             MirrorRequest::Rebuild { server: None, full: false, discard: true },
             MirrorRequest::Verify { server, repair: true },
+            MirrorRequest::Repair { server: None, from: "kiki".into() },
             MirrorRequest::Stop,
             MirrorRequest::Pause,
             MirrorRequest::Resume,
@@ -233,6 +248,8 @@ mod tests {
         }
         let unknown = wire::MirrorOrderRequest { order: "explode".into(), ..Default::default() };
         assert_eq!(request_from_wire(unknown), Err(Malformed("order")));
+        let no_source = wire::MirrorOrderRequest { order: "repair".into(), ..Default::default() };
+        assert_eq!(request_from_wire(no_source), Err(Malformed("source")));
     }
     #[test]
     fn an_order_result_round_trips() {

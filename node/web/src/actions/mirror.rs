@@ -1,4 +1,4 @@
-//! Actions on the replicas of a mirrored disk: resync, verify, resize and force.
+//! Actions on the replicas of a mirrored disk: resync, verify, repair, resize and force.
 
 use async_trait::async_trait;
 use tasuki_app::{
@@ -40,7 +40,11 @@ impl MirrorAction {
                 }
                 MirrorOperation::Order(MirrorRequest::Rebuild { server, full: has_flag("full"), discard })
             }
-            "verify" => MirrorOperation::Order(MirrorRequest::Verify { server, repair: has_flag("repair") }),
+            "verify" => MirrorOperation::Order(MirrorRequest::Verify { server, repair: false }),
+            "repair" => {
+                let from = given.required("server")?.into();
+                MirrorOperation::Order(MirrorRequest::Repair { server: None, from })
+            }
             "stop" => MirrorOperation::Order(MirrorRequest::Stop),
             "pause" => MirrorOperation::Order(MirrorRequest::Pause),
             "resume" => MirrorOperation::Order(MirrorRequest::Resume),
@@ -66,6 +70,14 @@ impl MirrorAction {
         let chosen = |only: &Option<ServerName>| {
             others().filter(|copy| only.as_ref().is_none_or(|only| copy.server == *only)).collect::<Vec<_>>()
         };
+        let comparison = |only: &Option<ServerName>| {
+            let good = chosen(only).into_iter().filter(|copy| disk.good.contains(&copy.server));
+            let servers: Vec<&str> = good.map(|copy| copy.server.as_str()).collect();
+            format!(
+                "All of {name} is read on {open} and {} and compared. {group} keeps running, with slower I/O.",
+                servers.join(", ")
+            )
+        };
         Ok(match request {
             MirrorRequest::Rebuild { server, full, discard } => {
                 let mut copies = chosen(server);
@@ -78,25 +90,24 @@ impl MirrorAction {
                 let effects = effects.chain([format!("{group} keeps running, with slower I/O.")]);
                 (effects.collect(), copies.iter().map(|copy| resync_risk(disk, copy, open)).collect())
             }
-            MirrorRequest::Verify { server, repair } => {
-                let mut copies = chosen(server);
-                copies.retain(|copy| disk.good.contains(&copy.server));
-                let servers: Vec<&str> = copies.iter().map(|copy| copy.server.as_str()).collect();
-                let mut effects = vec![format!(
-                    "All of {name} is read on {open} and {} and compared. {group} keeps running, with slower I/O.",
-                    servers.join(", ")
-                )];
-                let mut less_safe = Vec::new();
-                if *repair {
-                    effects.push(format!("Blocks that differ are copied from {open}."));
-                    less_safe.push(format!(
-                        "A replica that differs is out of sync until then: {group} cannot fail over to its server."
-                    ));
-                } else {
-                    effects.push("Nothing is changed. The disk's page shows the result.".to_owned());
-                }
-                (effects, less_safe)
+            MirrorRequest::Verify { server, .. } => {
+                let unchanged = "Nothing is changed. The disk's page shows the result.".to_owned();
+                (vec![comparison(server), unchanged], Vec::new())
             }
+            MirrorRequest::Repair { server, from } => (
+                vec![
+                    comparison(server),
+                    format!(
+                        "The other replica's blocks that differ are saved as an image under saved/ in the data directory of {open}."
+                    ),
+                    format!(
+                        "Then they are overwritten with the data of {from}. Both replicas stay up to date."
+                    ),
+                ],
+                vec![format!(
+                    "If the corrupt data is on {from}, both replicas will have it, and only the image keeps the right data."
+                )],
+            ),
             MirrorRequest::Stop => interruption_effects(
                 disk,
                 open,
@@ -215,8 +226,11 @@ impl WebAction for MirrorAction {
             MirrorOperation::Order(MirrorRequest::Rebuild { server, full, discard }) => {
                 ("rebuild", server.as_ref(), [yes("full", *full), yes("discard", *discard)])
             }
-            MirrorOperation::Order(MirrorRequest::Verify { server, repair }) => {
-                ("verify", server.as_ref(), [yes("repair", *repair), None])
+            MirrorOperation::Order(MirrorRequest::Verify { server, .. }) => {
+                ("verify", server.as_ref(), [None, None])
+            }
+            MirrorOperation::Order(MirrorRequest::Repair { from, .. }) => {
+                ("repair", Some(from), [None, None])
             }
             MirrorOperation::Order(MirrorRequest::Stop) => ("stop", None, [None, None]),
             MirrorOperation::Order(MirrorRequest::Pause) => ("pause", None, [None, None]),
@@ -255,9 +269,11 @@ impl WebAction for MirrorAction {
                     if *full { " --full" } else { "" }
                 )
             }
-            MirrorOperation::Order(MirrorRequest::Verify { server, repair }) => {
-                let repair = if *repair { " --repair" } else { "" };
-                format!("mirror verify {name}{}{repair}", on(server, "--server"))
+            MirrorOperation::Order(MirrorRequest::Verify { server, .. }) => {
+                format!("mirror verify {name}{}", on(server, "--server"))
+            }
+            MirrorOperation::Order(MirrorRequest::Repair { from, .. }) => {
+                format!("mirror verify {name} --repair --from {}", shell_quote(from.as_str()))
             }
             MirrorOperation::Order(MirrorRequest::Stop) => format!("mirror stop {name}"),
             MirrorOperation::Order(MirrorRequest::Pause) => format!("mirror pause {name}"),
@@ -287,8 +303,8 @@ impl WebAction for MirrorAction {
                 format!("Resync {name} to {server}")
             }
             MirrorOperation::Order(MirrorRequest::Rebuild { .. }) => format!("Resync {name}"),
-            MirrorOperation::Order(MirrorRequest::Verify { repair: true, .. }) => {
-                format!("Verify and repair {name}")
+            MirrorOperation::Order(MirrorRequest::Repair { from, .. }) => {
+                format!("Repair {name} from {from}")
             }
             MirrorOperation::Order(MirrorRequest::Verify { .. }) => format!("Verify {name}"),
             MirrorOperation::Order(MirrorRequest::Stop) => {
@@ -394,6 +410,8 @@ mod tests {
             good: good.iter().map(|server| (*server).into()).collect(),
             forced: None,
             copies: vec![copy("kiki", DiskState::UpToDate, LinkState::Connected), lala],
+            verified_at: None,
+            different: Vec::new(),
         }
     }
 
@@ -431,7 +449,10 @@ mod tests {
             "",
             "only reading makes nothing less safe"
         );
-        assert_ne!(describe("do=verify&repair=yes", &equal, true).unwrap().1, "");
+        let (happens, less_safe) = describe("do=repair&server=lala", &equal, true).unwrap();
+        assert!(happens.contains("saved/ in the data directory of kiki"), "{happens}");
+        assert!(happens.contains("overwritten with the data of lala"), "{happens}");
+        assert!(less_safe.contains("If the corrupt data is on lala"), "{less_safe}");
     }
 
     #[test]

@@ -254,8 +254,13 @@ mod tests {
             ("do=mirror-verify&disk=data", "mirror verify data", "Verify data"),
             (
                 "do=mirror-verify&disk=data&server=lala&repair=yes",
-                "mirror verify data --server lala --repair",
-                "Verify and repair data",
+                "mirror verify data --server lala",
+                "Verify data",
+            ),
+            (
+                "do=mirror-repair&disk=data&server=lala",
+                "mirror verify data --repair --from lala",
+                "Repair data from lala",
             ),
             ("do=mirror-stop&disk=data", "mirror stop data", "Stop the resync or verification of data"),
             ("do=mirror-pause&disk=data", "mirror pause data", "Pause the resync of data"),
@@ -284,6 +289,7 @@ mod tests {
             "do=rollback&version=first",
             "do=shutdown&server=kiki&after=lunch",
             "do=mirror-force&disk=data",
+            "do=mirror-repair&disk=data",
             "do=mirror-rebuild&disk=data&discard=yes",
             "do=monitor-suspend&monitor=ping&for=long",
             "do=monitor-erase&monitor=ping",

@@ -108,6 +108,10 @@ fn overall_status(volume: &VolumeStatus) -> &'static str {
     if volume.size == 0 {
         return "No Construction";
     }
+    // Such replicas are yellow, but do not recover by themselves.
+    if !volume.different.is_empty() {
+        return "Abnormal";
+    }
     let worst = [(Colour::Yellow, "Recovering"), (Colour::Red, "Abnormal"), (Colour::Grey, "Uncertain")];
     worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, label)| label)
 }
