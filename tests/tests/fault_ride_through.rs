@@ -29,7 +29,13 @@ use tasuki_tests::{
 };
 
 const DETECT: Duration = Duration::from_secs(2);
-/// Longer than an election and a takeover together.
+/// The length of an outage of all switches: longer than a lease.
+const SWITCH_OUTAGE: Duration = DETECT;
+/// The length of a stall: a renewal that waited for the store would let two leases expire.
+const STORE_STALL: Duration = DETECT.saturating_mul(2);
+/// How long a cut outlasts the lease, so that the peer breaks the tie meanwhile.
+const CUT_PAST_LEASE: Duration = DETECT;
+/// How long a test watches for a takeover that must not happen: longer than an election and a takeover together.
 const PAST_TAKEOVER: Duration = Duration::from_secs(6);
 /// A group key that keeps a slow host from causing a takeover.
 const LONG_DELAY: &str = "failover_delay = \"10m\"\n";
@@ -146,7 +152,7 @@ fn r43_a_group_is_isolated_while_all_switches_are_away_and_resumes_with_its_sess
     let began = Instant::now();
     await_isolated(&cluster, 0);
     until(&cluster, "frozen echo service", || cluster.activity(0, GROUP, "echo") == Activity::Frozen);
-    thread::sleep(Duration::from_secs(2).saturating_sub(began.elapsed()));
+    thread::sleep(SWITCH_OUTAGE.saturating_sub(began.elapsed()));
     assert_eq!(cluster.service_activity(0), Activity::Frozen);
     assert!(ALL.iter().all(|server| !has_address(&cluster, *server)));
     reconnect(&cluster, &ALL);
@@ -245,7 +251,7 @@ fn r45_an_announced_pause_holds_back_a_failover() {
     disconnect(&cluster, &[0]);
     await_isolated(&cluster, 0);
     until(&cluster, "quorum of the other two", || cluster.status().is_ok());
-    thread::sleep(PAST_TAKEOVER); // an observation period
+    thread::sleep(PAST_TAKEOVER);
     assert!((1..3).all(|server| cluster.service(server).is_err()), "{}", cluster.last_words(40));
     reconnect(&cluster, &[0]);
 
@@ -278,7 +284,7 @@ fn stall_during_a_push(only_leader: bool) {
     let pushed = thread::scope(|scope| {
         let stall = done(&cluster, stores.stall(&stalled));
         let push = scope.spawn(|| cluster.push(follower, &cluster.config_with_comment("after the stall")));
-        thread::sleep(DETECT * 2); // more than two leases
+        thread::sleep(STORE_STALL);
         until(&cluster, "event about the stall", || has_event("store-stalled"));
         if only_leader {
             until(&cluster, "leader with a working store", || {
@@ -340,7 +346,7 @@ fn r43_a_writer_on_a_mirrored_disk_rides_through_a_cut() {
 
     disconnect(cluster, &[active]);
     await_isolated(cluster, active);
-    thread::sleep(DETECT); // the peer breaks the tie meanwhile
+    thread::sleep(CUT_PAST_LEASE);
     reconnect(cluster, &[active]);
 
     done(cluster, stage.await_lines(&writer, SOME));

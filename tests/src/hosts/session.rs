@@ -14,11 +14,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::await_some;
+use super::{await_some, poll_interval};
 use crate::network::Lab;
 
 /// The pause between two exchanges, short enough that every disturbance meets one in flight.
-const INTERVAL: Duration = Duration::from_millis(50);
+const EXCHANGE_INTERVAL: Duration = Duration::from_millis(50);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The files of an echo service that can also record when it runs.
@@ -109,7 +109,7 @@ impl Session {
         let thread = thread::spawn(move || {
             while exchange(&mut used).is_ok() {
                 counted.fetch_add(1, Ordering::Relaxed);
-                thread::sleep(INTERVAL);
+                thread::sleep(EXCHANGE_INTERVAL);
             }
         });
         Ok(Self { stream, exchanges, thread })
@@ -125,7 +125,7 @@ impl Session {
             if self.thread.is_finished() || began.elapsed() > limit {
                 return false;
             }
-            thread::sleep(INTERVAL);
+            thread::sleep(poll_interval(began));
         }
         true
     }
