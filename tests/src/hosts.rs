@@ -6,6 +6,7 @@ pub mod budget;
 pub mod calls;
 mod config;
 pub mod cost;
+pub mod export;
 pub mod fault;
 mod health;
 mod isolation;
@@ -14,7 +15,9 @@ pub mod mirrored;
 pub mod partition_patterns;
 pub mod partition_run;
 pub mod pgbench;
+pub mod postgres;
 pub mod probe_target;
+pub mod raw_disk;
 pub mod round;
 pub mod session;
 pub mod shared_disk;
@@ -36,7 +39,7 @@ use tasuki_core::timing::Timing;
 use tasuki_proto::v1 as wire;
 
 pub(crate) use self::health::missing;
-pub use self::make::{ClusterOptions, Groups, Version, program, programs};
+pub use self::make::{ClusterOptions, Groups, Version, build_for_benchmark, program, programs};
 use self::{
     calls::Calls,
     health::{missing_servers, not_at_home, online, unheard},
@@ -282,6 +285,11 @@ impl Cluster {
 
     pub fn node(&self, server: usize) -> io::Result<Process> {
         self.process(server, "node")
+    }
+
+    /// Runs from the moment that the server first opens a replica.
+    pub fn mirror_process(&self, server: usize) -> io::Result<Process> {
+        self.process(server, "__mirror")
     }
 
     pub fn service(&self, server: usize) -> io::Result<Process> {

@@ -11,8 +11,7 @@
 
 use std::{
     env, fs, io,
-    os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
     thread,
     time::{Duration, Instant, SystemTime},
@@ -20,9 +19,10 @@ use std::{
 
 use tasuki_tests::{
     hosts::{
-        GROUP, NAMES, await_some,
+        GROUP, NAMES,
         mirrored::{DISK, MirroredCluster},
         pgbench::{Bench, succeeded},
+        postgres::{PostgresService, await_ready},
         witness::Witness,
     },
     turn,
@@ -33,72 +33,6 @@ const SOME: usize = 30;
 const LIMIT: Duration = Duration::from_secs(180);
 /// The maximum delay from in-sync replicas to the power loss, in milliseconds.
 const WITHIN: u64 = 3000;
-
-/// The directory of PostgreSQL's server binaries.
-fn programs() -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path().join("bin"));
-    versions.filter(|bin| bin.join("initdb").is_file()).max()
-}
-
-fn impossible() -> Option<String> {
-    let no_postgres = || programs().is_none().then(|| "PostgreSQL is not installed".to_owned());
-    let missing = |program: &&str| {
-        let found = Command::new(program).arg("-V").output().is_ok();
-        (!found).then(|| format!("{program} is missing"))
-    };
-    let all = || ["psql", "pgbench"].iter().find_map(missing);
-    MirroredCluster::impossible().or_else(no_postgres).or_else(all)
-}
-
-/// Creates the database on the first start, and runs it in the foreground. Each start writes its own log,
-/// outside the machines.
-fn script(dir: &Path, bin: &Path) -> io::Result<PathBuf> {
-    let path = dir.join("postgres.sh");
-    fs::create_dir(dir.join("starts"))?;
-    let text = format!(
-        r#"#!/bin/sh
-set -e
-bin={bin}
-data=$1/pg
-as="setpriv --reuid=postgres --regid=postgres --init-groups --"
-if [ ! -e "$data/made" ]; then
-    rm -rf "$data"
-    mkdir "$data"
-    chown postgres: "$data"
-    $as "$bin/initdb" -D "$data" -A trust -U postgres --data-checksums >/dev/null
-    echo "host all all 0.0.0.0/0 trust" >>"$data/pg_hba.conf"
-    cat >>"$data/postgresql.conf" <<END
-listen_addresses = '*'
-unix_socket_directories = ''
-shared_buffers = 16MB
-# Checkpoints under way, and old logs written over, are what is to be met often.
-checkpoint_timeout = 30s
-min_wal_size = 32MB
-max_wal_size = 48MB
-END
-    touch "$data/made"
-    sync -f "$data"
-fi
-# It is of a process on another machine, or of another boot: the cluster sees to it that this is the only one.
-rm -f "$data/postmaster.pid"
-cd /
-exec $as "$bin/postgres" -D "$data" 2>"{dir}/starts/$(date +%s.%N)"
-"#,
-        bin = bin.display(),
-        dir = dir.display(),
-    );
-    fs::write(&path, text)?;
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
-    Ok(path)
-}
-
-/// The database's log of each start, oldest first.
-fn starts(dir: &Path) -> Vec<String> {
-    let all = fs::read_dir(dir.join("starts")).unwrap().map(|entry| entry.unwrap().path());
-    let mut all: Vec<PathBuf> = all.collect();
-    all.sort();
-    all.iter().map(|path| fs::read_to_string(path).unwrap()).collect()
-}
 
 /// Asserts that crash recovery completed without errors.
 fn is_clean(start: &str) {
@@ -158,7 +92,7 @@ fn done<T>(outcome: io::Result<T>) -> T {
 #[test]
 fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     let _turn = turn::alone_on_disk();
-    if let Some(why) = impossible() {
+    if let Some(why) = PostgresService::impossible() {
         println!("skipped, because {why}");
         return;
     }
@@ -167,30 +101,27 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     println!("TASUKI_SEED={seed}");
     let mut dice = Dice(seed);
     let detect = Duration::from_millis(number("TASUKI_DETECT", 2000));
-    let tools = tempfile::Builder::new().prefix("tasuki-postgres-").tempdir().unwrap();
-    // The database has a user of its own.
-    fs::set_permissions(tools.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let bin = programs().unwrap();
-    let start = script(tools.path(), &bin).unwrap();
-    let command = |mount: &Path| Ok(format!("{} {}", start.display(), mount.display()));
+    let postgres = PostgresService::install().unwrap();
+    let command = |mount: &Path| Ok(postgres.command(mount));
     let stage = done(MirroredCluster::form(detect, 256, command));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     let lab = stage.cluster.lab();
     let address = stage.cluster.address().to_string();
-    let mut bench = done(await_ready(&stage, || Bench::start(lab.clone(), &address, tools.path(), seed)));
+    let mut bench =
+        done(await_ready(&stage, || Bench::start(lab.clone(), &address, postgres.directory(), seed)));
     let (began, mut outages) = (Instant::now(), Vec::new());
     for kill in 1..=number("TASUKI_KILLS", 3) {
         done(stage.told(bench.wait_for(SOME, LIMIT)));
         thread::sleep(Duration::from_millis(dice.below(WITHIN)));
         let lost = done(stage.active());
-        let (other, known) = (1 - lost, starts(tools.path()).len());
+        let (other, known) = (1 - lost, postgres.logs().unwrap().len());
         let log = fs::metadata(stage.cluster.log(other)).unwrap().len();
         stage.cluster.power_off(lost).unwrap();
         let outage = done(stage.told(bench.wait_for(SOME, LIMIT)));
         outages.push(outage);
         // Ignore a start that was itself interrupted, as can happen on a loaded host.
-        let since = starts(tools.path()).split_off(known);
+        let since = postgres.logs().unwrap().split_off(known);
         is_clean(since.last().unwrap());
         let checked = file_system(&stage, other, usize::try_from(log).unwrap());
         let found = done(await_ready(&stage, || bench.look()));
@@ -218,24 +149,12 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
         outages[outages.len() / 2],
         outages[outages.len() - 1],
     );
-    let whole =
-        bench.program(bin.join("pg_amcheck"), &["--install-missing", "--heapallindexed"]).output().unwrap();
+    let whole = bench
+        .program(postgres.bin.join("pg_amcheck"), &["--install-missing", "--heapallindexed"])
+        .output()
+        .unwrap();
     done(succeeded("pg_amcheck", &whole));
-    both_copies(&stage, &bin);
-}
-
-/// Retries while the database is starting or failing over.
-fn await_ready<T>(stage: &MirroredCluster, mut what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let (began, mut last_error) = (Instant::now(), None);
-    let tried = await_some("an answer of the database", || match what() {
-        Ok(answer) => Ok(Some(answer)),
-        Err(error) if began.elapsed() > LIMIT => Err(error),
-        Err(error) => {
-            last_error = Some(error);
-            Ok(None)
-        }
-    });
-    stage.told(tried.map_err(|error| io::Error::other(format!("{error}: {last_error:?}"))))
+    both_copies(&stage, &postgres.bin);
 }
 
 /// Asserts that the replicas are equal and, once the group has stopped, that each has a clean file system and

@@ -22,7 +22,6 @@ use std::{
     env,
     fs::OpenOptions,
     io::{self, Write as _},
-    process::Command,
     thread::available_parallelism,
     time::Duration,
 };
@@ -31,6 +30,7 @@ use tasuki_tests::{
     hosts::{
         Cluster, ClusterOptions, NAMES, SERVERS, baselines,
         budget::{self, PARTS},
+        build_for_benchmark,
         cost::{self, Alarms, Busy},
         fault::Fault,
         probe_target::ProbeTarget,
@@ -62,7 +62,7 @@ fn run() -> io::Result<()> {
         println!("skipped, because {why}");
         return Ok(());
     }
-    build()?;
+    build_for_benchmark()?;
     let rounds = number("TASUKI_ROUNDS", 10);
     let busy = Duration::from_secs(number("TASUKI_BUSY_SECONDS", 60));
     // Cargo passes `--bench`.
@@ -96,16 +96,6 @@ fn run() -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Rebuilds the binary under test.
-fn build() -> io::Result<()> {
-    let Some(cargo) = env::var_os("CARGO").filter(|_| env::var_os("TASUKI_PROGRAM").is_none()) else {
-        return Ok(());
-    };
-    let done =
-        Command::new(cargo).args(["build", "--quiet", "--profile", "bench", "-p", "tasuki"]).status()?;
-    if done.success() { Ok(()) } else { Err(io::Error::other("the program could not be built")) }
 }
 
 fn number(variable: &str, default: u64) -> u64 {

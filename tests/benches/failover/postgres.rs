@@ -5,7 +5,7 @@ use std::{
     io::{self, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
     os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
@@ -36,12 +36,6 @@ exec $as "$bin/postgres" -D "$data" -h '*' -k '' -c shared_buffers=16MB -c max_w
 /// The start time, in milliseconds, stands in for the postmaster's pid.
 const COMMIT: &str = "INSERT INTO visits DEFAULT VALUES RETURNING json_build_object('server', \
     current_setting('cluster_name'), 'pid', (extract(epoch FROM pg_postmaster_start_time()) * 1000)::bigint)\0";
-
-/// The directory of the server's programs.
-pub fn programs() -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path().join("bin"));
-    versions.filter(|bin| bin.join("initdb").is_file()).max()
-}
 
 /// Writes the start script next to `mount`, and returns its command line.
 pub fn service(programs: &Path, mount: &Path) -> io::Result<String> {

@@ -13,6 +13,7 @@ use tasuki_tests::{
     hosts::{
         Cluster, ClusterOptions, LIMIT, SERVERS, await_some, baselines, floating,
         mirrored::MirroredCluster,
+        postgres::programs as postgres_programs,
         session::{EchoService, Session},
         stores::StallableStores,
         witness::Witness,
@@ -26,7 +27,7 @@ use crate::{
     postgres,
 };
 
-/// The time that a new cluster serves before it is disturbed.
+/// The time that a new cluster serves before it is disturbed, so that its start does not count as an outage.
 const CALM: Duration = Duration::from_secs(3);
 /// The observation after the first answer. Pacemaker may react only once the disturbance is over.
 const AFTERMATH: Duration = Duration::from_secs(10);
@@ -192,7 +193,7 @@ fn cell(row: &Row, manager: Manager) -> io::Result<String> {
 }
 
 fn on_mirror(row: &Row) -> io::Result<String> {
-    let Some(programs) = postgres::programs() else {
+    let Some(programs) = postgres_programs() else {
         return Ok("skipped, because PostgreSQL is not installed".to_owned());
     };
     if let Some(why) = MirroredCluster::impossible() {
@@ -307,7 +308,7 @@ impl Subject<'_> {
                     // The command may give up before the stall ends.
                     scope.spawn(move || cluster.push(active, &cluster.config_with_comment("new")).is_ok());
                 }
-                thread::sleep(time);
+                thread::sleep(time); // the length of the disturbance
                 Ok(())
             }),
             Disturbance::PowerLost => self.lab.power_off(active),
@@ -318,7 +319,7 @@ impl Subject<'_> {
     fn disconnect(&self, servers: &[usize], time: Duration) -> io::Result<()> {
         let began = Instant::now();
         servers.iter().try_for_each(|server| self.lab.black_hole(*server, &Network::ALL))?;
-        thread::sleep(time.saturating_sub(began.elapsed()));
+        thread::sleep(time.saturating_sub(began.elapsed())); // the length of the disturbance
         servers.iter().try_for_each(|server| self.lab.heal(*server, &Network::ALL))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use tasuki_core::registry::Level;
+use tasuki_core::registry::{Level, level::KNOWN};
 use tasuki_proto::v1 as wire;
 
 use super::{Cluster, GROUP, await_some, await_true};
@@ -12,10 +12,19 @@ use crate::network::presence::{Activity, activity, resource_cgroup};
 impl Cluster {
     /// Waits until every server has applied the feature level that isolates. A new cluster starts below it.
     pub fn await_isolation_level(&self) -> io::Result<()> {
+        self.await_level(Level::ISOLATION)
+    }
+
+    /// The same for the highest level of this build.
+    pub fn await_newest_level(&self) -> io::Result<()> {
+        self.await_level(KNOWN)
+    }
+
+    fn await_level(&self, level: Level) -> io::Result<()> {
         let has_level = |server: usize| {
-            self.calls().status(&self.data(server)).is_ok_and(|status| status.level >= Level::ISOLATION.0)
+            self.calls().status(&self.data(server)).is_ok_and(|status| status.level >= level.0)
         };
-        await_true("feature level that isolates", || Ok((0..self.size()).all(has_level)))
+        await_true(&format!("feature level {}", level.0), || Ok((0..self.size()).all(has_level)))
     }
 
     /// The state of a resource's processes, as the kernel reports it.

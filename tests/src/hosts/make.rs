@@ -1,6 +1,6 @@
 //! The settings and the binary of a lab cluster.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, process::Command, time::Duration};
 
 use tasuki_core::membership::adaptive_detect::LEAST;
 
@@ -85,6 +85,15 @@ pub fn program() -> io::Result<PathBuf> {
     let exe = std::env::current_exe()?;
     let found = exe.ancestors().skip(1).take(2).map(|dir| dir.join("tasuki")).find(|it| it.is_file());
     found.ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
+}
+
+/// Under `cargo bench`, rebuilds the binary, unless `TASUKI_PROGRAM` names one.
+pub fn build_for_benchmark() -> io::Result<()> {
+    let is_given = std::env::var_os("TASUKI_PROGRAM").is_some();
+    let Some(cargo) = std::env::var_os("CARGO").filter(|_| !is_given) else { return Ok(()) };
+    let done =
+        Command::new(cargo).args(["build", "--quiet", "--profile", "bench", "-p", "tasuki"]).status()?;
+    if done.success() { Ok(()) } else { Err(io::Error::other("the program could not be built")) }
 }
 
 /// The binaries installed on a server: that one, and the one that `tasuki guard` executes, if it is next to

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{Cluster, ClusterOptions, NAMES, await_some, await_true, witness::Witness};
@@ -139,6 +140,40 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         let done = self.cluster.tasuki(server, args)?;
         let text = [done.stdout, done.stderr].concat();
         Ok((done.status.success(), String::from_utf8_lossy(&text).into_owned()))
+    }
+
+    /// Runs a `tasuki` command on a server; returns its output, as an error if it failed.
+    pub fn must(&self, server: usize, args: &[&str]) -> io::Result<String> {
+        match self.said(server, args)? {
+            (true, output) => Ok(output),
+            (false, output) => self.told(Err(io::Error::other(format!("{args:?}: {output}")))),
+        }
+    }
+
+    /// Pushes the initial configuration with more keys for the disk, each ending in a newline.
+    pub fn push_keys(&self, keys: &str) -> io::Result<()> {
+        let kind = "type = \"mirror_disk\"\n";
+        self.cluster.push(0, &self.cluster.config().replace(kind, &format!("{kind}{keys}")))
+    }
+
+    /// Kills the secondary's mirror process, and waits until its replica is reopened and in sync again.
+    pub fn restart_secondary_process(&self, secondary: usize) -> io::Result<()> {
+        let before = self.disk()?["generation"].as_u64();
+        self.cluster.mirror_process(secondary)?.signal(Signal::SIGKILL)?;
+        // The replica may be back in sync before a poll sees it outdated.
+        self.await_disk("generation without the secondary", |disk| disk["generation"].as_u64() > before)?;
+        self.await_whole()
+    }
+
+    /// Fails unless every line that the writer has had acknowledged is in the file `ledger` on the disk.
+    pub fn check_ledger(&self, writer: &Writer) -> io::Result<()> {
+        let acknowledged = writer.count();
+        let missing = writer.missing(&self.on_disk(self.active()?, "cat ledger")?, acknowledged);
+        if !missing.is_empty() {
+            return self.told(Err(io::Error::other(format!("acknowledged lines are missing: {missing:?}"))));
+        }
+        println!("{acknowledged} acknowledged lines, none is missing");
+        Ok(())
     }
 
     /// Waits until the disk's status, from the first server that answers, satisfies `is_so`.

@@ -47,6 +47,12 @@ impl StallableStores {
         self.mounts[server].join("data")
     }
 
+    /// The file under a server's file system. A change to it bypasses that file system's page cache.
+    #[must_use]
+    pub fn image(&self, server: usize) -> PathBuf {
+        self.mounts[server].with_extension("img")
+    }
+
     /// Starts a cluster with its data directories here. Logs and runtime directories stay elsewhere.
     pub fn start_cluster(&self, options: ClusterOptions) -> io::Result<Cluster> {
         let cluster = Cluster::prepare(options)?;

@@ -161,6 +161,12 @@ impl Process {
         Some(Self { pid, words, ended })
     }
 
+    /// Whether it has exited since it was found.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        Self::read(self.pid).is_none_or(|now| now.ended || now.words != self.words)
+    }
+
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         Ok(kill(Pid::from_raw(self.pid), signal)?)
     }
