@@ -1,6 +1,6 @@
 //! Two real servers and a witness mirror a disk. A service writes to it synchronously, and an external client
-//! records the acknowledgements. After losing power, a node or the replication link, no acknowledged write is
-//! missing and the replicas resync automatically.
+//! records the acknowledgements. After losing power, the mirror process or the replication link, no
+//! acknowledged write is missing and the replicas resync automatically.
 //!
 //! Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in milliseconds, and `TASUKI_ROUNDS` the
 //! number of power losses (default 1).
@@ -44,7 +44,7 @@ fn nothing_that_was_acknowledged_is_lost() {
     for _ in 0..number("TASUKI_ROUNDS", 1) {
         lose_power(&stage, &writer);
     }
-    lose_the_node(&stage, &writer);
+    lose_the_mirror_process(&stage, &writer);
     cut_the_mirror(&stage, &writer);
     lose_power(&stage, &writer);
 }
@@ -87,13 +87,13 @@ fn lose_power(stage: &MirroredCluster, writer: &Writer) {
     check(stage, writer, "power back");
 }
 
-/// The active server's node is killed, which removes its device, and the group is restarted.
-fn lose_the_node(stage: &MirroredCluster, writer: &Writer) {
+/// The active server's mirror process is killed, which removes its device, and the group is restarted.
+fn lose_the_mirror_process(stage: &MirroredCluster, writer: &Writer) {
     let struck = Instant::now();
-    stage.cluster.node(done(stage.active())).unwrap().signal(Signal::SIGKILL).unwrap();
+    done(stage.cluster.mirror_process(done(stage.active()))).signal(Signal::SIGKILL).unwrap();
     done(stage.await_lines(writer, SOME));
-    print_longest_gap("node killed", writer, struck);
-    check(stage, writer, "node killed");
+    print_longest_gap("mirror process killed", writer, struck);
+    check(stage, writer, "mirror process killed");
     done(stage.await_whole());
 }
 

@@ -37,15 +37,6 @@ fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Asserts that every acknowledged write is on the disk.
-fn check(stage: &MirroredCluster, writer: &Writer) {
-    let acknowledged = writer.count();
-    let text = done(stage.on_disk(done(stage.active()), "cat ledger"));
-    let missing = writer.missing(&text, acknowledged);
-    assert!(missing.is_empty(), "{} acknowledged lines are missing: {missing:?}", missing.len());
-    println!("{acknowledged} acknowledged lines, none is missing");
-}
-
 #[test]
 fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     let _turn = turn::beside();
@@ -115,15 +106,15 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     // Once fixed, it is reopened and resynced automatically.
     done(stage.await_whole());
     done(stage.await_lines(&writer, SOME));
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
     compare(&stage, active);
     counts(&stage, active);
     grows(&stage, active);
     done(stage.await_lines(&writer, SOME));
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
 }
 
-/// Asserts that the replicas are equal. Retries if an overloaded host causes a node restart, which aborts the
+/// Asserts that the replicas are equal. Retries if an overloaded host causes a restart, which aborts the
 /// verification.
 fn compare(stage: &MirroredCluster, on: usize) {
     let compared = await_some("a check of the copies", || {
@@ -166,9 +157,9 @@ fn counts(stage: &MirroredCluster, active: usize) {
 /// whatever the configured initial size.
 fn grows(stage: &MirroredCluster, active: usize) {
     let size = |server: usize| done(stage.disk())["copies"][server]["here"]["size"].as_u64();
-    let (ok, text) = done(stage.said(active, &["mirror", "resize", DISK]));
-    assert!(ok && text.contains("32.0 MiB"), "no area has grown: {text}");
     for server in 0..2 {
+        let refused = done(stage.cluster.tasuki(active, &["mirror", "resize", DISK]));
+        assert_eq!(refused.status.code(), Some(4), "{server} of 2 areas have grown: {refused:?}");
         File::options().write(true).open(stage.place(server, "data")).unwrap().set_len(64 << 20).unwrap();
     }
     let (ok, text) = done(stage.said(active, &["mirror", "resize", DISK]));
@@ -189,15 +180,7 @@ fn grows(stage: &MirroredCluster, active: usize) {
     };
     let fill = format!("head -c {fill} /dev/urandom >large; sync -f .; sha256sum large");
     let written = done(stage.told(stage.on_disk(active, &fill)));
-    let before = done(stage.disk())["generation"].as_u64();
-    let standby = done(stage.cluster.node(1 - active));
-    done(standby.signal(Signal::SIGKILL));
-    let restarted = || Ok(stage.cluster.node(1 - active).is_ok_and(|node| node.pid != standby.pid));
-    done(stage.told(await_true("a node that started anew", restarted)));
-    // The replica may be back in sync before the test sees it outdated.
-    let was_out = |disk: &Value| disk["generation"].as_u64() > before;
-    done(stage.await_disk("a lineage without the standby's copy", was_out));
-    done(stage.await_whole());
+    done(stage.restart_secondary_process(1 - active));
     done(stage.told(stage.cluster.move_to(1 - active)));
     assert_eq!(done(stage.on_disk(1 - active, "sha256sum large")), written);
     assert_eq!((size(0), size(1)), (Some(64 << 20), Some(64 << 20)));
@@ -259,29 +242,30 @@ fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
     done(stage.await_disk("a copy that failed", failed));
     assert_eq!(done(stage.active()), 0, "it goes on there, through the other server");
     done(stage.await_lines(&writer, SOME));
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
     let (_, screen) = done(stage.said(0, &["mirror", "status"]));
     println!("{screen}");
     done(stage.told(stage.cluster.move_to(1)));
     assert_eq!(done(stage.on_disk(1, "sha256sum fill")), written, "all of it is on the other copy");
     done(stage.await_lines(&writer, SOME));
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
     disk_failure_survives_restart(&stage);
     assert_eq!(done(stage.on_disk(0, "sha256sum fill")), written, "all of it is on the copy that had failed");
     done(stage.await_lines(&writer, SOME));
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
     drop(small);
 }
 
-/// A disk failure survives a node restart, until an operator re-enables the disk.
+/// A disk failure survives a restart of the node and the mirror process, until an operator re-enables the disk.
 fn disk_failure_survives_restart(stage: &MirroredCluster) {
     let failed = |disk: &Value| {
         let here = &disk["copies"][0]["here"];
         let problem = here["problem"].as_str().unwrap_or_default();
         here["disk"] == "failed" && problem.starts_with("TSK-1807")
     };
-    let killed = done(stage.cluster.node(0));
+    let (killed, mirror) = (done(stage.cluster.node(0)), done(stage.cluster.mirror_process(0)));
     done(killed.signal(Signal::SIGKILL));
+    done(mirror.signal(Signal::SIGKILL));
     let restarted = || Ok(stage.cluster.node(0).is_ok_and(|node| node.pid != killed.pid));
     done(stage.told(await_true("a node that started anew", restarted)));
     done(
@@ -367,7 +351,7 @@ fn a_replica_with_a_hung_disk_is_evicted_with_a_message_and_rejoins() {
     assert!(log.contains("continuing without the replica on kiki"), "the event was not logged");
     held.hold(false);
     done(stage.await_whole());
-    check(&stage, &writer);
+    done(stage.check_ledger(&writer));
     compare(&stage, 1);
     drop(held);
 }

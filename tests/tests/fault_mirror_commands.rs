@@ -5,7 +5,7 @@ use std::{
     fs, io,
     io::Write as _,
     os::unix::fs::FileExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Output, Stdio},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{
         GROUP, NAMES, await_some, await_true,
+        export::{EXPORT_PORT, certificate, qemu},
         mirrored::{DISK, MirroredCluster},
         witness::Witness,
     },
@@ -23,7 +24,6 @@ use tasuki_tests::{
 
 /// Long enough for a loaded host; timing is not under test.
 const DETECT: Duration = Duration::from_secs(4);
-const PORT: u16 = 10809;
 /// Near the end of the disk, where its small file system has no data.
 const FREE: u64 = 30 << 20;
 
@@ -53,7 +53,7 @@ fn operator_commands_on_mirrored_disks_work_as_described() {
     }
     let ledger = tasuki_tests::ledger::program();
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
-    let keys = format!("export_port = {PORT}");
+    let keys = format!("export_port = {EXPORT_PORT}");
     let stage = done(MirroredCluster::form_with(DETECT, 32, &keys, |_| Ok(()), service));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
@@ -133,8 +133,8 @@ fn by_other_names(stage: &MirroredCluster, active: usize) {
     assert!(code != Some(0) && printed.contains("is not up to date"), "{printed}");
     let (code, printed) = typed(&format!("clpmdctrl --break {DISK}"));
     assert!(code != Some(0) && printed.contains("no resync or verification is running"), "{printed}");
-    let size = (Some(0), format!("{DISK} has 32.0 MiB now\n"));
-    assert_eq!(typed(&format!("clpmdctrl --resize 32M {DISK}")), size);
+    let (code, printed) = typed(&format!("clpmdctrl --resize 32M {DISK}"));
+    assert!(code != Some(0) && printed.contains("TSK-1864"), "no area has grown: {printed}");
     let (code, printed) = typed("clpmdctrl -r none");
     assert!(code != Some(0) && printed.contains("none"), "{printed}");
 
@@ -149,29 +149,15 @@ fn by_other_names(stage: &MirroredCluster, active: usize) {
     assert!(whole(&typed(&format!("clpmdstat -m {DISK}")).1));
 }
 
-/// A certificate directory in the layout that GnuTLS expects.
-fn certificate(stage: &MirroredCluster, active: usize, role: &str) -> PathBuf {
-    let dir = stage.areas.path().join(role);
-    let out = dir.display().to_string();
-    let args = ["cluster", "certificate", "probe", "--role", role, "--out", &out];
-    let (ok, printed) = done(stage.said(active, &args));
-    assert!(ok, "{printed}");
-    for (from, to) in
-        [("ca.pem", "ca-cert.pem"), ("probe.pem", "client-cert.pem"), ("probe.key", "client-key.pem")]
-    {
-        fs::copy(dir.join(from), dir.join(to)).unwrap();
-    }
-    dir
-}
-
-/// NBD over TLS, from the other server: libnbd's programs, and QEMU's.
+/// NBD over TLS, from the other server: libnbd's programs, and QEMU's. The disk is mounted, so the export is
+/// read-only.
 fn others_use_it(stage: &MirroredCluster, active: usize) {
-    let dir = certificate(stage, active, "admin");
+    let dir = done(certificate(&stage.cluster, active, "admin"));
     let keys = dir.display().to_string();
     let other = 1 - active;
     let address_of = |server: usize| Network::Interconnect.address(server);
     let uri = |server: usize, scheme: &str| {
-        format!("{scheme}://{}:{PORT}/{DISK}?tls-certificates={keys}", address_of(server))
+        format!("{scheme}://{}:{EXPORT_PORT}/{DISK}?tls-certificates={keys}", address_of(server))
     };
     let run = |args: &[&str]| {
         let output = stage.cluster.lab().run(other, args).unwrap();
@@ -180,40 +166,37 @@ fn others_use_it(stage: &MirroredCluster, active: usize) {
     if is_there("nbdinfo") {
         let (ok, printed) = run(&["nbdinfo", &uri(active, "nbds")]);
         assert!(ok && printed.contains("export-size: 33554432") && printed.contains("with TLS"), "{printed}");
+        assert!(printed.contains("is_read_only: true"), "{printed}");
         assert!(!run(&["nbdinfo", &uri(active, "nbd")]).0, "nothing is told without TLS");
         assert!(!run(&["nbdinfo", &uri(other, "nbds")]).0, "it is where the disk is open, and nowhere else");
         fs::rename(dir.join("client-cert.pem"), dir.join("hidden")).unwrap();
         assert!(!run(&["nbdinfo", &uri(active, "nbds")]).0, "without a certificate nobody comes in");
         fs::rename(dir.join("hidden"), dir.join("client-cert.pem")).unwrap();
-        let reads_only = certificate(stage, active, "viewer").display().to_string();
-        let uri = format!("nbds://{}:{PORT}/{DISK}?tls-certificates={reads_only}", address_of(active));
-        assert!(!run(&["nbdinfo", &uri]).0, "who may only read may not write past the file system");
+        let reads_only = done(certificate(&stage.cluster, active, "viewer")).display().to_string();
+        let uri = format!("nbds://{}:{EXPORT_PORT}/{DISK}?tls-certificates={reads_only}", address_of(active));
+        assert!(!run(&["nbdinfo", &uri]).0, "a viewer may not read past the file system");
     }
     if is_there("qemu-io") {
-        let creds = format!("tls-creds-x509,id=tls,endpoint=client,sanity-check=no,dir={keys}");
-        let image = format!("driver=nbd,host={},port={PORT},export={DISK},tls-creds=tls", address_of(active));
-        let of_qemu = |program: &str, args: &[&str]| {
-            let (ok, printed) =
-                run(&[&[program], args, &["--object", &creds, "--image-opts", &image]].concat());
-            assert!(ok, "{program}: {printed}");
-            printed
+        let of_qemu = |argv: &[&str]| {
+            let output = done(qemu(&stage.cluster, active, DISK, &dir, argv));
+            (output.status.success(), text(&output))
         };
-        assert!(of_qemu("qemu-img", &["info"]).contains("33554432 bytes"));
-        let (write, read) = (format!("write -f -P 0x5a {FREE} 64k"), format!("read -P 0x5a {FREE} 64k"));
-        let printed = of_qemu("qemu-io", &["-c", &write, "-c", &read]);
-        assert!(printed.contains("wrote 65536") && printed.contains("read 65536"), "{printed}");
-        assert!(!printed.contains("verification failed"), "{printed}");
+        let (ok, printed) = of_qemu(&["qemu-img", "info"]);
+        assert!(ok && printed.contains("33554432 bytes"), "{printed}");
+        let (ok, printed) = of_qemu(&["qemu-io", "-r", "-c", &format!("read {FREE} 64k")]);
+        assert!(ok && printed.contains("read 65536"), "{printed}");
+        let (ok, printed) = of_qemu(&["qemu-io", "-c", &format!("write -f -P 0x5a {FREE} 64k")]);
+        assert!(!ok && !printed.contains("wrote"), "{printed}");
         for (server, name) in NAMES.iter().enumerate().take(2) {
             let mut there = [0; 65536];
             let area = fs::File::open(stage.place(server, "data")).unwrap();
             area.read_exact_at(&mut there, FREE).unwrap();
-            assert!(there == [0x5a; 65536], "it is on the copy of {name}");
+            assert!(there != [0x5a; 65536], "the refused write is on the replica of {name}");
         }
-        if is_there("nbddump") {
-            let (ok, printed) = run(&["nbddump", &uri(active, "nbds")]);
-            assert!(ok && printed.contains("5a 5a 5a 5a"), "{printed}");
-        }
-        of_qemu("qemu-io", &["-c", &format!("write -f -z {FREE} 64k")]);
+    }
+    if is_there("nbddump") {
+        let (ok, printed) = run(&["nbddump", "--length=4096", &uri(active, "nbds")]);
+        assert!(ok && printed.contains("53 ef"), "ext4's magic number is missing: {printed}");
     }
     match python() {
         Some(python) => {
@@ -350,14 +333,14 @@ fn load(stage: &MirroredCluster, active: usize) {
     }
 }
 
-/// Reports the nodes' memory use.
+/// Reports the memory use of the mirror processes.
 fn memory(stage: &MirroredCluster, when: &str) {
     for (server, name) in NAMES.iter().enumerate().take(2) {
-        let pid = done(stage.cluster.node(server)).pid;
+        let pid = done(stage.cluster.mirror_process(server)).pid;
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let of = |key: &str| {
             status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or("?").trim().to_owned()
         };
-        println!("{when}, the node of {name}: {} now, at most {}", of("VmRSS:"), of("VmHWM:"));
+        println!("{when}, the mirror process of {name}: {} now, at most {}", of("VmRSS:"), of("VmHWM:"));
     }
 }

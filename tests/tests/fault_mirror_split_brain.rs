@@ -91,10 +91,11 @@ fn verify(stage: &MirroredCluster, active: usize, other: usize) {
 
     let area = File::options().read(true).write(true).open(stage.place(other, "data")).unwrap();
     area.write_all_at(&[0x5a; 8192], CORRUPTION_OFFSET).unwrap();
+    area.sync_all().unwrap();
     let (ok, text) = mirror(&["verify", DISK]);
     assert!(!ok && text.contains("8.0 KiB differ, in 1 ranges"), "{text}");
-    let (_, text) = mirror(&["verify", DISK, "--repair"]);
-    assert!(text.contains("8.0 KiB differ"), "{text}");
+    let (ok, text) = mirror(&["verify", DISK, "--repair", "--from", NAMES[active]]);
+    assert!(ok && text.contains("8.0 KiB"), "{text}");
     println!("verify --repair: {text}");
     let mut there = [1; 8192];
     done(stage.told(await_true("what was mended", || {

@@ -9,6 +9,8 @@ use std::{
 
 /// Rules that no single test can show: R36 follows from all the others together.
 const PROMISED: [u32; 1] = [36];
+/// A higher number after an `R` is not a rule.
+const LAST_NUMBER: u32 = 60;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -42,7 +44,7 @@ fn cited(text: &str) -> BTreeSet<u32> {
     text.match_indices('R')
         .filter(|(at, _)| starts(*at) && text.as_bytes()[at.saturating_sub(1)] != b'_')
         .filter_map(|(at, _)| number(&text[at + 1..]))
-        .filter(|rule| (1..=45).contains(rule))
+        .filter(|rule| (1..=LAST_NUMBER).contains(rule))
         .collect()
 }
 
