@@ -57,11 +57,17 @@ mirror-postgres:
     cargo build -p tasuki
     TASUKI_KILLS=30 cargo test -p tasuki-tests --test hosts mirror_postgres -- --nocapture
 
+# PostgreSQL on a mirrored disk, through 10 hangs, 30 kills and an upgrade of the node; takes minutes.
+mirror-node:
+    cargo build -p tasuki
+    TASUKI_NODE_HANGS=10 TASUKI_NODE_KILLS=30 cargo test -p tasuki-tests --test hosts fault_mirror_node -- --nocapture
+
 # Rolling upgrade from a feature level 1 build; builds both binaries.
 upgrade:
     cargo build -p tasuki --features level-1 --target-dir target/older
     cargo build -p tasuki
-    TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture
+    cargo build -p tasuki-tests --examples
+    TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture --include-ignored
 
 # Builds the Debian package and tests it in a clean Debian.
 package:

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeSet,
     env, fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -18,9 +18,10 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{
-        Cluster, ClusterOptions, GROUP, LIMIT, NAMES, Version, await_some, await_true, program,
-        witness::Witness,
+        Cluster, ClusterOptions, GROUP, LIMIT, NAMES, Version, await_some, await_true,
+        mirrored::MirroredCluster, program, witness::Witness,
     },
+    ledger::{self, Writer},
     network::Lab,
     turn,
 };
@@ -174,6 +175,42 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     cluster.await_whole().unwrap();
 
     downgrade_is_refused(&cluster, standby, &older, &newer);
+}
+
+/// Each version is the primary of the other in turn, and opens the areas that the older one wrote.
+#[test]
+#[ignore = "tells most with an earlier build as the older version: just upgrade"]
+fn a_mirrored_disk_stays_replicated_between_the_versions() {
+    /// Enough lines to show that the service runs.
+    const SOME: usize = 20;
+    let _turn = turn::beside();
+    if let Some(why) = MirroredCluster::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let Versions { older, newer } = versions();
+    let options = ClusterOptions::with_detect(Duration::from_secs(5)).unwrap();
+    let options = ClusterOptions { program: older.program, hold: older.hold, ..options };
+    let program = ledger::program();
+    let service = |mount: &Path| Ok(format!("{program} {}", mount.join("ledger").display()));
+    let stage = MirroredCluster::form_from(options, 32, "", |_| Ok(()), service).unwrap();
+    let cluster = &stage.cluster;
+    let _witness = Witness::join(cluster).unwrap();
+    let writer = Writer::start(cluster.lab().clone(), cluster.target());
+    let assert_replicated = || {
+        let in_sync = stage.await_whole().and_then(|()| stage.await_lines(&writer, SOME));
+        in_sync.and_then(|()| stage.check_ledger(&writer)).unwrap_or_else(|error| panic!("{error}"));
+    };
+    assert_replicated();
+    let first = stage.active().unwrap();
+
+    for server in [1 - first, first] {
+        stop(cluster, server);
+        start(cluster, server, &newer);
+        assert_replicated();
+        cluster.move_to(server).unwrap();
+        assert_replicated();
+    }
 }
 
 /// The older version refuses the newer one's data and reports why; the service keeps running.

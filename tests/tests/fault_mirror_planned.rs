@@ -1,0 +1,83 @@
+//! Planned work on a mirrored disk raises no error: its creation, a change of the resync limit, moves and a
+//! requested resync.
+
+use std::{io, time::Duration};
+
+use serde_json::Value;
+use tasuki_proto::v1 as wire;
+use tasuki_tests::{
+    hosts::{Cluster, ClusterOptions, await_true, mirrored::MirroredCluster, raw_disk::RawDisk},
+    process::succeeded,
+    turn,
+};
+
+/// Long enough for a loaded host; timing is not under test.
+const DETECT: Duration = Duration::from_secs(4);
+const MONITORS: [&str; 2] = ["mdw1", "mdnw1"];
+/// At this rate the first resync outlasts every wait.
+const CRAWL: &str = "128 KiB";
+/// At this rate a full resync lasts two seconds, so the monitors probe during it.
+const BRISK: &str = "32 MiB";
+
+/// Unwraps, printing multi-line errors verbatim.
+#[track_caller]
+fn done<T>(outcome: io::Result<T>) -> T {
+    match outcome {
+        Ok(value) => value,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn keys(rate: &str) -> String {
+    format!(
+        "size = \"64 MiB\"\ninitial_mkfs = false\nresync = {{ floor = \"{CRAWL}\", ceiling = \"{rate}\" }}"
+    )
+}
+
+#[test]
+fn a_new_mirror_a_changed_resync_limit_moves_and_a_rebuild_raise_no_error() {
+    let _turn = turn::beside();
+    if let Some(why) = MirroredCluster::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let cluster = done(Cluster::start(ClusterOptions::with_detect(DETECT).unwrap()));
+    done(cluster.await_newest_level());
+    let disk = RawDisk::new(&cluster, "planned", cluster.lab().folder());
+
+    done(disk.push(&keys(CRAWL)));
+    let is_target = |copy: &Value| copy["link"] == "sync_target";
+    let resyncing = done(disk.await_status("first resync", |status| {
+        status["copies"].as_array().is_some_and(|copies| copies.iter().any(is_target))
+    }));
+    done(disk.push(&keys(BRISK)));
+    let primary = done(disk.await_in_sync());
+    assert_eq!(done(disk.status())["epoch"], resyncing["epoch"], "the new limit reopened the disk");
+
+    for server in [1 - primary, primary] {
+        done(disk.move_to(server));
+        done(disk.await_in_sync());
+    }
+    done(disk.command("rebuild", &["--full"]));
+    done(disk.await_in_sync());
+
+    let are_normal = || {
+        let monitors = cluster.status().map(|status| status.monitors).unwrap_or_default();
+        let normal = monitors.iter().filter(|one| one.state() == wire::MonitorState::Normal);
+        Ok(normal.filter(|one| MONITORS.contains(&one.name.as_str())).count() == MONITORS.len())
+    };
+    done(await_true("normal monitors", are_normal));
+    assert_no_errors(&cluster, disk.name);
+}
+
+fn assert_no_errors(cluster: &Cluster, disk: &str) {
+    let history = done(cluster.calls().history(&cluster.data(0), 2000));
+    let history: Vec<String> = history.into_iter().map(|change| change.what).collect();
+    for monitor in MONITORS {
+        let was = |state: &str| history.iter().any(|what| what.contains(&format!("{monitor} is {state}")));
+        assert!(was("Normal") && !was("Error"), "{monitor}:\n{}", history.join("\n"));
+    }
+    let listed = cluster.tasuki(0, &["--json", "alert", "list", "--level", "error"]).unwrap();
+    let alerts = done(succeeded(&listed));
+    assert!(!MONITORS.iter().chain([&disk]).any(|name| alerts.contains(name)), "{alerts}");
+}
