@@ -2,17 +2,20 @@
 //! run on this host. Prints a table of ratios.
 //!
 //! - `MIRROR_BENCH_DIR`: a directory on the disk to measure (`/var/tmp`).
-//! - `MIRROR_BENCH_SECONDS`: the duration of each measurement (3).
-//! - `MIRROR_BENCH_ONLY`: selects parts by words in their titles (`depth 1,reads`).
+//! - `MIRROR_BENCH_SECONDS`: the duration of each measurement (3); half of it for most of those in `device`.
+//! - `MIRROR_BENCH_ONLY`: selects parts by words in their titles (`depth 1,reads`). Arguments after `--` replace
+//!   it, as in `-- device`.
 //! - `MIRROR_BENCH_LINES`: selects the lines of a part in the same way.
 //! - `MIRROR_BENCH_CPU=1`: adds CPU microseconds per operation by thread, which are comparable even on a busy
 //!   host.
 //! - `MIRROR_BENCH_RESYNC_GIB=20`: the size of a sparse volume that gets a 1% resync and then a full one.
 //!
-//! Both servers are threads of this process. They use gRPC with mutual TLS over loopback, as a cluster does;
-//! a separate line shows plain TCP.
+//! The part `device` runs real servers, and needs root, fio, 7 GiB and about three minutes. `TASUKI_PROGRAM` names
+//! its binary. In the other parts, both servers are threads of this process. They use gRPC with mutual TLS over
+//! loopback, as a cluster does; a separate line shows plain TCP.
 #![allow(clippy::unwrap_used)]
 
+mod device;
 mod nbd;
 mod pair;
 mod qemu;
@@ -32,6 +35,7 @@ use self::table::Table;
 
 const SIZE: u64 = 1 << 30;
 const BLOCK: usize = 4096;
+const DEVICE: &str = "device";
 const STREAM_LEVEL: &str = "4 KiB write and flush, one after the other";
 const RESYNC: &str = "resync";
 const PACKED: &str = "compression of a resync, half of the data random";
@@ -39,12 +43,14 @@ const PACKED: &str = "compression of a resync, half of the data random";
 fn main() {
     let dir = std::env::var("MIRROR_BENCH_DIR").unwrap_or_else(|_| "/var/tmp".to_owned());
     let dir = tempfile::tempdir_in(dir).unwrap();
+    // Cargo passes `--bench`.
+    let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with("--")).collect();
     let bench = Bench {
         time: Duration::from_secs(
             std::env::var("MIRROR_BENCH_SECONDS").ok().and_then(|it| it.parse().ok()).unwrap_or(3),
         ),
         dir: dir.path().to_owned(),
-        only: env_list("MIRROR_BENCH_ONLY"),
+        only: if words.is_empty() { env_list("MIRROR_BENCH_ONLY") } else { words },
         lines: env_list("MIRROR_BENCH_LINES"),
     };
     println!(
@@ -52,6 +58,9 @@ fn main() {
         bench.dir.display(),
         bench.time.as_secs()
     );
+    if bench.wants(DEVICE) {
+        bench.device().unwrap_or_else(|error| panic!("{error}"));
+    }
     if bench.wants(STREAM_LEVEL) {
         bench.stream_level();
     }

@@ -18,7 +18,7 @@ pub struct Table {
 
 /// Evicts the directory's files from the page cache, as fio does with its own. A file written in large pieces
 /// is cached in large pieces, which makes small writes ten times slower and would skew the comparison.
-fn forget(dir: &Path) {
+pub fn forget(dir: &Path) {
     for file in fs::read_dir(dir).unwrap().flatten().filter(|it| it.path().is_file()) {
         let file = fs::File::open(file.path()).unwrap();
         file.sync_all().unwrap();
