@@ -1,11 +1,12 @@
 //! Small models of the safety properties, checked exhaustively: votes with leases, lease bounds, new boots,
-//! isolation, exempt groups and the mirror. Each safety rule in a model can be disabled, and the checker must
-//! then find a violation. Each model's head comment says what it leaves out.
+//! isolation, exempt groups, the mirror and its process. Each safety rule in a model can be disabled, and the
+//! checker must then find a violation. Each model's head comment says what it leaves out.
 
 pub mod boots;
 pub mod exemption;
 pub mod isolation;
 pub mod lease_bounds;
 pub mod mirror;
+pub mod mirror_process;
 pub mod votes;
 pub mod walk;
