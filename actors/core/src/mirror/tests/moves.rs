@@ -49,6 +49,8 @@ pub enum Move {
     Cut(Side, Side),
     Heal(Side, Side),
     Kill(Side),
+    /// Only the node is replaced; the data path survives (R46).
+    RestartNode(Side),
     /// Unflushed writes are lost, except those selected by the bits.
     Power(Side, u32),
     Return(Side),
@@ -119,6 +121,7 @@ impl World {
             Move::Cut(one, other) => self.cut(one, other),
             Move::Heal(one, other) => self.cut.remove(&(one.min(other), one.max(other))),
             Move::Kill(side) => self.end_process(side, None),
+            Move::RestartNode(side) => self.restart_node(side),
             Move::Power(side, kept) => self.end_process(side, Some(kept)),
             Move::Return(side) => self.come_back(side),
             Move::Freeze(side) => {

@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Becomes a secondary again.
-    fn let_go(&mut self, side: Side) {
+    pub fn let_go(&mut self, side: Side) {
         let sides = self.sides();
         for peer in 0..sides {
             if let Some(process) = self.process(side) {

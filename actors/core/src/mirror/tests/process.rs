@@ -1,5 +1,7 @@
 //! One server's simulated process: the state machine, its mailbox, and the resource agent that drives it.
 
+mod adoption;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{
@@ -111,6 +113,10 @@ impl World {
         if self.telling && (!actions.is_empty() || !registry) {
             self.say(text);
         }
+        self.perform_all(side, actions);
+    }
+
+    fn perform_all(&mut self, side: Side, actions: Vec<Action>) {
         for action in actions {
             if self.telling {
                 self.say(format!("  {}: {}", name(side), brief::action(&action)));
@@ -157,6 +163,7 @@ impl World {
             Action::Connect { peer, epoch } => {
                 process.path.calling[side_of(&peer)] = Some(epoch);
                 process.path.refusals[side_of(&peer)] = None;
+                self.drop_stream(side, side_of(&peer)); // an adopted data path may have one
             }
             Action::Disconnect { peer } => {
                 process.path.calling[side_of(&peer)] = None;
@@ -180,6 +187,9 @@ impl World {
                 if process.phase != Phase::Closing {
                     process.phase = Phase::Closing;
                     process.orders.push_back(PathCommand::LetGo { released: false });
+                }
+                if process.path.attached {
+                    self.fail_io(side); // an adopted device
                 }
             }
             Action::Demoted => enqueue(PathCommand::LetGo { released: true }),
@@ -208,18 +218,7 @@ impl World {
                 true
             }
             (Phase::Closed, Some(epoch)) if !shown.release && !lost && tried != Some(epoch) => {
-                let disk = self.servers[side].disk.local();
-                let up = |peer: &ServerName| self.state.presence(peer).is_none_or(|presence| presence.up);
-                let away: BTreeSet<ServerName> =
-                    (0..self.sides()).map(name).filter(|peer| !up(peer)).collect();
-                if let Some(process) = self.process(side) {
-                    process.phase = Phase::Opening(epoch);
-                    process.tried = Some(epoch);
-                    process.trouble = false;
-                    process.machine.own = Some(disk);
-                    process.machine.away = away;
-                }
-                self.tell(side, Event::Promote { group_epoch: epoch });
+                self.promote(side, epoch);
                 true
             }
             (Phase::Open(epoch) | Phase::Opening(epoch), mine) if shown.release || mine != Some(epoch) => {
@@ -232,6 +231,20 @@ impl World {
             }
             _ => false,
         }
+    }
+
+    fn promote(&mut self, side: Side, group_epoch: Epoch) {
+        let disk = self.servers[side].disk.local();
+        let up = |peer: &ServerName| self.state.presence(peer).is_none_or(|presence| presence.up);
+        let away: BTreeSet<ServerName> = (0..self.sides()).map(name).filter(|peer| !up(peer)).collect();
+        if let Some(process) = self.process(side) {
+            process.phase = Phase::Opening(group_epoch);
+            process.tried = Some(group_epoch);
+            process.trouble = false;
+            process.machine.own = Some(disk);
+            process.machine.away = away;
+        }
+        self.tell(side, Event::Promote { group_epoch });
     }
 
     /// Retries opening a replica.

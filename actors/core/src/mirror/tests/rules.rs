@@ -2,7 +2,7 @@
 //! too rare for walks: evicting a region from the log early (R29), clearing bits early, and not flushing the
 //! source (R30). Every rule also has a scenario in `stories/`, which alone covers those three.
 
-use super::{MirrorMutant, noticed, settings::Gap};
+use super::{MirrorMutant, mutant, noticed, rest::NO_REST, seeds, settings::Gap, walk::Walk};
 
 /// The maximum number of walks to detect a mutant.
 const WALKS: u64 = 600;
@@ -50,3 +50,29 @@ rule!(r30_a_block_and_a_write_exclude_each_other, "R30 exclusion", gap NoExclusi
 rule!(r31_older_frames_are_refused, "R31", gap OlderFrames, 2);
 rule!(r32_a_flush_waits_for_both_legs, "R32", gap FlushAlone, 2);
 rule!(r30_with_three_copies_what_nobody_recorded_is_compared, "R30 compare", lapse NotCompared, 3);
+
+#[test]
+fn r46_adoption_takes_a_new_epoch_unless_every_peer_is_good() {
+    mutant::inject(Some(MirrorMutant::AdoptsAnyPeer));
+    let fails = |seed: &u64| Walk::with_restarts(*seed, 2).walk().is_err_and(|why| !why.contains(NO_REST));
+    let found = (0..WALKS).find(fails);
+    mutant::inject(None);
+    assert!(found.is_some(), "R46: taken out, and {WALKS} walks noticed nothing");
+}
+
+/// The same walks with every rule in place.
+#[test]
+fn r46_node_restarts_lose_no_acknowledged_write() {
+    mutant::inject(None);
+    for (sides, count) in [(2, 200), (3, 100)] {
+        let (mut resumed, mut promoted_again) = (0, 0);
+        for seed in seeds(count) {
+            let mut walk = Walk::with_restarts(seed, sides);
+            let counts = walk.walk().unwrap_or_else(|why| panic!("{}", walk.told(seed, &why)));
+            resumed += counts.resumed;
+            promoted_again += counts.promoted_again;
+        }
+        println!("{sides} replicas: {resumed} adoptions kept the epoch, {promoted_again} took a new one");
+        assert!(resumed > 0 && promoted_again > 0);
+    }
+}

@@ -26,6 +26,8 @@ pub struct Walk {
     slow: Held,
     /// A thawed server, which runs until its guard kills it.
     pub doomed: Option<(Side, usize)>,
+    /// Nodes also restart under their data paths.
+    restarts: bool,
 }
 
 impl Walk {
@@ -41,7 +43,12 @@ impl Walk {
             _ => Held::default(),
         };
         let world = World::new(settings);
-        Self { world, random, made: Vec::new(), eager, slow, doomed: None }
+        Self { world, random, made: Vec::new(), eager, slow, doomed: None, restarts: false }
+    }
+
+    /// A walk with node restarts in addition to all other faults (R46).
+    pub fn with_restarts(seed: u64, sides: usize) -> Self {
+        Self { restarts: true, ..Self::new(seed, sides, None) }
     }
 
     /// Runs the walk; the error is the violation found.
@@ -53,6 +60,9 @@ impl Walk {
                 self.fault();
             } else if self.random.below(STEPS) < faults * 2 || self.is_delicate() && self.random.chance(15) {
                 self.worst();
+            }
+            if self.restarts {
+                self.maybe_restart_node();
             }
             self.follow();
             if let Some(why) = &self.world.broken {
@@ -184,6 +194,33 @@ impl Walk {
             }
         }
         self.afterwards();
+    }
+
+    /// Prefers a node whose proposal is in flight, and then tries to complete a write before that arrives.
+    fn maybe_restart_node(&mut self) {
+        let proposer = self.world.asked.last().map(|asked| asked.from);
+        let percent = if self.is_delicate() { 15 } else { 1 + 2 * usize::from(proposer.is_some()) };
+        if !self.random.chance(percent) {
+            return;
+        }
+        let likely = proposer.or(self.world.owner()).filter(|_| self.random.chance(80));
+        let side = likely.unwrap_or_else(|| self.random.below(self.world.sides()));
+        if !self.make(Move::RestartNode(side)) || self.random.chance(50) {
+            return;
+        }
+        let at = self.world.process(side).map_or(0, |process| process.path.flights.len());
+        let extent = self.random.below(self.world.settings.extents as usize) as u64;
+        for it in [
+            Move::Obey(side),
+            Move::Write(side, extent),
+            Move::Begin(side, at),
+            Move::Log(side),
+            Move::Begin(side, at),
+            Move::Local(side, at),
+            Move::Answer(side, at),
+        ] {
+            self.make(it);
+        }
     }
 
     /// Eventually restarts servers that are down, or declares them dead.

@@ -46,6 +46,9 @@ pub struct Counts {
     pub crashes: u64,
     pub frozen: u64,
     pub unclear: u64,
+    /// Adoptions under the same epoch, and under a new one (R46).
+    pub resumed: u64,
+    pub promoted_again: u64,
 }
 
 /// The registry's state after one change.
@@ -224,11 +227,8 @@ impl World {
         if self.servers[side].process.is_some() {
             return false;
         }
-        let server = &mut self.servers[side];
-        server.incarnation += 1;
-        server.frozen = false;
-        let (incarnation, boot) = (Incarnation(server.incarnation), BootId::new(format!("{}", server.boot)));
-        self.must(Command::ServerStarted { server: name(side), incarnation, boot });
+        self.servers[side].frozen = false;
+        self.register_node(side);
         let counted_on = self.is_good(side);
         let (shown, opened) = (self.shown.len() - 1, self.counts.opened > 0);
         let settings = self.settings.clone();
@@ -241,6 +241,14 @@ impl World {
         server.process = Some(process);
         self.look(side);
         true
+    }
+
+    /// Commits a server's next incarnation.
+    pub fn register_node(&mut self, side: Side) {
+        let server = &mut self.servers[side];
+        server.incarnation += 1;
+        let (incarnation, boot) = (Incarnation(server.incarnation), BootId::new(format!("{}", server.boot)));
+        self.must(Command::ServerStarted { server: name(side), incarnation, boot });
     }
 
     /// Kills the process. A power loss also drops the unflushed writes, except those selected by the bits.
