@@ -109,10 +109,8 @@ fn nothing_is_written_or_read_beyond_the_end() {
     assert_eq!((area.grow(16384).unwrap(), area.grow(100).unwrap(), area.size()), (16384, 16384, 16384));
     area.write_durable(&[1; 2], 8191).unwrap();
     let mut both = [0; 2];
-    // It may report that it would block, but must never return wrong data.
-    let read = area.read_at_nowait(&mut both, 8191).unwrap();
-    assert!(!read || both == [1; 2]);
-    assert!(!area.read_at_nowait(&mut both, 16383).unwrap_or(false));
+    area.read_at(&mut both, 8191).unwrap();
+    assert_eq!(both, [1; 2]);
 }
 
 /// Any span, aligned or not, reads as zeroes, and nothing else changes.
@@ -237,4 +235,22 @@ fn a_full_disk_is_told_and_nothing_half_made_is_left() {
     let error = (0..1024).find_map(|block| area.write_at(&[1; 4096], block * 4096).err()).unwrap();
     assert_eq!(Fault::of(&error), Fault::NoSpace, "{error}");
     assert_eq!(Fault::of(&std::io::Error::from_raw_os_error(5)), Fault::Disk);
+}
+
+#[test]
+fn concurrent_writes_to_parts_of_one_block_all_arrive() {
+    let dir = tempfile::tempdir().unwrap();
+    let area = FileArea::data(&dir.path().join("data"), Some(8192)).unwrap();
+    std::thread::scope(|scope| {
+        for writer in 0..8_u8 {
+            let area = &area;
+            scope.spawn(move || {
+                for round in 0..16 {
+                    area.write_at(&[writer + 1; 64], round * 512 + u64::from(writer) * 64).unwrap();
+                }
+            });
+        }
+    });
+    let expected: Vec<u8> = (0..8192_usize).map(|at| (at % 512 / 64) as u8 + 1).collect();
+    assert!(all(&area) == expected);
 }

@@ -487,3 +487,28 @@ fn volumes_of_all_sizes_have_their_maps() {
         }
     }
 }
+
+#[test]
+fn r29_a_long_table_of_a_large_volume_is_found_again() {
+    for (size, per_bit) in [(100 << 30, 1), (1 << 40, 9)] {
+        let (area, geometry) = (MemoryArea::new(MANAGEMENT_LEAST), Geometry::of(size));
+        let management = Management::create(Arc::new(area.clone()), &owner(), geometry).unwrap();
+        let slots = u32::try_from(geometry.log_slots()).unwrap();
+        let regions: Vec<u32> = (0..slots).map(|slot| slot * 3 * per_bit + 1).collect();
+        assert!(regions.len() > 6 * LOG_SLOTS);
+        management.log(&[2]).unwrap();
+        management.log(&regions).unwrap();
+        let found: Vec<u32> = open(&area).unwrap().active().regions().collect();
+        assert_eq!(found.len(), regions.len() * per_bit as usize);
+        assert!(regions.iter().all(|region| found.binary_search(region).is_ok()));
+        // An older release cannot read these blocks, as if they were overwritten. It must not trust the list.
+        let mut block = [0; 4096];
+        for at in (1..=64).map(|slot| slot * 4096) {
+            area.read_at(&mut block, at).unwrap();
+            if block[10] == 4 {
+                area.write_durable(&[0xff; 4096], at).unwrap();
+            }
+        }
+        assert_eq!(open(&area).unwrap().active().regions().count(), geometry.regions() as usize);
+    }
+}

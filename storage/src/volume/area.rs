@@ -1,6 +1,6 @@
 //! The interface to a volume's backing storage.
 
-use std::{fmt::Debug, io, path::Path};
+use std::{fmt::Debug, io, os::fd::BorrowedFd, path::Path};
 
 /// A range of bytes on a disk, or in memory for tests. Any call may come from any thread. The result of
 /// concurrent overlapping writes is undefined: callers must prevent them.
@@ -23,10 +23,12 @@ pub trait Area: Debug + Send + Sync + 'static {
     /// When the disk fails, or the range is beyond the end.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Like `read_at`, but returns `false` if it would block; `bytes` is then undefined.
-    ///
-    /// # Errors
-    /// As `read_at`.
+    /// Its descriptor, if that is in direct mode. Callers may then read, write and sync it themselves.
+    fn direct_file(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+
+    #[doc(hidden)] // no longer called
     fn read_at_nowait(&self, bytes: &mut [u8], offset: u64) -> io::Result<bool> {
         let (_, _) = (bytes, offset);
         Ok(false)
@@ -39,8 +41,7 @@ pub trait Area: Debug + Send + Sync + 'static {
     /// When the disk fails or is full. The range's content is then undefined.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Starts writeback of a range without waiting, so that the next flush has less to do. Only the flush
-    /// reports errors.
+    #[doc(hidden)] // no longer called
     fn start_writing(&self, offset: u64, length: u64) {
         let (_, _) = (offset, length);
     }

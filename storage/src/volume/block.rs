@@ -42,6 +42,8 @@ pub enum Kind {
     Log = 2,
     /// A page of a dirty map.
     Map = 3,
+    /// The activity log's table as a bitmap, when it is too long for a list.
+    LogBitmap = 4,
 }
 
 /// A block's header.

@@ -1,38 +1,35 @@
 //! An area on a block device or a file.
 //!
-//! It uses buffered I/O. With single flushed 4 KiB writes that measured 95 % of the rate of direct I/O, and
-//! three times that rate with one flush per 32 writes. It also gives read-ahead, and needs no alignment. Data
-//! is durable after `fdatasync` or a write with `RWF_DSYNC`. A failure of either is final: the kernel has
-//! dropped the pages that it could not write.
+//! A data area uses direct I/O where its file system has that, so a read shows what the disk has, and nothing is
+//! cached twice. Data is durable after `fdatasync` or a write with `RWF_DSYNC`. A failure of either is final: the
+//! kernel reports it only once.
 
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _},
+    os::{
+        fd::{AsFd as _, BorrowedFd},
+        unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _},
+    },
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
 };
 
 use rustix::{
     fs::{FallocateFlags, FlockOperation, OFlags, fallocate, fdatasync, flock},
-    io::{Errno, ReadWriteFlags, preadv2, pwritev2},
+    io::{Errno, ReadWriteFlags, pwritev2},
 };
 
 use super::{
     area::Area,
+    direct::DirectIo,
     error::AreaError,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
     occupant::occupants,
-    start_writing::start_writeback,
 };
 
 /// The alignment that `fallocate` needs for zeroing.
 const ZEROING_ALIGNMENT: u64 = 4096;
-
-/// The largest single write, in bytes. The page cache keeps one write in one folio, and walks all of its
-/// blocks on each later write to it: a 4 KiB write measured 20 µs after writes of 1 MiB, and 2.7 µs after
-/// writes of 32 KiB. Splitting adds 40 µs to a first write of 1 MiB.
-const MAX_WRITE_BYTES: usize = 32 << 10;
 
 /// A device or file that this process has opened exclusively.
 #[derive(Debug)]
@@ -40,6 +37,7 @@ pub struct FileArea {
     file: File,
     path: PathBuf,
     size: AtomicU64,
+    direct: Option<DirectIo>,
 }
 
 impl Drop for FileArea {
@@ -58,7 +56,8 @@ impl FileArea {
         if let Some(size) = size {
             create_if_missing(path, size, |file| preallocate(file, 0, size))?;
         }
-        let area = Self::open(path)?;
+        let mut area = Self::open(path)?;
+        area.direct = DirectIo::enable(&area.file);
         let found = area.size();
         match size {
             Some(size) if size != found && !area.is_device() => {
@@ -114,7 +113,7 @@ impl FileArea {
             Err(Errno::WOULDBLOCK) => return Err(in_use()),
             other => other.map_err(|errno| AreaError::io("lock", path, errno.into()))?,
         }
-        let area = Self { file, path: path.to_owned(), size: AtomicU64::new(0) };
+        let area = Self { file, path: path.to_owned(), size: AtomicU64::new(0), direct: None };
         area.measure().map_err(error("measure"))?;
         Ok(area)
     }
@@ -179,29 +178,28 @@ impl Area for FileArea {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_exact_at(bytes, offset)
-    }
-
-    fn read_at_nowait(&self, bytes: &mut [u8], offset: u64) -> io::Result<bool> {
-        let wanted = bytes.len();
-        match preadv2(&self.file, &mut [io::IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) {
-            Ok(read) => Ok(read == wanted),
-            Err(Errno::AGAIN | Errno::INTR | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
-            Err(errno) => Err(errno.into()),
+        match self.direct {
+            Some(_) => DirectIo::read(&self.file, bytes, offset),
+            None => self.file.read_exact_at(bytes, offset),
         }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.check_bounds(bytes.len(), offset)?;
-        let pieces = bytes.chunks(MAX_WRITE_BYTES).zip((offset..).step_by(MAX_WRITE_BYTES));
-        pieces.into_iter().try_for_each(|(piece, at)| self.file.write_all_at(piece, at))
+        match &self.direct {
+            Some(direct) => direct.write(&self.file, bytes, offset),
+            None => self.file.write_all_at(bytes, offset),
+        }
     }
 
-    fn start_writing(&self, offset: u64, length: u64) {
-        start_writeback(&self.file, offset, length);
+    fn direct_file(&self) -> Option<BorrowedFd<'_>> {
+        self.direct.as_ref().map(|_| self.file.as_fd())
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        if self.direct.is_some() {
+            return self.write_at(bytes, offset).and_then(|()| self.flush());
+        }
         self.check_bounds(bytes.len(), offset)?;
         let mut done = 0;
         while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {

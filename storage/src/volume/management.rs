@@ -34,9 +34,11 @@ use super::{
 pub struct Management {
     area: Arc<dyn Area>,
     id: AreaId,
+    /// Never held during I/O, so that a disk that hangs blocks no reader.
     head: Mutex<Numbered>,
-    /// The sequence number of the newest log block.
-    log_sequence: Mutex<u64>,
+    /// Serialises writes of the superblock.
+    storing: Mutex<()>,
+    newest_log: Mutex<log::Newest>,
     maps: Mutex<[maps::Pages; PEERS]>,
     active_at_open: ActiveRegions,
     write_error: OnceLock<String>,
@@ -65,15 +67,15 @@ impl Management {
     /// # Errors
     /// When the area fails; the superblock in memory is then unchanged.
     pub fn store(&self, change: impl FnOnce(&mut Superblock)) -> Result<(), AreaError> {
-        let mut head = lock(&self.head);
-        let mut new = head.superblock.clone();
+        let _one_at_a_time = lock(&self.storing);
+        let mut new = self.superblock();
         change(&mut new);
-        if new == head.superblock {
+        if new == lock(&self.head).superblock {
             return Ok(());
         }
-        let sequence = head.sequence + 1;
+        let sequence = lock(&self.head).sequence + 1;
         self.write_superblock(sequence, &new)?;
-        *head = Numbered { sequence, superblock: new };
+        *lock(&self.head) = Numbered { sequence, superblock: new };
         Ok(())
     }
 

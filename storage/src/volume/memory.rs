@@ -207,10 +207,6 @@ impl Area for MemoryArea {
         Ok(())
     }
 
-    fn read_at_nowait(&self, bytes: &mut [u8], offset: u64) -> io::Result<bool> {
-        self.read_at(bytes, offset).map(|()| true)
-    }
-
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.notify_watcher(Operation::Write(offset, bytes.len() as u64))?;
         self.write(offset, WriteContent::Bytes(bytes.to_vec())).map(|_| ())

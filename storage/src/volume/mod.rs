@@ -6,7 +6,7 @@
 //! | [`file_area`] | an area on a block device or file, opened exclusively |
 //! | [`memory`] | an in-memory area with fault injection, for tests |
 //! | [`occupant`] | detects devices that are in use, or must not be used for a volume |
-//! | `start_writing` | starts writeback early, to shorten a flush |
+//! | [`direct`] | direct I/O, and its aligned buffers |
 //! | [`content`] | detects existing content, such as a file system |
 //! | [`superblock`] | a replica's identity and state |
 //! | [`management`] | the management area: superblock, activity log and dirty maps |
@@ -19,13 +19,13 @@
 pub mod area;
 mod block;
 pub mod content;
+pub mod direct;
 pub mod error;
 pub mod file_area;
 mod layout;
 pub mod management;
 pub mod memory;
 pub mod occupant;
-mod start_writing;
 pub mod superblock;
 
 pub use self::{

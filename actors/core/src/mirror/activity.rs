@@ -52,6 +52,11 @@ impl Activity {
         Self { limit: limit.max(2), regions: BTreeMap::new(), use_counter: 0 }
     }
 
+    /// Changes the limit. If that is lower, the next write evicts the surplus.
+    pub fn set_limit(&mut self, limit: usize) {
+        self.limit = limit.max(2);
+    }
+
     #[must_use]
     pub fn len(&self) -> usize {
         self.regions.len()
@@ -129,7 +134,7 @@ impl Activity {
         }
     }
 
-    /// The regions to log. Write them, then call [`Self::logged`] with the same list.
+    /// The regions to log, sorted. Write them, then call [`Self::logged`] with the same list.
     #[must_use]
     pub fn table(&self) -> Vec<u32> {
         self.regions.keys().copied().collect()
@@ -137,10 +142,8 @@ impl Activity {
 
     /// A log with these regions is on the disk.
     pub fn logged(&mut self, table: &[u32]) {
-        for region in table {
-            if let Some(it) = self.regions.get_mut(region) {
-                it.logged = true;
-            }
+        for (region, it) in self.regions.iter_mut().filter(|(_, it)| !it.logged) {
+            it.logged = table.binary_search(region).is_ok();
         }
     }
 

@@ -10,8 +10,10 @@ pub const EXTENTS_LIMIT: u64 = 8 * 1024 * 1024;
 pub const REGION: u64 = 4 * 1024 * 1024;
 /// The extents in one page of a dirty map: a block of the management area less its header. A multiple of 64.
 pub const MAP_PAGE_BITS: u64 = (4096 - 64) * 8;
-/// The most regions in the activity log, so that it fits in one block of the management area.
+/// The fewest slots of an activity log: the regions that one block of the management area can list.
 pub const LOG_SLOTS: usize = 1000;
+/// The bits of such a block.
+const LOG_BITS: u32 = 32_000;
 /// The most replicas of a volume.
 pub const COPIES_LIMIT: usize = 4;
 
@@ -52,6 +54,19 @@ impl Geometry {
     #[must_use]
     pub fn regions(&self) -> u32 {
         u32::try_from(self.size.div_ceil(REGION)).unwrap_or(u32::MAX)
+    }
+
+    /// The regions that share a bit when the activity log is stored as a bitmap.
+    #[must_use]
+    pub fn regions_per_log_bit(&self) -> u32 {
+        self.regions().div_ceil(LOG_BITS).max(1)
+    }
+
+    /// The most regions in the activity log. After a crash, a full log makes the resync compare 4 GiB or a quarter of
+    /// the volume, whichever is more.
+    #[must_use]
+    pub fn log_slots(&self) -> usize {
+        LOG_SLOTS.max((self.regions() / self.regions_per_log_bit() / 4) as usize)
     }
 
     /// The extents that a span of bytes touches: first, and one past the last.

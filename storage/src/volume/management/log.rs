@@ -1,5 +1,9 @@
 //! The activity log (R29): a ring of blocks, each with the whole table of regions that are being written. The
 //! newest intact block applies.
+//!
+//! A short table is a list. A long one is a bitmap, whose `number` says how many regions each bit stands for. A
+//! release that knows only lists takes two such blocks for damage, and resyncs everything. It would take a single
+//! one for a torn write, and trust the list before it, so the first bitmap after a list is written twice.
 
 use tasuki_core::mirror::geometry::{Geometry, LOG_SLOTS};
 
@@ -37,6 +41,20 @@ impl ActiveRegions {
     }
 }
 
+/// The newest block of the ring.
+#[derive(Debug)]
+pub(super) struct Newest {
+    sequence: u64,
+    /// This process wrote it as a bitmap.
+    is_bitmap: bool,
+}
+
+impl Newest {
+    pub(super) fn at(sequence: u64) -> Self {
+        Self { sequence, is_bitmap: false }
+    }
+}
+
 impl Management {
     /// The regions that the log listed when the area was opened. They stay on disk until the first
     /// [`Management::log`].
@@ -51,22 +69,61 @@ impl Management {
     /// # Errors
     /// When the area fails, or there are more regions than the table has slots.
     pub fn log(&self, regions: &[u32]) -> Result<(), AreaError> {
-        let superblock = lock(&self.head).sequence;
-        let mut newest = lock(&self.log_sequence);
-        let sequence = *newest + 1;
-        let slot = layout::log_place(sequence);
-        let mut head = self.block_head(Kind::Log, sequence, superblock);
-        head.place = u32::try_from(slot).unwrap_or_default();
-        let payload: Vec<u8> = regions.iter().flat_map(|region| region.to_le_bytes()).collect();
-        let fits = regions.len() <= LOG_SLOTS;
-        let Some(block) = fits.then(|| seal(&head, &payload)).flatten() else {
-            let why = format!("{} regions do not fit in the activity log", regions.len());
-            return Err(self.error("write", std::io::Error::new(std::io::ErrorKind::InvalidInput, why)));
+        let (superblock, geometry) = {
+            let head = lock(&self.head);
+            (head.sequence, head.superblock.geometry)
         };
-        self.write_unless_failed(|area| area.write_durable(&block, layout::log(slot)))?;
-        *newest = sequence;
+        let too_long = || {
+            let why = format!("{} regions do not fit in the activity log", regions.len());
+            self.error("write", std::io::Error::new(std::io::ErrorKind::InvalidInput, why))
+        };
+        if regions.len() > geometry.log_slots() {
+            return Err(too_long());
+        }
+        let is_bitmap = regions.len() > LOG_SLOTS;
+        let (kind, number, payload) = match is_bitmap {
+            true => (Kind::LogBitmap, geometry.regions_per_log_bit(), to_bitmap(regions, geometry)),
+            false => (Kind::Log, 0, regions.iter().flat_map(|region| region.to_le_bytes()).collect()),
+        };
+        let mut newest = lock(&self.newest_log);
+        for _ in 0..=usize::from(is_bitmap && !newest.is_bitmap) {
+            let sequence = newest.sequence + 1;
+            let slot = layout::log_place(sequence);
+            let place = u32::try_from(slot).unwrap_or_default();
+            let head = Head { place, number, ..self.block_head(kind, sequence, superblock) };
+            let block = seal(&head, &payload).ok_or_else(too_long)?;
+            self.write_unless_failed(|area| area.write_durable(&block, layout::log(slot)))?;
+            *newest = Newest { sequence, is_bitmap };
+        }
         Ok(())
     }
+}
+
+fn to_bitmap(regions: &[u32], geometry: Geometry) -> Vec<u8> {
+    let per_bit = geometry.regions_per_log_bit();
+    let mut bitmap = vec![0; geometry.regions().div_ceil(per_bit).div_ceil(8) as usize];
+    for bit in regions.iter().map(|region| (region / per_bit) as usize) {
+        if let Some(byte) = bitmap.get_mut(bit / 8) {
+            *byte |= 1 << (bit % 8);
+        }
+    }
+    bitmap
+}
+
+fn regions_in(head: &Head, table: &[u8]) -> Vec<u32> {
+    if head.kind == Kind::Log {
+        return table
+            .chunks_exact(4)
+            .filter_map(|region| Some(u32::from_le_bytes(region.try_into().ok()?)))
+            .collect();
+    }
+    let bits = table.iter().flat_map(|byte| (0..8).map(move |bit| byte >> bit & 1 == 1));
+    let first_of = |bit: u32| bit.saturating_mul(head.number);
+    (0..)
+        .zip(bits)
+        .filter(|(_, is_set)| *is_set)
+        .flat_map(|(bit, _)| first_of(bit)..first_of(bit + 1))
+        .collect()
 }
 
 /// The ring as read from disk.
@@ -84,7 +141,11 @@ impl Ring {
         let mut blocks: Vec<Option<(Head, Vec<u8>)>> = Vec::new();
         let mut blank = Vec::new();
         for slot in 0..LOG_BLOCKS {
-            let found = open(Kind::Log, &read_block(area, layout::log(slot))?);
+            let block = read_block(area, layout::log(slot))?;
+            let found = match open(Kind::Log, &block) {
+                DecodedBlock::Strange => open(Kind::LogBitmap, &block),
+                found => found,
+            };
             blank.push(found == DecodedBlock::Blank);
             blocks.push(match found {
                 DecodedBlock::Whole(head, table) => {
@@ -109,14 +170,10 @@ impl Ring {
                 (None, None) => *blank || next,
             }
         });
-        let table = newest.map(|(_, table)| table.as_slice()).unwrap_or_default();
         Ok(Self {
             sequence,
             superblock: whole().map(|(head, _)| head.superblock).max().unwrap_or_default(),
-            regions: table
-                .chunks_exact(4)
-                .filter_map(|region| Some(u32::from_le_bytes(region.try_into().ok()?)))
-                .collect(),
+            regions: newest.map(|(head, table)| regions_in(head, table)).unwrap_or_default(),
             intact: as_written,
         })
     }

@@ -35,9 +35,10 @@ impl Management {
         let management = Self {
             id,
             head: Mutex::new(Numbered { sequence: 2, superblock: Superblock::new(owner.clone(), geometry) }),
-            log_sequence: Mutex::default(),
+            newest_log: Mutex::new(log::Newest::at(0)),
             maps: Mutex::default(),
             active_at_open: log::ActiveRegions::default(),
+            storing: Mutex::default(),
             write_error: OnceLock::new(),
             area,
         };
@@ -77,9 +78,10 @@ impl Management {
         Ok(Self {
             id: head.area,
             head: Mutex::new(Numbered { sequence: head.sequence, superblock }),
-            log_sequence: Mutex::new(ring.sequence),
+            newest_log: Mutex::new(log::Newest::at(ring.sequence)),
             maps: Mutex::new(pages),
             active_at_open: found,
+            storing: Mutex::default(),
             write_error: OnceLock::new(),
             area,
         })
