@@ -1,6 +1,9 @@
-//! The events and status that a volume's data path reports to the mirror state machine and to status views.
+//! The events and status that a volume's data path reports to the mirror state machine and to status views. They
+//! are serialized by name between the mirror process and a node, whose versions may differ.
 
 use std::{path::PathBuf, time::Duration};
+
+use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{Epoch, Generation, ServerName},
@@ -12,7 +15,7 @@ use crate::{
 };
 
 /// An unsolicited event from the data path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeEvent {
     /// A peer has accepted this primary. Nothing is sent to it before `set_peer`.
     PeerMet {
@@ -59,21 +62,23 @@ pub enum VolumeEvent {
 }
 
 /// The result of a verification.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyReport {
     pub peer: Option<ServerName>,
     /// Bytes compared.
     pub compared: u64,
     /// Spans that differ: offset and length in bytes.
     pub different: Vec<(u64, u64)>,
-    /// The differences were marked dirty, for a resync.
+    /// The differences were overwritten from the replica that an operator named.
     pub repaired: bool,
+    /// The image with the blocks that were overwritten.
+    pub saved: Option<PathBuf>,
     /// Why it ended early.
     pub problem: Option<String>,
 }
 
 /// The progress of a resync or a verification.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// Bytes to process.
     pub total: u64,
@@ -88,7 +93,7 @@ pub struct Progress {
 }
 
 /// One peer, as the data path sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerView {
     pub server: ServerName,
     pub link: LinkState,
@@ -101,7 +106,7 @@ pub struct PeerView {
 }
 
 /// The status of a volume's data path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeView {
     pub role: Role,
     /// The local replica's state, according to its management area.
@@ -124,7 +129,7 @@ pub struct VolumeView {
 }
 
 /// A volume's I/O counters since it was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeCounters {
     pub reads: u64,
     pub writes: u64,

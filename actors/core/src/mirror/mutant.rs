@@ -27,11 +27,13 @@ pub(crate) enum MirrorMutant {
     TargetStaysGood,
     /// With three replicas, differences that no dirty map recorded are not compared.
     NotCompared,
+    /// R46: a new node keeps the epoch although a peer is not good, and takes that peer for lost.
+    AdoptsAnyPeer,
 }
 
 #[cfg(test)]
 impl MirrorMutant {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::OlderFacts,
         Self::NoneGood,
         Self::AnyEpoch,
@@ -43,6 +45,7 @@ impl MirrorMutant {
         Self::PeerStaysGood,
         Self::TargetStaysGood,
         Self::NotCompared,
+        Self::AdoptsAnyPeer,
     ];
 }
 

@@ -56,6 +56,17 @@ impl Pace {
         pace
     }
 
+    /// Changes the floor and the ceiling of a running resync.
+    pub fn set_bounds(&mut self, floor: u64, ceiling: u64) {
+        if (floor.max(1), ceiling) != (self.floor, self.ceiling) {
+            *self = Self {
+                rate: self.rate,
+                baseline_latency: self.baseline_latency,
+                ..Self::new(floor, ceiling, None)
+            };
+        }
+    }
+
     fn bounded(&self, rate: u64) -> u64 {
         let rate = rate.max(self.floor);
         if self.ceiling == 0 { rate } else { rate.min(self.ceiling) }

@@ -21,11 +21,13 @@
 //! | `proposals` | what to commit, and what to assume while the outcome is unknown (R25, R26) |
 //! | `disk` | failure of the local disk (R27) |
 //! | `closing` | demotion |
+//! | `adoption` | a volume that an earlier node left open (R46) |
 //!
 //! Registry events are authoritative. A proposal is settled once this server sees a volume revision newer
 //! than the one that it read, whatever its reported outcome: by then it has been applied, or will be refused
 //! (R25).
 
+mod adoption;
 mod closing;
 mod disk;
 mod messages;
@@ -38,7 +40,10 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::messages::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake};
+pub use self::{
+    adoption::Adoption,
+    messages::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake},
+};
 use self::{
     disk::OwnDisk,
     opening::Tenure,
@@ -114,25 +119,29 @@ impl Mirror {
     pub fn on(&mut self, event: Event) -> Vec<Action> {
         let mut todo = Vec::new();
         self.apply_event(event, &mut todo);
+        self.reconcile(&mut todo);
+        todo
+    }
+
+    fn reconcile(&mut self, todo: &mut Vec<Action>) {
         self.settle();
         if self.tenure.is_some() {
-            self.check_ownership(&mut todo);
-            self.open(&mut todo);
+            self.check_ownership(todo);
+            self.open(todo);
             if self.is_serving() {
-                self.sync_peers_with_config(&mut todo);
-                self.store_generation(&mut todo);
-                self.handle_failed_disk(&mut todo);
+                self.sync_peers_with_config(todo);
+                self.store_generation(todo);
+                self.handle_failed_disk(todo);
                 for peer in self.peers.keys().cloned().collect::<Vec<_>>() {
-                    self.reconcile_peer(&peer, &mut todo);
+                    self.reconcile_peer(&peer, todo);
                 }
-                self.propose_outdated(&mut todo);
-                self.propose_up_to_date(&mut todo);
-                self.propose_resize(&mut todo);
-                self.attach(&mut todo);
+                self.propose_outdated(todo);
+                self.propose_up_to_date(todo);
+                self.propose_resize(todo);
+                self.attach(todo);
             }
-            self.close(&mut todo);
+            self.close(todo);
         }
-        todo
     }
 
     /// Applies an event, before reconciliation.

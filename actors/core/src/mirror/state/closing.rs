@@ -45,6 +45,11 @@ impl Mirror {
                 todo.push(Action::Detach);
                 return;
             }
+            // Writes may be in flight, so this must not count as a clean close.
+            Device::None if tenure.inherits_device && !tenure.failing => {
+                tenure.failing = true;
+                todo.push(Action::FailIo);
+            }
             Device::None => {}
         }
         if !ends.closing && !ends.closed {

@@ -26,6 +26,8 @@ pub(super) struct Tenure {
     /// The timeout for peers to connect has expired.
     pub waited: bool,
     pub device: Device,
+    /// An earlier node's device is in use, although `device` does not say so yet (R46).
+    pub inherits_device: bool,
     /// `Promoted` was emitted.
     pub promoted: bool,
     /// I/O is failing, and only closing remains.
@@ -51,7 +53,7 @@ pub(super) enum Device {
 }
 
 impl Tenure {
-    fn of(group_epoch: Epoch) -> Self {
+    pub fn of(group_epoch: Epoch) -> Self {
         Self {
             group_epoch,
             owned: false,
@@ -60,6 +62,7 @@ impl Tenure {
             stored: EpochStorage::No,
             waited: false,
             device: Device::None,
+            inherits_device: false,
             promoted: false,
             failing: false,
             ends: None,
@@ -101,6 +104,14 @@ impl Mirror {
             Some((_, epoch)) => *epoch < tenure.group_epoch && !tenure.owned,
             None => !tenure.owned,
         };
+        // R46: a dead node's `Open` may be committed after this one has resumed. This one goes on in that epoch.
+        if let (true, Some((facts, _)), None) = (owned, &self.volume, &tenure.ends)
+            && facts.owner.as_ref() == Some(me)
+            && tenure.wants.is_none()
+            && tenure.epoch.is_some_and(|epoch| epoch < facts.epoch)
+        {
+            (tenure.epoch, tenure.stored) = (Some(facts.epoch), EpochStorage::No);
+        }
         let is_mine = |facts: &Volume| Some(facts.epoch) == tenure.epoch && facts.owner.as_ref() == Some(me);
         let open = tenure.epoch.is_none() || self.volume.as_ref().is_some_and(|(facts, _)| is_mine(facts));
         let closing = tenure.ends.as_ref().is_some_and(|ends| ends.closing);
@@ -108,7 +119,7 @@ impl Mirror {
             return;
         }
         tenure.failing = true;
-        if matches!(tenure.device, Device::Asked | Device::There | Device::Leaving) {
+        if tenure.device != Device::None || tenure.inherits_device {
             todo.push(Action::FailIo);
         }
         if !tenure.promoted {
@@ -275,7 +286,7 @@ impl Mirror {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };
-        tenure.device = Device::There;
+        (tenure.device, tenure.inherits_device) = (Device::There, false);
         if tenure.ends.is_none() {
             tenure.promoted = true;
             todo.push(Action::Promoted(Ok(())));

@@ -63,6 +63,11 @@ enum Resync {
 }
 
 impl Peer {
+    /// A peer that an earlier node left required. The mode is requested again, which confirms it.
+    pub fn adopted(stream: Stream) -> Self {
+        Self { stream, mode: Some(PeerMode::Required), ..Self::default() }
+    }
+
     /// Whether `mode` is in effect on the current stream.
     pub fn is_set(&self, mode: PeerMode) -> bool {
         self.setting.is_none() && self.mode == Some(mode) && self.mode_applied

@@ -153,6 +153,23 @@ impl World {
         done
     }
 
+    /// Commits the `Open` of a node that has died since it proposed that.
+    pub fn commit_late_open(&mut self, side: Side) -> bool {
+        let Some((epoch, group_epoch)) = self
+            .facts()
+            .map(|facts| facts.epoch.next())
+            .zip(self.state.groups.get(&group()).map(|entry| entry.ownership.value.epoch))
+        else {
+            return false;
+        };
+        let command =
+            VolumeCommand::Open { server: name(side), group_epoch, epoch, without: Default::default() };
+        let read = vec![(Key::Volume(volume()), self.state.revision_of(&Key::Volume(volume())))];
+        let reply =
+            self.commit(Author::Server(name(side)), Command::Volume { volume: volume(), command }, read);
+        matches!(reply, Reply::Applied { .. })
+    }
+
     /// The data areas of all connected replicas have grown.
     pub fn grow(&mut self, side: Side) -> bool {
         let sides = self.sides();

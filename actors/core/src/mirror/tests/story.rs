@@ -69,6 +69,7 @@ impl World {
             ["heal", one, other] => self.make(&Move::Heal(side(one), side(other))),
             ["kill", who] => self.make(&Move::Kill(side(who))),
             ["restart", "node", "of", who] => self.make(&Move::RestartNode(side(who))),
+            ["late", "open", "by", who] => self.commit_late_open(side(who)),
             ["power", who] => self.make(&Move::Power(side(who), 0)),
             ["start", who] => self.make(&Move::Return(side(who))),
             ["freeze", who] => self.make(&Move::Freeze(side(who))),
