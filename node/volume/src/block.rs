@@ -60,6 +60,9 @@ pub enum BlockError {
     Invalid,
     #[error("the volume is closing")]
     Closing,
+    /// The export of a mounted volume refuses writes.
+    #[error("read-only")]
+    ReadOnly,
 }
 
 /// The size of a volume in bytes, shared so that every export and device sees a resize at once.

@@ -11,6 +11,7 @@ mod nbd_garbage;
 mod path_beside;
 mod path_bound;
 mod path_full;
+mod path_integrity;
 mod path_log_full;
 mod path_pair;
 mod path_resize;

@@ -23,7 +23,7 @@ const SIZE: usize = 256 * 1024;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn export_info() -> ExportInfo {
-    ExportInfo { name: "data".to_owned(), size: SIZE as u64, block: 4096 }
+    ExportInfo { name: "data".to_owned(), size: SIZE as u64, block: 4096, read_only: false }
 }
 
 fn runtime() -> Runtime {

@@ -148,36 +148,6 @@ fn trims_and_zeroes_are_on_both_and_so_is_a_resync_beside_running_writes() {
 }
 
 #[test]
-fn a_check_finds_differences_and_the_next_resync_repairs_them() {
-    run(async {
-        let mut pair = Pair::new(None);
-        let handle = pair.promote(0).await;
-        write(&handle, 0, vec![3; 1 << 20]).await.unwrap();
-        flush(&handle).await.unwrap();
-        use tasuki_storage::volume::Area;
-        pair.hosts[1].data.write_at(&[1], 5 * EXTENT + 7).unwrap();
-        let lala = path_common::name(1);
-        let mut events = pair.up(0).said.subscribe();
-        pair.up(0).volume.verify(&lala, true);
-        let report = events
-            .wait_for(|events| events.iter().any(|event| matches!(event, VolumeEvent::Verified(_))))
-            .await
-            .unwrap()
-            .iter()
-            .find_map(|event| match event {
-                VolumeEvent::Verified(report) => Some(report.clone()),
-                _ => None,
-            })
-            .unwrap();
-        assert_eq!(report.different, [(5 * EXTENT, EXTENT)]);
-        assert_eq!((report.compared, report.repaired, report.problem), (SIZE, true, None));
-        pair.up(0).volume.start_resync(&lala, false, false);
-        until(|| events.borrow().iter().any(|event| matches!(event, VolumeEvent::Synced { .. }))).await;
-        assert!(pair.equal());
-    });
-}
-
-#[test]
 fn a_loser_saves_what_only_it_has_before_it_is_overwritten() {
     run(async {
         let mut pair = Pair::new(None);

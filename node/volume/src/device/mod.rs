@@ -24,7 +24,7 @@ mod links;
 mod loop_device;
 mod namespace;
 mod nbd_kernel;
-mod polled;
+pub(crate) mod polled;
 pub mod probe;
 mod record;
 mod ublk;

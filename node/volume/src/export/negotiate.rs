@@ -27,6 +27,7 @@ pub struct ExportInfo {
     pub size: u64,
     /// The preferred alignment for clients, in bytes.
     pub block: u32,
+    pub read_only: bool,
 }
 
 /// The outcome of option negotiation.
@@ -127,7 +128,7 @@ pub fn answer(
                 return Some(Outcome::Ended);
             }
             out.put_u64(export_info.size);
-            out.put_u16(flags(*structured));
+            out.put_u16(flags(export_info, *structured));
             if !no_zeroes {
                 out.put_bytes(0, 124);
             }
@@ -192,7 +193,7 @@ fn answer_info(
     let mut export = BytesMut::new();
     export.put_u16(info::EXPORT);
     export.put_u64(export_info.size);
-    export.put_u16(flags(structured));
+    export.put_u16(flags(export_info, structured));
     put_reply(out, which, reply::INFO, &export);
     let mut blocks = BytesMut::new();
     blocks.put_u16(info::BLOCK_SIZE);
@@ -216,8 +217,11 @@ fn matches_name(export_info: &ExportInfo, name: &[u8]) -> bool {
     name.is_empty() || name == export_info.name.as_bytes()
 }
 
-fn flags(structured: bool) -> u16 {
-    if structured { transmission::OURS | transmission::DONT_FRAGMENT } else { transmission::OURS }
+fn flags(export_info: &ExportInfo, structured: bool) -> u16 {
+    let flag_if = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
+    transmission::OURS
+        | flag_if(structured, transmission::DONT_FRAGMENT)
+        | flag_if(export_info.read_only, transmission::READ_ONLY)
 }
 
 fn put_reply(out: &mut BytesMut, which: u32, what: u32, body: &[u8]) {

@@ -39,19 +39,26 @@ const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ExportSpec {
     name: String,
     handle: VolumeHandle,
+    read_only: bool,
 }
 
 impl ExportSpec {
     /// Clients that name no export get this volume too.
     #[must_use]
     pub fn new(name: &str, handle: VolumeHandle) -> Self {
-        Self { name: name.to_owned(), handle }
+        Self { name: name.to_owned(), handle, read_only: false }
+    }
+
+    /// The same, for a volume that clients must not change. Needs a runtime.
+    #[must_use]
+    pub fn read_only(name: &str, handle: VolumeHandle) -> Self {
+        Self { read_only: true, ..Self::new(name, super::coherence::read_only(handle)) }
     }
 
     /// Its description for clients, and its handle.
     fn into_parts(self) -> (ExportInfo, VolumeHandle) {
-        let Self { name, handle } = self;
-        (ExportInfo { name, size: handle.size.get(), block: handle.block }, handle)
+        let Self { name, handle, read_only } = self;
+        (ExportInfo { name, size: handle.size.get(), block: handle.block, read_only }, handle)
     }
 }
 

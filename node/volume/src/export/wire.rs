@@ -75,6 +75,7 @@ pub mod info {
 /// Transmission flags.
 pub mod transmission {
     pub const HAS_FLAGS: u16 = 1;
+    pub const READ_ONLY: u16 = 1 << 1;
     pub const FLUSH: u16 = 1 << 2;
     pub const FUA: u16 = 1 << 3;
     pub const TRIM: u16 = 1 << 5;
@@ -117,6 +118,8 @@ pub mod chunk {
 
 /// Errors as the protocol numbers them.
 pub mod error {
+    /// A write to a read-only export.
+    pub const NOT_PERMITTED: u32 = 1;
     /// The disk failed.
     pub const IO: u32 = 5;
     /// An invalid command.
@@ -135,6 +138,7 @@ pub fn error_number(error: BlockError) -> u32 {
         BlockError::NoSpace => error::NO_SPACE,
         BlockError::Invalid => error::INVALID,
         BlockError::Closing => error::SHUTDOWN,
+        BlockError::ReadOnly => error::NOT_PERMITTED,
     }
 }
 

@@ -4,7 +4,8 @@
 use std::{
     collections::BTreeSet,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use tasuki_core::{
@@ -20,10 +21,13 @@ mod data;
 mod flush;
 mod grow;
 mod persist;
+mod ring;
+mod timeout;
 
 pub use data::Change;
 use flush::Flusher;
 pub use persist::EnterError;
+use timeout::DiskTimeout;
 
 /// An error of a replica's disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,8 +72,7 @@ pub struct ReplicaStore {
     map_lock: tokio::sync::Mutex<()>,
     flusher: Mutex<Flusher>,
     flushed: Notify,
-    /// Writes since the last flush began.
-    writes_since_flush: AtomicU64,
+    timeout: DiskTimeout,
 }
 
 impl ReplicaStore {
@@ -109,7 +112,7 @@ impl ReplicaStore {
             map_lock: tokio::sync::Mutex::default(),
             flusher: Mutex::default(),
             flushed: Notify::new(),
-            writes_since_flush: AtomicU64::new(0),
+            timeout: DiskTimeout::default(),
         })
     }
 
@@ -141,7 +144,20 @@ impl ReplicaStore {
         what: impl FnOnce(&Management) -> Result<T, AreaError> + Send + 'static,
     ) -> Result<T, DiskError> {
         let management = self.management.clone();
-        Ok(spawn_blocking(move || what(&management)).await??)
+        self.on_thread(move || Ok(what(&management)?)).await
+    }
+
+    /// Runs a blocking call on another thread.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> Result<T, DiskError> + Send + 'static,
+    ) -> Result<T, DiskError> {
+        self.timeout.bound(async { spawn_blocking(call).await? }).await
+    }
+
+    /// A request that takes longer fails, and so does every later one. Zero waits for ever.
+    pub fn set_timeout(&self, limit: Duration) {
+        self.timeout.set(limit);
     }
 
     /// Stores an epoch, unless a newer one is stored (R31).

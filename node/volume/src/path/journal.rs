@@ -8,7 +8,7 @@ use tasuki_core::{
     mirror::{
         activity::{Activity, Entry},
         dirty_map::DirtyMap,
-        geometry::{Geometry, LOG_SLOTS},
+        geometry::Geometry,
     },
 };
 
@@ -130,7 +130,7 @@ impl Journal {
         };
         Self {
             geometry,
-            activity: Activity::new(LOG_SLOTS),
+            activity: Activity::new(geometry.log_slots()),
             legs: peers.into_iter().map(leg).collect(),
             last_write: 0,
             pending: BTreeSet::new(),

@@ -42,7 +42,7 @@ pub use tasuki_core::mirror::events::{
 
 pub use self::{
     copy::ReplicaStore,
-    options::{IoHold, Options},
+    options::{IoHold, Limits, Options},
     secondary::StreamAcceptor,
     stream::{Dialer, Duplex, Packet, PacketSink, PacketSource, StreamEnded},
     volume::{PathError, Volume},

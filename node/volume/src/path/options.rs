@@ -49,6 +49,8 @@ pub struct Options {
     pub resync_floor: u64,
     /// The maximum resync rate, in bytes per second. Zero means no limit.
     pub resync_ceiling: u64,
+    /// The primary's disk has failed if it does not answer for this long while a peer is in sync. Zero means never.
+    pub disk_timeout: Duration,
     pub compression: Compression,
     /// The supported protocol versions.
     pub wires: WireVersions,
@@ -62,7 +64,7 @@ pub struct Options {
     /// A safety rule that a test disables.
     #[cfg(feature = "planted")]
     pub planted: Option<Planted>,
-    /// Capacity of the activity log, in regions. Tests reduce it to fill the log.
+    /// A lower capacity of the activity log, in regions, for tests that fill it.
     #[cfg(feature = "planted")]
     pub slots: usize,
 }
@@ -74,6 +76,7 @@ impl Default for Options {
             awaited: Duration::from_secs(10),
             resync_floor: 10 * 1024 * 1024,
             resync_ceiling: 0,
+            disk_timeout: Duration::from_secs(30),
             compression: Compression::None,
             wires: WireVersions::OURS,
             saved: PathBuf::from("/var/lib/tasuki/saved"),
@@ -86,6 +89,14 @@ impl Default for Options {
             slots: tasuki_core::mirror::geometry::LOG_SLOTS,
         }
     }
+}
+
+/// The [`Options`] that can change while the volume is open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    pub resync_floor: u64,
+    pub resync_ceiling: u64,
+    pub disk_timeout: Duration,
 }
 
 /// An injected bug that disables one safety rule, to check that a test notices.
@@ -144,6 +155,7 @@ pub struct Shared {
     pub events: mpsc::UnboundedSender<VolumeEvent>,
     pub counters: Counters,
     status: Mutex<Status>,
+    limits: Mutex<Limits>,
 }
 
 /// The volume's state, for status output.
@@ -163,7 +175,14 @@ pub struct Status {
 
 impl Shared {
     pub fn new(options: Options, events: mpsc::UnboundedSender<VolumeEvent>) -> Self {
-        Self { options, events, counters: Counters::default(), status: Mutex::default() }
+        let Options { resync_floor, resync_ceiling, disk_timeout, .. } = options;
+        let limits = Mutex::new(Limits { resync_floor, resync_ceiling, disk_timeout });
+        Self { options, events, counters: Counters::default(), status: Mutex::default(), limits }
+    }
+
+    /// Locks the current limits, which supersede those in the options.
+    pub fn limits(&self) -> MutexGuard<'_, Limits> {
+        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Emits an event, even if the receiver is gone.

@@ -23,7 +23,7 @@ use super::{
     copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent, VolumeView},
     lacking::lacking,
-    options::{Options, Shared},
+    options::{Limits, Options, Shared},
     primary::Engine,
     secondary::ReplicaGate,
     stream::{Dialer, Duplex, StreamEnded},
@@ -86,7 +86,9 @@ impl Volume {
         {
             let mut journal = copy.journal();
             journal.planted = options.planted;
-            journal.activity = tasuki_core::mirror::activity::Activity::new(options.slots);
+            if options.slots < tasuki_core::mirror::geometry::LOG_SLOTS {
+                journal.activity.set_limit(options.slots);
+            }
         }
         let (events_tx, events) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared::new(options, events_tx));
@@ -235,9 +237,22 @@ impl Volume {
         self.with_peer(peer, |engine, slot| engine.stop_work(slot));
     }
 
-    /// Compares the replicas while writes continue. With `repair`, the next resync copies the differences.
+    /// Compares the replicas while writes continue. With `repair`, it is a [`Self::repair`] from the local one.
     pub fn verify(&self, peer: &ServerName, repair: bool) {
-        self.with_peer(peer, move |engine, slot| engine.verify(slot, repair));
+        let source = repair.then(|| self.copy.server.clone());
+        self.with_peer(peer, move |engine, slot| engine.verify(slot, source));
+    }
+
+    /// Compares the replicas, saves the blocks that differ on the other one, and overwrites them from `source`.
+    pub fn repair(&self, peer: &ServerName, source: &ServerName) {
+        let source = source.clone();
+        self.with_peer(peer, move |engine, slot| engine.verify(slot, Some(source)));
+    }
+
+    /// Applies at once, also to a running resync.
+    pub fn set_limits(&self, limits: Limits) {
+        *self.shared.limits() = limits;
+        self.run_on_engine(|engine| engine.publish());
     }
 
     /// Stops the running verifications. Each ends with `Verified`.

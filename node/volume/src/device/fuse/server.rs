@@ -14,6 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use rustix::{buffer::spare_capacity, io::Errno};
+use tasuki_storage::volume::direct::AlignedBuffer;
 use tokio::{io::unix::AsyncFd, sync::watch, task::JoinSet};
 
 use super::protocol::{self, FuseRequest, IN_HEADER_LEN, MAX_IO_BYTES, WRITE_HEADER_LEN};
@@ -89,12 +90,14 @@ async fn serve_requests(
             Ok(ready) => ready,
             Err(error) => return error.to_string(),
         };
+        let mut is_drained = false;
         for _ in 0..REQUESTS_PER_YIELD {
             let start = align_buffer(&mut buffer);
             match rustix::io::read(kernel.get_ref(), spare_capacity(&mut buffer)) {
                 Ok(_) => {}
                 Err(Errno::AGAIN) => {
                     ready.clear_ready();
+                    is_drained = true;
                     break;
                 }
                 // The request was interrupted before we read it.
@@ -113,7 +116,9 @@ async fn serve_requests(
             }
         }
         while tasks.try_join_next().is_some() {}
-        tokio::task::yield_now().await;
+        if !is_drained {
+            tokio::task::yield_now().await;
+        }
     }
 }
 
@@ -144,7 +149,7 @@ fn translate(
         FuseRequest::Write { offset, length } if inside(offset, u64::from(length)) && length > 0 => {
             let at = start + IN_HEADER_LEN + WRITE_HEADER_LEN;
             let data = if length as usize <= MAX_COPIED_WRITE_BYTES {
-                Bytes::copy_from_slice(&buffer[at..])
+                Bytes::from_owner(AlignedBuffer::copy_of(&buffer[at..]))
             } else {
                 let full = std::mem::replace(buffer, buffers.take());
                 Bytes::from_owner(PooledBuffer { buffer: full, pool: buffers.clone() }).slice(at..)
@@ -185,7 +190,7 @@ async fn perform(
             let errno = match error {
                 BlockError::NoSpace => Errno::NOSPC,
                 BlockError::Invalid => Errno::INVAL,
-                BlockError::Io | BlockError::Closing => Errno::IO,
+                BlockError::Io | BlockError::Closing | BlockError::ReadOnly => Errno::IO,
             };
             reply(kernel.get_ref(), number, errno.raw_os_error(), &[]);
         }

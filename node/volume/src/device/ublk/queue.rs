@@ -108,7 +108,7 @@ async fn perform(device: &File, handle: &VolumeHandle, tag: u16, described: IoDe
         Ok(_) => 0,
         Err(BlockError::NoSpace) => -Errno::NOSPC.raw_os_error(),
         Err(BlockError::Invalid) => -Errno::INVAL.raw_os_error(),
-        Err(BlockError::Io | BlockError::Closing) => -Errno::IO.raw_os_error(),
+        Err(BlockError::Io | BlockError::Closing | BlockError::ReadOnly) => -Errno::IO.raw_os_error(),
     }
 }
 

@@ -1,16 +1,17 @@
 //! Reads and writes a replica's data area.
 
-use std::{io, sync::atomic::Ordering};
+use std::io;
 
 use bytes::Bytes;
-use tasuki_storage::volume::Area;
-use tokio::task::spawn_blocking;
+use tasuki_storage::volume::{
+    Area,
+    direct::{ALIGNMENT, AlignedBuffer, is_aligned},
+};
 
-use super::{DiskError, ReplicaStore, flush::EAGER_WRITEBACK_THRESHOLD};
-
-/// Writes up to this size go to the page cache on the calling thread, which is faster than a handover to
-/// another.
-const MAX_INLINE_WRITE_BYTES: usize = 128 * 1024;
+use super::{
+    DiskError, ReplicaStore,
+    ring::{self, Completion, Operation},
+};
 
 /// A modification of a byte range.
 #[derive(Clone, Debug)]
@@ -38,49 +39,100 @@ impl Change {
 }
 
 impl ReplicaStore {
-    /// Whether a change is made on the calling thread.
-    #[must_use]
-    pub fn is_inline(change: &Change) -> bool {
-        matches!(change, Change::Bytes(bytes) if bytes.len() <= MAX_INLINE_WRITE_BYTES)
-    }
-
     /// Makes a change, blocking. It is durable after the next flush.
     ///
     /// # Errors
     /// If the disk fails or is full.
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
-        change_area(&*self.data, offset, change)?;
-        let writes = self.writes_since_flush.fetch_add(1, Ordering::Relaxed);
-        if writes < EAGER_WRITEBACK_THRESHOLD && self.flusher().average_writes < EAGER_WRITEBACK_THRESHOLD {
-            self.data.start_writing(offset, change.length());
-        }
-        Ok(())
+        let result = change_area(&*self.data, offset, change);
+        self.needs_flush();
+        result
     }
 
-    /// Makes a change on another thread.
+    /// Makes a change. It is durable after the next flush.
     ///
     /// # Errors
     /// When the disk fails or is full.
     pub async fn change(&self, offset: u64, change: Change) -> Result<(), DiskError> {
-        let data = self.data.clone();
-        spawn_blocking(move || change_area(&*data, offset, &change)).await?
+        let result = self.change_volatile(offset, change).await;
+        self.needs_flush();
+        result
     }
 
-    /// Reads inline if the data is short and cached, and otherwise on another thread.
+    /// Makes a change that a flush will follow. If nothing else needs that flush, the write is made durable by itself,
+    /// which leaves the flush nothing to do.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub async fn change_before_flush(&self, offset: u64, change: Change) -> Result<(), DiskError> {
+        let bytes = match change {
+            Change::Bytes(bytes) if self.is_clean() => bytes,
+            change => return self.change(offset, change).await,
+        };
+        let write = || Operation::WriteDurably(offset, at_aligned_address(&bytes));
+        if self.transfer(offset, bytes.len(), write).await?.is_some() {
+            return Ok(());
+        }
+        let data = self.data.clone();
+        self.on_thread(move || Ok(data.write_durable(&bytes, offset)?))
+            .await
+            .inspect_err(|_| self.needs_flush())
+    }
+
+    async fn change_volatile(&self, offset: u64, change: Change) -> Result<(), DiskError> {
+        if let Change::Bytes(bytes) = &change
+            && self
+                .transfer(offset, bytes.len(), || Operation::Write(offset, at_aligned_address(bytes)))
+                .await?
+                .is_some()
+        {
+            return Ok(());
+        }
+        let data = self.data.clone();
+        self.on_thread(move || change_area(&*data, offset, &change)).await
+    }
+
+    /// Reads from the disk itself, unless its file system has no direct I/O.
     ///
     /// # Errors
     /// If the disk fails.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
-        let mut bytes = vec![0; length as usize];
-        if bytes.len() <= MAX_INLINE_WRITE_BYTES && self.data.read_at_nowait(&mut bytes, offset)? {
-            return Ok(bytes.into());
+        let length = length as usize;
+        let read = || Operation::Read(offset, AlignedBuffer::zeroed(length));
+        if let Some(Operation::Read(_, buffer)) = self.transfer(offset, length, read).await? {
+            return Ok(Bytes::from_owner(buffer));
         }
         let data = self.data.clone();
-        spawn_blocking(move || {
+        self.on_thread(move || {
+            let mut bytes = vec![0; length];
             data.read_at(&mut bytes, offset)?;
             Ok(bytes.into())
         })
-        .await?
+        .await
+    }
+
+    /// Reads or writes whole blocks through the ring. After `None`, the caller uses a blocking call, which completes a
+    /// short transfer or reports the error.
+    async fn transfer(
+        &self,
+        offset: u64,
+        length: usize,
+        operation: impl FnOnce() -> Operation,
+    ) -> Result<Option<Operation>, DiskError> {
+        if !is_aligned(offset, length) || offset.saturating_add(length as u64) > self.data.size() {
+            return Ok(None);
+        }
+        let completion = self.on_ring(operation).await?;
+        Ok(completion
+            .filter(|(done, _)| matches!(done, Ok(done) if *done == length))
+            .map(|(_, operation)| operation))
+    }
+
+    pub(super) async fn on_ring(
+        &self,
+        operation: impl FnOnce() -> Operation,
+    ) -> Result<Option<Completion>, DiskError> {
+        self.timeout.bound(async { Ok(ring::run(&self.data, operation).await) }).await
     }
 
     /// Reads, blocking.
@@ -97,7 +149,20 @@ impl ReplicaStore {
     /// If it cannot be determined.
     pub async fn measure(&self) -> Result<u64, DiskError> {
         let data = self.data.clone();
-        Ok(spawn_blocking(move || data.measure()).await??)
+        self.on_thread(move || Ok(data.measure()?)).await
+    }
+
+    #[doc(hidden)] // former name
+    #[must_use]
+    pub fn is_inline(_: &Change) -> bool {
+        false
+    }
+}
+
+fn at_aligned_address(bytes: &Bytes) -> Bytes {
+    match bytes.as_ptr().addr().is_multiple_of(ALIGNMENT) {
+        true => bytes.clone(),
+        false => Bytes::from_owner(AlignedBuffer::copy_of(bytes)),
     }
 }
 

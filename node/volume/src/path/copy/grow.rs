@@ -6,7 +6,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tasuki_core::mirror::{dirty_map::DirtyMap, geometry::Geometry};
-use tokio::task::spawn_blocking;
 
 use super::{DiskError, ReplicaStore};
 
@@ -28,15 +27,15 @@ impl ReplicaStore {
         }
         if geometry.size > before.size {
             let data = self.data.clone();
-            let room = spawn_blocking(move || {
+            let room = self.on_thread(move || {
                 let room = data.measure()?;
                 if room >= geometry.size {
                     data.zero(before.size, geometry.size - before.size)?;
                     data.flush()?;
                 }
-                Ok::<_, std::io::Error>(room)
+                Ok(room)
             });
-            let room = room.await??;
+            let room = room.await?;
             if room < geometry.size {
                 let why = format!("the data area has {room} bytes, but the volume needs {}", geometry.size);
                 return Err(DiskError { why, full: true });
@@ -57,6 +56,7 @@ impl ReplicaStore {
             leg.map = converted(&leg.map, before, geometry);
         }
         journal.geometry = geometry;
+        journal.activity.set_limit(geometry.log_slots());
         Ok(())
     }
 }

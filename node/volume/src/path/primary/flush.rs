@@ -3,21 +3,22 @@
 use std::rc::Rc;
 
 use tasuki_core::mirror::state::PeerMode;
-use tokio::task::yield_now;
 
-use super::{Engine, IoRoute, Peer};
+use super::{Engine, IoRoute};
 use crate::{
     block::BlockError,
     path::{copy::DiskError, options::lacks, work::work},
 };
 
-/// The tasks on this thread that a frame passes on its way to the kernel: the session's and the transport's.
-const SEND_PATH_TASKS: usize = 4;
-
 impl Engine {
     /// Flushes both legs. Waits for an unreachable required peer until that is marked outdated.
     pub async fn flush(&self) -> Result<(), BlockError> {
         let number = self.copy.journal().number();
+        self.flush_through(number).await
+    }
+
+    /// The same for the completed writes up to `number`.
+    pub async fn flush_through(&self, number: u64) -> Result<(), BlockError> {
         self.flush_peers(number);
         loop {
             if self.failing.get() {
@@ -38,37 +39,10 @@ impl Engine {
         if self.failing.get() { Err(BlockError::Io) } else { Ok(()) }
     }
 
-    /// Flushes the local disk: inline if this thread is otherwise idle, after the frames to peers have gone
-    /// out.
-    async fn flush_local(&self, number: u64) -> Result<(), DiskError> {
-        // A predicted flush may be running already.
+    /// Flushes the local disk, unless a flush that began ahead of its request covers the writes up to `number`.
+    pub async fn flush_local(&self, number: u64) -> Result<(), DiskError> {
         self.copy.flush_that_covers(number).await;
-        if self.copy.journal().is_flushed(number) {
-            return Ok(());
-        }
-        if self.requests_in_flight.get() > 1 || !self.copy.is_quick() {
-            return self.copy.flush().await;
-        }
-        if self.has_peers() {
-            yield_to_senders().await;
-        }
-        self.copy.flush_here().await
-    }
-
-    /// Starts a predicted flush. With a peer it overlaps the peer's flush, which was sent after the write.
-    /// Without one it starts after the write's reply has gone out.
-    pub async fn flush_ahead(&self) {
-        if !self.has_peers() {
-            yield_to_senders().await;
-        }
-        if self.flush_predictor.get().waits() {
-            let _it_fails_with_the_request = self.flush().await;
-        }
-    }
-
-    /// Whether writes go to a peer too.
-    pub fn has_peers(&self) -> bool {
-        self.peers.borrow().iter().any(Peer::in_use)
+        if self.copy.journal().is_flushed(number) { Ok(()) } else { self.copy.flush().await }
     }
 
     pub fn flush_peers(&self, number: u64) {
@@ -108,12 +82,5 @@ impl Engine {
             let _it_fails_with_the_requests = engine.flush().await;
             engine.flushing.set(false);
         });
-    }
-}
-
-/// Yields, so that this thread's pending output is sent first.
-async fn yield_to_senders() {
-    for _ in 0..SEND_PATH_TASKS {
-        yield_now().await;
     }
 }

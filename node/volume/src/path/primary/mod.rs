@@ -28,6 +28,7 @@ use std::{
     collections::BTreeMap,
     rc::Rc,
     sync::Arc,
+    time::Duration,
 };
 
 use tasuki_core::{
@@ -36,8 +37,8 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, Semaphore};
 
-pub use self::session::Session;
 use self::{flight::Flight, flush_predictor::FlushPredictor, peers::Peer};
+pub use self::{requests::Barrier, session::Session};
 use super::{
     copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent},
@@ -80,7 +81,7 @@ pub struct Engine {
     failing: Cell<bool>,
     /// Requests in flight.
     requests_in_flight: Cell<u64>,
-    /// Local writes that are still running on other threads.
+    /// Writes that the local disk has not completed.
     pending_local_writes: Cell<u64>,
     /// Acknowledged writes, and their total latency in nanoseconds.
     write_latency: Cell<(u64, u64)>,
@@ -245,7 +246,7 @@ impl Engine {
         self.changed.notify_waiters();
     }
 
-    /// Updates the status.
+    /// Updates the status, and the disk's timeout.
     pub fn publish(&self) {
         let peers = self.peers.borrow();
         let views = peers.iter().map(|peer| PeerView {
@@ -256,6 +257,13 @@ impl Engine {
             progress: peer.progress,
         });
         let views: Vec<PeerView> = views.collect();
+        // Giving up the only replica that works would lose everything.
+        let has_substitute = peers.iter().any(|peer| peer.mode == PeerMode::Required && peer.in_use());
+        self.copy.set_timeout(if has_substitute {
+            self.shared.limits().disk_timeout
+        } else {
+            Duration::ZERO
+        });
         drop(peers);
         let mut status = self.shared.status();
         status.peers = views;

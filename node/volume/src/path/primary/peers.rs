@@ -49,8 +49,6 @@ pub struct Peer {
     pub progress: Option<Progress>,
     /// Whether a resync is paused.
     pub resting: Rc<ResyncPause>,
-    /// Spans of extents that a verification found to differ, for the next resync.
-    pub marked: Vec<(u64, u64)>,
 }
 
 /// Whether a resync is paused.
@@ -80,7 +78,6 @@ impl Peer {
             sync_link: None,
             progress: None,
             resting: Rc::default(),
-            marked: Vec::new(),
         }
     }
 
@@ -300,22 +297,20 @@ impl Engine {
         self.changed();
     }
 
-    /// Reports a slow peer. Never returns.
+    /// Reports a slow peer until it is dropped, because a restarting node misses a report. Never returns.
     async fn watch_slow_peer(&self, peer: &ServerName, session: &Session) {
         let limit = self.shared.options.peer_timeout;
         let waits = limit.is_zero();
         let limit = if waits { self.shared.options.awaited } else { limit };
         let mut awaited = AwaitedReport { shared: &self.shared, peer, reported: false };
-        let mut reported = false;
         loop {
             sleep(limit / 4).await;
             let slow = session.owes() > limit;
             if waits {
                 awaited.report_slow(slow);
-            } else if slow && !reported {
+            } else if slow {
                 self.shared.tell(VolumeEvent::PeerSlow { peer: peer.clone() });
             }
-            reported = slow;
         }
     }
 

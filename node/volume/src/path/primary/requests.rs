@@ -17,7 +17,7 @@ use crate::path::work::work;
 use crate::{
     block::{BlockError, Request},
     path::{
-        copy::{Change, EnterError, ReplicaStore},
+        copy::{Change, EnterError},
         frame::{Body, FRAME_LIMIT},
         options::Counters,
     },
@@ -25,10 +25,10 @@ use crate::{
 
 /// Whether a flush follows a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Barrier {
+pub enum Barrier {
     /// None is expected.
     None,
-    /// One is predicted. The write is acknowledged without waiting for it.
+    /// One is predicted, and starts with the write.
     Foreseen,
     /// FUA: the write is acknowledged once it is durable.
     Awaited,
@@ -87,12 +87,7 @@ impl Engine {
                 counters.in_flight.fetch_sub(length, Ordering::Relaxed);
                 Counters::add(&counters.writes, 1);
                 Counters::add(&counters.written_bytes, length);
-                let is_written = result.is_ok();
                 let _who_asked_is_gone = answer.send(result);
-                // A no-op if the flush was already started alongside the peer's.
-                if is_written && barrier == Barrier::Foreseen {
-                    self.flush_ahead().await;
-                }
             }
             Request::Flush { answer } => {
                 self.flush_predictor.set(self.flush_predictor.get().flushed());
@@ -159,7 +154,7 @@ impl Engine {
         }
     }
 
-    async fn read_from_peer(&self, slot: usize, offset: u64, length: u32) -> Option<Bytes> {
+    pub async fn read_from_peer(&self, slot: usize, offset: u64, length: u32) -> Option<Bytes> {
         let mut whole = BytesMut::new();
         let mut done = 0;
         while done < length {
@@ -233,6 +228,17 @@ impl Engine {
             return self.wait_until_serving().await;
         }
         let _nobody_else_there = self.ranges.hold(offset, offset + length).await;
+        self.change_locked(offset, change, barrier).await
+    }
+
+    /// The same for a caller that holds the range until this returns.
+    pub async fn change_locked(
+        self: &Rc<Self>,
+        offset: u64,
+        change: Change,
+        barrier: Barrier,
+    ) -> Result<(), BlockError> {
+        let length = change.length();
         let geometry = self.geometry.get();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
         let entered = self.enter_regions(regions).await?;
@@ -254,57 +260,49 @@ impl Engine {
         let (answer, answered) = oneshot::channel();
         let own = if entered { OwnLeg::Waiting } else { OwnLeg::Failed };
         self.fly(number, Flight { own, peers, regions: entered.then_some(regions), answer });
-        let is_inline = ReplicaStore::is_inline(&change);
-        match through {
-            IoRoute::Own if entered && is_inline => {
-                self.own_leg(number, self.copy.change_now(offset, &change));
-            }
-            IoRoute::Own if entered => {
-                let engine = self.clone();
-                self.pending_local_writes.set(self.pending_local_writes.get() + 1);
-                work(async move {
-                    let result = engine.copy.change(offset, change).await;
-                    engine.pending_local_writes.set(engine.pending_local_writes.get() - 1);
-                    engine.own_leg(number, result);
-                    if engine.pending_local_writes.get() == 0 {
-                        engine.changed.notify_waiters();
-                    }
-                });
-            }
-            IoRoute::Own | IoRoute::Nowhere | IoRoute::Peer(_) => {
-                self.copy.journal().local_done(number);
-                if let Some(flight) = self.flights.borrow_mut().get_mut(&number) {
-                    flight.own = OwnLeg::Failed;
-                }
+        if through == IoRoute::Own && entered {
+            self.write_locally(number, offset, change, barrier);
+        } else {
+            self.copy.journal().local_done(number);
+            if let Some(flight) = self.flights.borrow_mut().get_mut(&number) {
+                flight.own = OwnLeg::Failed;
             }
         }
         if self.copy.journal().needs_flush() {
             self.flush_soon();
         }
-        let written = async {
-            let result = answered.await.unwrap_or(Err(BlockError::Closing));
-            let (count, nanos) = self.write_latency.get();
-            let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            self.write_latency.set((count + 1, nanos.saturating_add(took)));
-            result
-        };
-        if barrier == Barrier::Foreseen && is_inline && self.has_peers() {
-            // Concurrent with the peer's flush. Without a peer, the acknowledgement comes first.
-            let engine = self.clone();
-            work(async move { engine.flush_ahead().await });
+        let written = answered.await.unwrap_or(Err(BlockError::Closing));
+        let (count, nanos) = self.write_latency.get();
+        let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        self.write_latency.set((count + 1, nanos.saturating_add(took)));
+        match written {
+            Ok(()) if barrier == Barrier::Awaited => self.flush_through(number).await,
+            written => written,
         }
-        match barrier {
-            Barrier::None | Barrier::Foreseen => written.await,
-            // The local write is complete, so a flush covers it. The peer's flush follows the write.
-            Barrier::Awaited if is_inline => {
-                let (written, flushed) = futures::future::join(written, self.flush()).await;
-                written.and(flushed)
+    }
+
+    /// The local leg, in its own task: the write may be answered without it. Its flush overlaps the peer's.
+    fn write_locally(self: &Rc<Self>, number: u64, offset: u64, change: Change, barrier: Barrier) {
+        let engine = self.clone();
+        self.pending_local_writes.set(self.pending_local_writes.get() + 1);
+        work(async move {
+            let result = match barrier {
+                Barrier::None => engine.copy.change(offset, change).await,
+                Barrier::Foreseen | Barrier::Awaited => engine.copy.change_before_flush(offset, change).await,
+            };
+            let is_written = result.is_ok();
+            engine.pending_local_writes.set(engine.pending_local_writes.get() - 1);
+            engine.own_leg(number, result);
+            if engine.pending_local_writes.get() == 0 {
+                engine.changed.notify_waiters();
             }
-            Barrier::Awaited => {
-                let written = written.await;
-                self.flush_if_durable(written, true).await
+            if is_written
+                && barrier != Barrier::None
+                && let Err(why) = engine.flush_local(number).await
+            {
+                engine.disk_failed(&why);
             }
-        }
+        });
     }
 
     /// Waits until a write may begin: no decision is pending, and its regions are in the activity log (R29).

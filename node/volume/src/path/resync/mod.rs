@@ -6,6 +6,7 @@
 //!     ──► nothing is left: SyncEnd ──► the target is consistent, its maps are empty ──► Synced
 //! ```
 
+mod repair;
 mod source;
 pub mod sums;
 mod verify;
@@ -24,7 +25,7 @@ use tasuki_core::mirror::{
 use super::{events::Progress, primary::Engine};
 
 /// Runs in flight at a time.
-const MAX_RUNS_IN_FLIGHT: usize = 4;
+const MAX_RUNS_IN_FLIGHT: usize = 8;
 /// Sampling interval of the rate control.
 const SAMPLE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -41,8 +42,8 @@ struct ResyncProgress {
 
 impl ResyncProgress {
     fn new(engine: &Engine, slot: usize, link: LinkState, total: u64) -> Rc<Self> {
-        let options = &engine.shared.options;
-        let pace = Pace::new(options.resync_floor, options.resync_ceiling, None);
+        let limits = *engine.shared.limits();
+        let pace = Pace::new(limits.resync_floor, limits.resync_ceiling, None);
         let (writes, nanos) = engine.timed();
         Rc::new(Self {
             slot,
@@ -91,11 +92,17 @@ impl ResyncProgress {
         engine.set_progress(self.slot, Some(self.link), Some(progress));
     }
 
-    /// Sleeps as the rate control requires, after a run of `bytes` that started at `began`.
-    async fn throttle(&self, bytes: u64, began: Instant) {
-        let wait = self.pace.borrow().wait(bytes, began.elapsed());
-        if !wait.is_zero() {
-            tokio::time::sleep(wait).await;
+    /// The pause that the rate control requires after `bytes`, whose transfer started at `began`.
+    fn pause(&self, engine: &Engine, bytes: u64, began: Instant) -> std::time::Duration {
+        let (limits, mut pace) = (*engine.shared.limits(), self.pace.borrow_mut());
+        pace.set_bounds(limits.resync_floor, limits.resync_ceiling);
+        pace.wait(bytes, began.elapsed())
+    }
+
+    /// Sleeps for that pause, which a change of the limits may shorten. The caller must hold no range.
+    async fn throttle(&self, engine: &Engine, bytes: u64, began: Instant) {
+        while let Some(pause) = Some(self.pause(engine, bytes, began)).filter(|pause| !pause.is_zero()) {
+            tokio::time::sleep(pause.min(SAMPLE_INTERVAL)).await;
         }
     }
 }

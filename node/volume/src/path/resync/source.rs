@@ -118,14 +118,8 @@ impl Engine {
         save: bool,
     ) -> Result<(), ResyncError> {
         let extents = self.copy.geometry().extents();
-        if let Some(leg) = self.copy.journal().legs.get_mut(slot) {
-            let marked = self.peers.borrow_mut().get_mut(slot).map(|peer| std::mem::take(&mut peer.marked));
-            for (first, end) in marked.unwrap_or_default() {
-                leg.map.set(first, end);
-            }
-            if full {
-                leg.map.set(0, extents);
-            }
+        if full && let Some(leg) = self.copy.journal().legs.get_mut(slot) {
+            leg.map.set(0, extents);
         }
         // Flush writes that an earlier primary or process left unflushed here. Once the target has them
         // nothing tracks them, and a power loss would undo them on this replica alone.
@@ -198,6 +192,10 @@ impl Engine {
         let mut bytes = 0;
         let mut in_flight = FuturesUnordered::new();
         let mut began = Instant::now();
+        let count = |copied: &mut Vec<(u64, u64)>, (first, end): (u64, u64)| {
+            copied.push((first, end));
+            (end * geometry.extent).min(geometry.size) - first * geometry.extent
+        };
         loop {
             if self.is_paused(slot) {
                 // Hold no range during a pause, so that writes continue.
@@ -213,11 +211,14 @@ impl Engine {
             }
             if in_flight.len() >= MAX_RUNS_IN_FLIGHT || next.is_none() {
                 let Some(run) = in_flight.next().await else { break };
-                let (first, end) = run?;
-                copied.push((first, end));
-                let length = (end * geometry.extent).min(geometry.size) - first * geometry.extent;
+                let mut length = count(&mut copied, run?);
+                if !progress.pause(self, length, began).is_zero() {
+                    while let Some(run) = in_flight.next().await {
+                        length += count(&mut copied, run?);
+                    }
+                    progress.throttle(self, length, began).await;
+                }
                 bytes += length;
-                progress.throttle(length, began).await;
                 began = Instant::now();
             }
             if bytes >= FLUSH_INTERVAL_BYTES {

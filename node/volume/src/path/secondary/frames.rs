@@ -1,6 +1,6 @@
-//! Applies the frames of an admitted primary, in order, checking the epoch of each.
+//! Applies the frames of an admitted primary, checking the epoch of each. The result is that of applying them in order.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{collections::VecDeque, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -10,7 +10,7 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, mpsc};
 
-use super::{ReplicaGate, resync_stream::ResyncStreamSlot, saved};
+use super::{ReplicaGate, resync_stream::ResyncStreamSlot, saved, writes::Writes};
 use crate::path::{
     copy::{Change, DiskError, EnterError, ReplicaStore},
     events::VolumeEvent,
@@ -21,8 +21,8 @@ use crate::path::{
     stream::{Duplex, Packet, PacketSink, StreamEnded},
 };
 
-/// Maximum frames that are applied before one acknowledgement.
-const MAX_FRAMES_PER_ACK: usize = 128;
+/// Writes up to this size that arrive together go to the disk together.
+const MAX_BATCHED_WRITE_BYTES: u64 = 128 * 1024;
 /// Spans in one frame.
 const MAX_SPANS_PER_FRAME: usize = 4096;
 /// The reason given when a session is stopped.
@@ -76,7 +76,9 @@ struct Session<'a> {
     /// The last frames applied and acknowledged.
     applied: u64,
     acked: u64,
-    flush_wanted: Option<u64>,
+    writes: Writes,
+    /// The flush frames that have not been started.
+    flushes: VecDeque<u64>,
     flushing: bool,
     jobs: mpsc::UnboundedSender<Job>,
 }
@@ -106,7 +108,8 @@ impl ReplicaGate {
             received: 1,
             applied: 1,
             acked: 1,
-            flush_wanted: None,
+            writes: Writes::default(),
+            flushes: VecDeque::new(),
             flushing: false,
             jobs,
         };
@@ -121,23 +124,23 @@ impl ReplicaGate {
             if let Err(ended) = sent {
                 break SessionEnd::Stream(ended);
             }
-            let step = if session.flush_wanted.is_some() && !session.flushing {
-                session.flush(&mut *source).await
-            } else {
-                tokio::select! {
-                    biased;
-                    () = stop.notified() => break SessionEnd::Stream(StreamEnded(STOP_REASON.to_owned())),
-                    Some(job) = done.recv() => session.finish_job(job),
-                    packet = source.next() => match packet {
-                        Ok(packet) => session.apply_frames(packet, &mut *source).await,
-                        Err(ended) => Err(ended.into()),
-                    },
-                }
+            let has_room = !session.writes.is_full();
+            let step = tokio::select! {
+                biased;
+                () = stop.notified() => break SessionEnd::Stream(StreamEnded(STOP_REASON.to_owned())),
+                Some(written) = session.writes.next() => session.finish_writes(written),
+                Some(job) = done.recv() => session.finish_job(job),
+                packet = source.next(), if has_room => match packet {
+                    Ok(packet) => session.apply_frames(packet, &mut *source).await,
+                    Err(ended) => Err(ended.into()),
+                },
             };
-            if let Err(ending) = step {
+            if let Err(ending) = step.and_then(|()| session.start_flush()) {
                 break ending;
             }
         };
+        // R31: none of this primary's writes may reach the disk after a newer one's.
+        while session.writes.next().await.is_some() {}
         match ending {
             SessionEnd::Stream(ended) => ended,
             SessionEnd::Disk(why) => {
@@ -182,13 +185,11 @@ impl Session<'_> {
         source: &mut dyn crate::path::PacketSource,
     ) -> Result<(), SessionEnd> {
         let mut next = Some(packet);
-        let mut count = 0;
         while let Some(packet) = next.take() {
             if self.apply_frame(packet).await?.is_break() {
                 break;
             }
-            count += 1;
-            if count < MAX_FRAMES_PER_ACK
+            if !self.writes.is_full()
                 && let Some(arrived) = source.next().now_or_never()
             {
                 next = Some(arrived?);
@@ -217,26 +218,31 @@ impl Session<'_> {
                 StreamEnded(format!("unexpected frame on the resync stream: {:?}", frame.body)).into()
             );
         }
+        if self.must_wait(&frame) {
+            self.wait_for_writes().await?;
+        }
         match frame.body {
             Body::Write { offset, record } => {
-                self.apply_change(number, offset, Change::Bytes(frame.data), record).await?;
-                return Ok(ControlFlow::Continue(()));
+                return self.start_change(number, offset, Change::Bytes(frame.data), record).await;
             }
             Body::SyncBlock { offset } => {
-                self.apply_change(number, offset, Change::Bytes(frame.data), false).await?;
-                let long = self.resync_slot.is_none();
-                return Ok(if long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+                return self.start_change(number, offset, Change::Bytes(frame.data), false).await;
             }
             Body::Trim { offset, length, record } => {
-                self.apply_change(number, offset, Change::Trim(length), record).await?;
+                return self.start_change(number, offset, Change::Trim(length), record).await;
             }
             Body::Zero { offset, length, may_trim, record } => {
-                self.apply_change(number, offset, Change::Zero { length, may_trim }, record).await?;
+                return self.start_change(number, offset, Change::Zero { length, may_trim }, record).await;
             }
             Body::SyncZero { offset, length } => {
-                self.apply_change(number, offset, Change::Zero { length, may_trim: true }, false).await?;
+                return self
+                    .start_change(number, offset, Change::Zero { length, may_trim: true }, false)
+                    .await;
             }
-            Body::Flush => self.flush_wanted = Some(number),
+            Body::Flush => {
+                self.writes.expect_flush();
+                self.flushes.push_back(number);
+            }
             Body::Adopt(history) => {
                 self.copy().store_state(DiskState::Consistent, Some(history)).await?;
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
@@ -292,35 +298,65 @@ impl Session<'_> {
         }
     }
 
-    async fn apply_change(
+    /// Whether a frame depends on a write that is still running.
+    fn must_wait(&self, frame: &Frame) -> bool {
+        let (offset, length) = match frame.body {
+            Body::Flush => return false, // see `start_flush`
+            Body::Write { offset, .. } | Body::SyncBlock { offset } => (offset, frame.data.len() as u64),
+            Body::Trim { offset, length, .. }
+            | Body::Zero { offset, length, .. }
+            | Body::SyncZero { offset, length } => (offset, length),
+            // An empty checksum request is the primary's fence.
+            Body::Read { offset, length } | Body::Sums { offset, length, .. } if length > 0 => {
+                (offset, u64::from(length))
+            }
+            _ => return true,
+        };
+        self.writes.overlap(&(offset..offset.saturating_add(length)))
+    }
+
+    async fn wait_for_writes(&mut self) -> Result<(), DiskError> {
+        while let Some(written) = self.writes.next().await {
+            self.applied = written?;
+        }
+        Ok(())
+    }
+
+    /// Takes a write's result, and those that are ready after it, so that one frame acknowledges them all.
+    fn finish_writes(&mut self, first: Result<u64, DiskError>) -> Result<(), SessionEnd> {
+        self.applied = first?;
+        while let Some(Some(written)) = self.writes.next().now_or_never() {
+            self.applied = written?;
+        }
+        Ok(())
+    }
+
+    async fn start_change(
         &mut self,
         number: u64,
         offset: u64,
         change: Change,
         record: bool,
-    ) -> Result<(), SessionEnd> {
-        self.check_bounds(offset, change.length())?;
+    ) -> Result<ControlFlow<()>, SessionEnd> {
+        let (copy, length) = (self.copy().clone(), change.length());
+        self.check_bounds(offset, length)?;
         let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
-        let entered =
-            if recorded { Some(self.log_missed_write(offset, change.length()).await?) } else { None };
-        let result = match &change {
-            // Inline, in frame order. Long blocks on the resync stream use another thread, so as not to delay
-            // writes.
-            Change::Bytes(_) if self.resync_slot.is_some() || ReplicaStore::is_inline(&change) => {
-                self.copy().change_now(offset, &change)
+        let entered = if recorded { Some(self.log_missed_write(offset, length).await?) } else { None };
+        let write = move |flush_follows: bool| async move {
+            let result = match flush_follows {
+                true => copy.change_before_flush(offset, change).await,
+                false => copy.change(offset, change).await,
+            };
+            if let Some((number, regions)) = entered {
+                let mut journal = copy.journal();
+                journal.local_done(number);
+                journal.activity.leave(regions.0, regions.1);
             }
-            Change::Bytes(_) | Change::Trim(_) | Change::Zero { .. } => {
-                self.copy().change(offset, change).await
-            }
+            result
         };
-        if let Some((number, regions)) = entered {
-            let mut journal = self.copy().journal();
-            journal.local_done(number);
-            journal.activity.leave(regions.0, regions.1);
-        }
-        result?;
-        self.applied = number;
-        Ok(())
+        self.writes.push(number, offset..offset + length, write);
+        // A long write starts at once, while the next frames are decoded.
+        Ok(if length > MAX_BATCHED_WRITE_BYTES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
 
     /// Records that the diskless primary lacks this write: in its dirty map and, until that is durable, in
@@ -330,6 +366,7 @@ impl Session<'_> {
         let geometry = copy.geometry();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
         if copy.enter(regions.0, regions.1).await == Err(EnterError::Full) {
+            self.wait_for_writes().await?;
             copy.flush().await?;
             copy.keep_maps(false).await?;
             copy.enter(regions.0, regions.1).await?;
@@ -422,27 +459,26 @@ impl Session<'_> {
         });
     }
 
-    /// Starts one flush for all pending flush requests: inline if no frame is waiting and the disk is quick,
-    /// otherwise in a task while frames continue.
-    async fn flush(&mut self, source: &mut dyn crate::path::PacketSource) -> Result<(), SessionEnd> {
-        let Some(number) = self.flush_wanted.take() else { return Ok(()) };
-        let next = source.next().now_or_never();
-        let copy = self.copy().clone();
-        if next.is_none() && copy.is_quick() {
-            copy.flush_here().await?;
-            self.queue_frame(Body::Flushed { through: number }, Bytes::new());
-            return Ok(());
-        }
+    /// Starts one flush for all flush frames whose earlier writes have completed, unless one is running.
+    fn start_flush(&mut self) -> Result<(), SessionEnd> {
+        let ready = self
+            .flushes
+            .iter()
+            .take_while(|number| !self.flushing && self.writes.have_passed(**number))
+            .count();
+        let Some(number) = self.flushes.drain(..ready).next_back() else { return Ok(()) };
         self.flushing = true;
-        let jobs = self.jobs.clone();
-        // It covers everything applied before its first poll, which is more than required.
-        tokio::spawn(async move {
-            let _the_session_has_ended = jobs.send(Job::Flushed(number, copy.flush().await));
-        });
-        match next {
-            Some(packet) => self.apply_frames(packet?, source).await,
-            None => Ok(()),
+        let (copy, jobs) = (self.copy().clone(), self.jobs.clone());
+        let mut flush = Box::pin(async move { Job::Flushed(number, copy.flush().await) });
+        // After a durable write it is complete at once, and both replies share a packet.
+        if let Some(flushed) = (&mut flush).now_or_never() {
+            return self.finish_job(flushed);
         }
+        // In its own task: the kernel reports an error only once, so the session's end must not cancel it.
+        tokio::spawn(async move {
+            let _the_session_has_ended = jobs.send(flush.await);
+        });
+        Ok(())
     }
 
     fn finish_job(&mut self, finish_job: Job) -> Result<(), SessionEnd> {

@@ -7,6 +7,7 @@
 mod frames;
 mod resync_stream;
 pub mod saved;
+mod writes;
 
 use std::{
     collections::BTreeMap,
