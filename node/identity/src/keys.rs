@@ -116,6 +116,12 @@ impl Keys {
         MemberVerifier::of(self.current_ring().authorities.clone(), self.registered.clone())
     }
 
+    /// Switches to key sets that another process has stored.
+    pub fn replace(&self, held: MemberKeySets<Arc<Pki>>) -> Result<(), IdentityError> {
+        self.ring.send_replace(Arc::new(KeyRing::new(held)?));
+        Ok(())
+    }
+
     /// Stores new key sets and switches to them.
     pub fn change(
         &self,
@@ -170,12 +176,17 @@ impl KeyChanges {
         changed
     }
 
+    /// Waits for the next change.
+    pub async fn changed(&mut self) {
+        if self.ring.changed().await.is_err() {
+            std::future::pending().await // the keys can no longer change
+        }
+    }
+
     /// Waits until the list of trusted CAs, or its order, changes.
     pub async fn of_authorities(&mut self) {
         loop {
-            if self.ring.changed().await.is_err() {
-                std::future::pending().await // the keys can no longer change
-            }
+            self.changed().await;
             let trusted = self.ring.borrow_and_update().authorities();
             if trusted != self.trusted {
                 self.trusted = trusted;

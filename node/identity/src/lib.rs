@@ -32,6 +32,7 @@ mod client_verifier;
 mod dates;
 mod directory;
 mod error;
+mod handover;
 mod join;
 mod keys;
 mod member_verifier;
@@ -63,6 +64,7 @@ pub use self::{
     caller::{Caller, Role, caller_from_certificates, caller_of, certificate_holder, key_of},
     directory::{identity_folder, next_incarnation},
     error::IdentityError,
+    handover::KeyHandover,
     join::{AdmittedIdentity, JoinGrant, KeyRequest},
     keys::{KeyChanges, LinkKeys},
     operator_certificate::replace,

@@ -133,7 +133,7 @@ impl Layout {
         self.data_dir.join("output")
     }
 
-    /// The lease expiry, for a restarted guard.
+    /// The lease expiry, for a restarted guard and the mirror process.
     #[must_use]
     pub fn lease(&self) -> PathBuf {
         self.run_dir.join("lease")
@@ -143,6 +143,12 @@ impl Layout {
     #[must_use]
     pub fn node_process(&self) -> PathBuf {
         self.run_dir.join("node")
+    }
+
+    /// The socket of the mirror process.
+    #[must_use]
+    pub fn mirror_socket(&self) -> PathBuf {
+        self.run_dir.join("mirror.sock")
     }
 
     /// Locked by the guard.

@@ -89,6 +89,11 @@ pub fn thread_ahead() -> bool {
     kernel::schedule(Policy::Ordinary).is_ok() && setpriority_process(None, RAISED_NICE).is_ok()
 }
 
+/// The same for this thread and all that it starts. Only for a process that runs no other programs.
+pub fn process_ahead() -> bool {
+    setpriority_process(None, RAISED_NICE).is_ok()
+}
+
 /// Real-time priority for a thread that only watches and shares no lock with others, if permitted.
 pub fn watcher_in_time() -> bool {
     set_real_time(MIN_REAL_TIME_PRIORITY)

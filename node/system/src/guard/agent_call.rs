@@ -1,4 +1,4 @@
-//! Starts an OCF agent without waiting for it.
+//! Starts an OCF agent, or another child of the guard, without waiting for it.
 
 use std::{
     collections::BTreeMap,
@@ -17,16 +17,21 @@ use crate::scheduling;
 /// `OCF_ERR_INSTALLED`, for an agent that cannot be executed.
 const NOT_INSTALLED: i32 = 5;
 
+pub(super) fn start(command: &[String], environment: &BTreeMap<String, String>) -> io::Result<Pid> {
+    let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let mut command = Command::new(program);
+    command.args(arguments).env_clear().envs(environment);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    spawn(command)
+}
+
 /// Runs `command` in a process group of its own.
 ///
 /// [`Command::spawn`] returns only after `exec`. The child has ordinary priority and reads its program from a
 /// disk, so that could keep the guard past a deadline.
 #[allow(unsafe_code)] // fork
-pub(super) fn start(command: &[String], environment: &BTreeMap<String, String>) -> io::Result<Pid> {
-    let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(environment).process_group(0);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+pub(super) fn spawn(mut command: Command) -> io::Result<Pid> {
+    command.process_group(0);
     // SAFETY: the guard has one thread, so the child inherits no lock that is held.
     match unsafe { fork() }? {
         ForkResult::Parent { child } => {

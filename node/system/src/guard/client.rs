@@ -33,8 +33,8 @@ use tokio::{
 use super::{
     GuardError,
     protocol::{
-        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE,
-        ToGuard, ToNode, receive_message, send_message,
+        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, SOCKET_VARIABLE,
+        STARTS_VARIABLE, ToGuard, ToNode, receive_message, send_message,
     },
 };
 use crate::{
@@ -75,6 +75,12 @@ pub fn die_with_parent() -> Result<(), GuardError> {
 pub fn ends_units() -> bool {
     let given = |name| std::env::var_os(name).is_some();
     given(ENDS_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
+}
+
+/// Whether the guard can start the mirror process. Under an older one, the node serves its mirrored disks itself.
+#[must_use]
+pub fn starts_mirror_process() -> bool {
+    std::env::var_os(MIRRORS_VARIABLE).is_some()
 }
 
 /// When this node's guard started, on the boot clock, and how many nodes it has started (0 if unknown).
@@ -279,6 +285,11 @@ impl GuardClient {
     pub fn resume(&self, id: u64, until: Timestamp) {
         let _repeated_after_the_next_renewal =
             send_message(&self.shared.socket, &ToGuard::Resume { id, until });
+    }
+
+    /// Asks the guard to start the mirror process, unless it runs.
+    pub fn start_mirror(&self) {
+        let _the_caller_repeats_it = send_message(&self.shared.socket, &ToGuard::StartMirror);
     }
 
     /// Whether I/O to mirrored disks must wait: the lease has expired, and the guard has not resumed yet.

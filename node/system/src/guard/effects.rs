@@ -2,12 +2,9 @@
 
 use std::{
     ffi::OsString,
-    fs::{self, File, OpenOptions},
+    fs::{self, OpenOptions},
     io::{self, Write},
-    os::{
-        fd::{AsFd, BorrowedFd, OwnedFd},
-        unix::fs::{FileExt, MetadataExt as _},
-    },
+    os::fd::{AsFd, BorrowedFd, OwnedFd},
     path::Path,
     process::{Command, ExitStatus},
     time::Duration,
@@ -23,9 +20,11 @@ use tasuki_core::{ids::BootId, time::Timestamp};
 use super::{
     cleaner::{Cleaner, Frozen, Spared},
     decide::Event,
+    lease_file::LeaseFile,
+    mirror_process::MirrorProcess,
     protocol::{
-        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE,
-        ToNode,
+        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, SOCKET_VARIABLE,
+        STARTS_VARIABLE, ToNode,
     },
     record_cache::RecordCache,
 };
@@ -49,7 +48,8 @@ pub(super) struct GuardEffects {
     node: Option<NodeProcess>,
     /// The node's exit status, until it is collected.
     node_exit_status: Option<String>,
-    lease_file: File,
+    mirror: MirrorProcess,
+    pub(super) lease_file: LeaseFile,
     cache: RecordCache,
     cleaner: Cleaner,
     /// The stop that is under way, until it ends or a node starts.
@@ -89,9 +89,6 @@ struct NodeProcess {
     socket: Option<OwnedFd>,
 }
 
-/// The lease file has a fixed length, so that one write replaces it.
-const LEASE_FILE_LENGTH: usize = 128;
-
 impl GuardEffects {
     pub(super) fn new(
         layout: Layout,
@@ -99,7 +96,7 @@ impl GuardEffects {
         boot: BootId,
         node_command: Vec<OsString>,
     ) -> io::Result<Self> {
-        let lease_file = open_lease_file(&layout)?;
+        let lease_file = LeaseFile::open(&layout, boot.clone())?;
         let node =
             parse_boot_scoped::<ProcessId>(&fs::read(layout.node_process()).unwrap_or_default(), &boot)
                 .and_then(|id| Some(NodeProcess { id, fd: id.open()?, socket: None }));
@@ -112,6 +109,7 @@ impl GuardEffects {
             node_starts: 0,
             node,
             node_exit_status: None,
+            mirror: MirrorProcess::default(),
             lease_file,
             cache,
             cleaner,
@@ -120,22 +118,9 @@ impl GuardEffects {
         })
     }
 
-    /// The lease expiry that was recorded in this boot.
-    pub(super) fn stored_lease_end(&self) -> Option<Timestamp> {
-        let mut text = vec![0; LEASE_FILE_LENGTH];
-        self.lease_file.read_exact_at(&mut text, 0).ok()?;
-        parse_boot_scoped::<Option<Timestamp>>(&text, &self.boot)?
-    }
-
-    pub(super) fn store_lease_end(&self, end: Option<Timestamp>) -> io::Result<()> {
-        let mut text = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: end })?;
-        text.resize(LEASE_FILE_LENGTH, b' ');
-        self.lease_file.write_all_at(&text, 0)
-    }
-
     /// Whether anything runs that needs a lease. True if that cannot be determined.
     pub(super) fn anything_needs_lease(&self) -> bool {
-        self.cleaner.needs_lease(self.stored_lease_end().is_none_or(|end| end <= clock::now()))
+        self.cleaner.needs_lease(self.lease_file.read().is_none_or(|end| end <= clock::now()))
     }
 
     /// Keeps a copy of the records, and restores the run directory if it was deleted.
@@ -147,14 +132,14 @@ impl GuardEffects {
 
     /// Returns whether the directory had been deleted.
     fn restore_run_directory(&mut self) -> bool {
-        if self.cache.is_intact() && self.lease_file.metadata().is_ok_and(|file| file.nlink() > 0) {
+        if self.cache.is_intact() && !self.lease_file.is_deleted() {
             return false;
         }
-        let end = self.stored_lease_end();
+        let end = self.lease_file.read();
         let restored = self.layout.create_directories().and_then(|()| {
             self.cache.restore()?;
-            self.lease_file = open_lease_file(&self.layout)?;
-            self.store_lease_end(end)?;
+            self.lease_file = LeaseFile::open(&self.layout, self.boot.clone())?;
+            self.lease_file.write(end)?;
             self.confinement.remember(&self.layout)
         });
         self.cleaner.republish();
@@ -199,6 +184,7 @@ impl GuardEffects {
         command.args(arguments).stdin(theirs);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
+        command.env(MIRRORS_VARIABLE, "1");
         if self.confinement.can_freeze() {
             command.env(ISOLATES_VARIABLE, "1");
         }
@@ -220,16 +206,23 @@ impl GuardEffects {
         Ok(id.pid)
     }
 
-    /// Sends SIGKILL and waits for the exit, so that the node sends nothing afterwards. Waits at most half
-    /// the time until `deadline`: a node that is blocked on a disk must not keep the resources alive.
+    pub(super) fn start_mirror(&mut self) -> io::Result<()> {
+        self.mirror.start(self.node_command.first().ok_or(io::ErrorKind::InvalidInput)?, &self.layout)
+    }
+
+    /// Sends SIGKILL to the node and the mirror process, and waits for their exits, so that they send nothing
+    /// afterwards. Waits at most half the time until `deadline`: a process that is blocked on a disk must not keep the
+    /// resources alive.
     pub(super) fn kill_node(&mut self, deadline: Timestamp) {
-        let Some(node) = &mut self.node else { return };
-        let _ended_meanwhile = pidfd_send_signal(&node.fd, Signal::KILL);
-        node.socket = None;
-        let timeout = deadline.since(clock::now()) / 2;
-        let millis = u16::try_from(timeout.as_millis()).unwrap_or(u16::MAX);
-        if let Ok(fd) = node.fd.try_clone() {
-            process::wait_for_an_end(&[fd], millis);
+        let until = clock::now() + deadline.since(clock::now()) / 2;
+        let node = self.node.as_mut().map(|node| {
+            let _ended_meanwhile = pidfd_send_signal(&node.fd, Signal::KILL);
+            node.socket = None;
+            &node.fd
+        });
+        for killed in node.into_iter().chain(self.mirror.kill()).flat_map(OwnedFd::try_clone) {
+            let millis = u16::try_from(until.since(clock::now()).as_millis()).unwrap_or(u16::MAX);
+            process::wait_for_an_end(&[killed], millis);
         }
         self.reap();
     }
@@ -401,10 +394,6 @@ impl GuardEffects {
         let _another_boot_ignores_it = fs::remove_file(self.layout.node_process());
         self.confinement.remove();
     }
-}
-
-fn open_lease_file(layout: &Layout) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(layout.lease())
 }
 
 /// Resets the machine without stopping anything or syncing. Returns only if neither SysRq nor `reboot(2)` is

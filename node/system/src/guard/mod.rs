@@ -1,8 +1,9 @@
 //! The guard: a small process that enforces lease expiry (self-fencing).
 //!
 //! When the lease expires, whatever the node does, the guard freezes or stops the resources and removes the floating
-//! IP addresses (R43). Where it cannot isolate them, it kills the node and then all resources (R10). It starts the node, and restarts it when it dies, while the resources
-//! keep running. It decides nothing else, and does not use the network.
+//! IP addresses (R43). Where it cannot isolate them, it kills the node and the mirror process, and then all resources
+//! (R10). It starts the node, and restarts it when it dies, while the resources keep running. It decides nothing else,
+//! and does not use the network.
 //!
 //! It has one thread and one loop: wait, turn the wake-up into an [`Event`], and perform the actions of
 //! [`Decider`]. Nothing is logged between lease expiry and the kill, because logging may block.
@@ -13,7 +14,9 @@ mod client;
 pub mod decide;
 mod effects;
 mod error;
+mod lease_file;
 mod leftover_file;
+mod mirror_process;
 pub mod program;
 pub mod protocol;
 mod record_cache;
@@ -45,10 +48,12 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{registry::state::AfterStop, time::Timestamp};
 
 pub use self::{
-    client::{GuardClient, die_with_parent, ends_units, guarded},
+    client::{GuardClient, die_with_parent, ends_units, guarded, starts_mirror_process},
     decide::watchdog_cost,
     error::GuardError,
+    lease_file::LeaseReader,
     leftover_file::LeftoverFile,
+    mirror_process::MIRROR_COMMAND,
 };
 use self::{
     decide::{Action, Cause, Decider, Event, WatchdogRule},
@@ -212,7 +217,7 @@ impl Guard {
         self.warn_if_watchdog_weak();
         self.effects.resume_leftovers();
         let started = Event::Started {
-            remembered: self.effects.stored_lease_end(),
+            remembered: self.effects.lease_file.read(),
             runs: self.effects.anything_needs_lease(),
             old_node: self.effects.has_node(),
         };
@@ -312,6 +317,12 @@ impl Guard {
                     self.decider.set_times(guard_budget, lease, on_hang, clock::now());
                     continue;
                 }
+                Ok(Some(ToGuard::StartMirror)) => {
+                    if let Err(error) = self.effects.start_mirror() {
+                        tracing::error!(%error, "TSK-1870: the mirror process could not be started");
+                    }
+                    continue;
+                }
                 Ok(Some(ToGuard::Renew { end })) => Event::Renewed { end },
                 Ok(Some(ToGuard::HasPolicy)) => Event::HasPolicy,
                 Ok(Some(ToGuard::Resume { id, until })) => Event::Resume { id, until },
@@ -398,7 +409,7 @@ impl Guard {
                 }
             ),
             Action::Remember(end) => {
-                if let Err(error) = self.effects.store_lease_end(end) {
+                if let Err(error) = self.effects.lease_file.write(end) {
                     tracing::error!(%error, "cannot record the lease expiry");
                 }
             }

@@ -27,6 +27,8 @@ pub const STARTS_VARIABLE: &str = "TASUKI_NODE_STARTS";
 pub const ENDS_UNITS_VARIABLE: &str = "TASUKI_GUARD_ENDS_UNITS";
 /// Set by a guard that can isolate resources: it is new enough, and has the cgroup freezer.
 pub const ISOLATES_VARIABLE: &str = "TASUKI_GUARD_ISOLATES";
+/// Set by a guard that starts the mirror process, which older ones do not.
+pub const MIRRORS_VARIABLE: &str = "TASUKI_GUARD_MIRRORS";
 /// Maximum size of a packet.
 const PACKET_LIMIT: usize = 4096;
 
@@ -63,6 +65,8 @@ pub enum ToGuard {
         /// The expiry of the lease under which the node wrote the policy, on the boot clock.
         until: Timestamp,
     },
+    /// Starts the mirror process, unless it runs (R46).
+    StartMirror,
     /// Self-fence: stop everything, including this node, as at lease expiry.
     StandDown {
         /// For the log.

@@ -121,7 +121,7 @@ pub enum Action {
     Reset { why: String },
     /// Start a node.
     StartNode,
-    /// SIGKILL the node, so that it sends nothing more (R10).
+    /// SIGKILL the node and the mirror process, so that they send nothing more (R10).
     KillNode,
     /// Kill the resources and remove the addresses. Answered by the deadline with [`Event::AllStopped`]
     /// (which, after `KillNode`, includes the node), [`Event::LeftOver`] or [`Event::StillRunning`].
