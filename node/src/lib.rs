@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`wiring`] | builds and runs a node |
 //! | [`ports`] | implements the actors' ports on this machine: clock, guard, probes, fencing, votes, volumes |
+//! | [`mirror_process`] | serves the mirrored disks, and outlives a node |
 //! | [`witness`] | runs a witness for one or more clusters |
 //! | [`config_builder`] | serves the configuration builder without a cluster |
 
 mod compat;
 pub mod config_builder;
 mod level;
+pub mod mirror_process;
 pub mod ports;
 mod renewal;
 mod threads;

@@ -1,4 +1,4 @@
-//! The `tasuki` binary. Its first argument selects the guard, the node, a helper or the command line.
+//! The `tasuki` binary. Its first argument selects the guard, the node, the mirror process, a helper or the command line.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::Parser as _;
-use tasuki::{config_builder, wiring, witness};
+use tasuki::{config_builder, mirror_process, wiring, witness};
 use tasuki_app::shim;
 use tasuki_cli::{
     args::{CommandLine, TopCommand},
@@ -17,6 +17,7 @@ use tasuki_cli::{
 use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
+    guard::MIRROR_COMMAND,
     job::{SUPERVISOR_COMMAND, supervise},
     log,
     tethered::{HELD_COMMAND, exec_tethered},
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
         Some(HELD_COMMAND) => return exec_tethered(arguments),
         Some(SUPERVISOR_COMMAND) => return supervise(arguments),
         Some(HELPER_COMMAND) => return tasuki_probes::run_helper(arguments),
+        Some(MIRROR_COMMAND) => return mirror_process::run(arguments, log_to_stderr),
         _ => {}
     }
     let CommandLine { options, word } = CommandLine::parse_from(cli_args());

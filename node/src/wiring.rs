@@ -53,10 +53,8 @@ use tonic::service::Routes;
 
 use crate::{
     level,
-    ports::{
-        SystemClock, SystemFencer, SystemGuard, SystemProber, SystemVolumes, SystemWallClock, clones,
-        sync_agent,
-    },
+    mirror_process::VolumeHost,
+    ports::{SystemClock, SystemFencer, SystemGuard, SystemProber, SystemWallClock, clones, sync_agent},
     renewal::Renewal,
     threads::{RuntimeHandles, Runtimes},
 };
@@ -168,12 +166,10 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         SystemProber::start(&layout).map_err(|e| NodeError::System("the health check helpers", e))?;
     let cuts = Cuts::from_environment();
     cuts.set_configured(&config);
+    guard.client().allow_isolation(&layout, clock.boot_id());
     let volumes =
-        in_runtime(&handles.work, || SystemVolumes::start(&identity, &timing, cuts.clone(), &layout))
+        in_runtime(&handles.work, || VolumeHost::start(&identity, &timing, &cuts, &layout, guard.client()))
             .map_err(|e| NodeError::System("the mirror's listener", e))?;
-    let guard_client = guard.client();
-    guard_client.allow_isolation(&layout, clock.boot_id());
-    let volumes = Arc::new(volumes.held_while(move || guard_client.holds_io()));
     let agent = in_runtime(&handles.work, || SystemAgent::new(layout, clock.boot_id(), timing.lease * 2));
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
@@ -222,13 +218,13 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         voting_files: Arc::new(crate::ports::SystemVotingFiles::new(files.clone(), timing.detect)),
         fencer: Arc::new(SystemFencer::new(identity.server().clone(), identity.lineage().clone())),
         profile: Arc::new(ProfileFileStore::new(data.to_owned(), identity.clone(), local, adopted)),
-        volumes: volumes.clone(),
+        volumes: volumes.port(),
     };
     let (node, mut ended) =
         tasuki_actors::start_on(options, ports, threads).await.map_err(NodeError::Tree)?;
     node.set_jobs(Arc::new(jobs));
     agent.disks().connect(identity.server().clone(), node.mirrors());
-    volumes.follow(node.watch());
+    in_runtime(&handles.work, || volumes.follow(&node));
     identity.follow(node.watch());
     // From here on, an empty store means that its data was lost (R23).
     fs::write(&made, b"").map_err(|e| NodeError::System("the data directory", e))?;
@@ -435,7 +431,7 @@ fn sockets(config: &ClusterConfig, own: &BTreeMap<NetworkName, IpAddr>) -> Vec<S
 struct TimeoutUsers {
     guard: Arc<SystemGuard>,
     agent: Arc<SystemAgent>,
-    volumes: Arc<SystemVolumes>,
+    volumes: VolumeHost,
 }
 
 impl TimeoutUsers {

@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 pub use tasuki_core::mirror::events::{
     PeerView, Progress, VerifyReport, VolumeCounters, VolumeEvent, VolumeView,
 };
@@ -15,7 +16,7 @@ use tasuki_core::{
 use tokio::sync::mpsc;
 
 /// The parameters for opening a replica.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VolumeSpec {
     pub volume: VolumeName,
     pub config: MirrorDiskConfig,
@@ -34,7 +35,7 @@ pub struct VolumeSpec {
 }
 
 /// Why a data path operation failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VolumeError {
     /// An area is missing, mounted, too small or foreign. The text includes the remedy.
     #[error("{0}")]
@@ -65,7 +66,8 @@ pub struct OpenedVolume {
 /// Opens replicas, and serves primaries on the mirror port for all open ones.
 #[async_trait]
 pub trait Volumes: Send + Sync + 'static {
-    /// Opens the local replica as a secondary, which accepts primaries. A volume is open at most once.
+    /// Opens the local replica as a secondary, which accepts primaries. A volume is open at most once: one that an
+    /// earlier node opened is [adopted](VolumePath::adopted) as it is.
     async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError>;
 }
 
@@ -94,8 +96,18 @@ pub trait VolumePath: Send + Sync + 'static {
     fn pause_resync(&self, peer: &ServerName, rest: bool);
     /// Cancels a resync; the remaining blocks stay in the dirty maps.
     fn stop_resync(&self, peer: &ServerName);
-    /// Compares the replicas online; with `repair`, differences are resynced.
+    /// Compares the replicas online; with `repair`, differences are repaired from the local one.
     fn verify(&self, peer: &ServerName, repair: bool);
+    /// The same, and repairs differences from the replica on `source`.
+    fn repair(&self, peer: &ServerName, source: &ServerName) {
+        self.verify(peer, source != peer);
+    }
+    /// Applies the settings that need no reopening: the resync rate and the disk's timeout.
+    fn set_limits(&self, _config: &MirrorDiskConfig) {}
+    /// If an earlier node opened it, the parameters that it used (R46).
+    fn adopted(&self) -> Option<VolumeSpec> {
+        None
+    }
     /// Brings up the export and the device, starts serving I/O, and returns the device's path.
     async fn attach(&self) -> Result<PathBuf, VolumeError>;
     /// Removes the device and the export, after completing I/O in flight and flushing both replicas.
@@ -104,13 +116,15 @@ pub trait VolumePath: Send + Sync + 'static {
     async fn go_diskless(&self, through: &ServerName) -> Result<(), VolumeError>;
     /// A peer's out-of-sync ranges as known here: offsets and lengths in bytes, sorted.
     fn lacks(&self, peer: &ServerName) -> Vec<(u64, u64)>;
+    /// Brings [`Self::lacks`] up to date, if the data path is in another process.
+    async fn refresh_lacks(&self, _peer: &ServerName) {}
     /// Cancels a verification; `Verified` follows.
     fn stop_verify(&self);
     /// Fails all pending and future I/O (R34).
     fn fail_io(&self);
     /// Grows the volume to the smaller of its data areas, and returns the new size in bytes.
     async fn resize(&self) -> Result<u64, VolumeError>;
-    /// Pings the data path, without a timeout.
+    /// Pings the data path, without a timeout. Afterwards, [`Self::view`] and [`Self::copy`] are current.
     async fn answers(&self) -> Result<(), VolumeError>;
     fn view(&self) -> VolumeView;
     /// The current state in the management area.

@@ -22,16 +22,19 @@ impl Agent for MirrorDisks {
         request: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        self.await_adoption(&request.group, &request.resource).await?;
         Self::start(self, request, disk_config(request)?).await.map(Some)
     }
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        self.await_adoption(&request.group, &request.resource).await?;
         let (ended, stopped) = Self::stop(self, request, disk_config(request)?).await;
         remarks.extend(ended);
         stopped
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        self.await_adoption(&request.group, &request.resource).await?;
         let up = Self::probe(self, request, disk_config(request)?)?;
         Ok(up.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
@@ -41,6 +44,7 @@ impl Agent for MirrorDisks {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        self.await_adoption(group, resource).await?;
         Self::clean(self, group, resource, CLOSE_TIMEOUT).await
     }
 }

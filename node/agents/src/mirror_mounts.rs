@@ -1,8 +1,8 @@
 //! The mirrored disk agent: promotes, checks and mounts a volume, and the reverse. Replication is in
 //! `tasuki_actors::ohas::mirrors`; this module handles the file system.
 //!
-//! A record is written before any change, so that the next node knows of the mount. The device ends with the
-//! node (R34), so a mount left by an earlier node is dead and gets detached.
+//! A record is written before any change, so that the next node knows of the mount. That node adopts it if the
+//! mirror process still serves its device (R46). Otherwise the mount is dead, and gets detached.
 
 pub mod files;
 
@@ -25,14 +25,17 @@ use tasuki_core::{
 };
 use tasuki_system::{confinement::Confinement, layout::Layout, records::Records};
 use tokio::{
-    sync::oneshot,
-    time::{Instant, timeout_at},
+    sync::{SetOnce, oneshot},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
     mounted::{Mounts, failed, filesystem, mounts},
     record_error,
 };
+
+/// Opening a replica needs a quorum, and a disk that answers.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The operations that this agent needs from the mirrors.
 #[async_trait]
@@ -47,6 +50,8 @@ pub trait Disks: Send + Sync + 'static {
     fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)>;
     /// Resolves when the device becomes unusable.
     fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>>;
+    /// Waits until [`Self::device`] knows of a device that an earlier node attached.
+    async fn settled(&self, _volume: &VolumeName) {}
 }
 
 #[async_trait]
@@ -70,6 +75,10 @@ impl Disks for MirrorsHandle {
     fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>> {
         Self::watch(self, volume)
     }
+
+    async fn settled(&self, volume: &VolumeName) {
+        Self::settled(self, volume).await;
+    }
 }
 
 /// The record of a disk that is or was up here.
@@ -83,7 +92,7 @@ struct DiskRecord {
 /// The mirrored disks of this server, as resources.
 pub struct MirrorDisks {
     server: OnceLock<ServerName>,
-    disks: OnceLock<Box<dyn Disks>>,
+    disks: SetOnce<Box<dyn Disks>>,
     records: Records<DiskRecord>,
     mounts: Mounts,
     /// The directory with a marker for each file system whose `mkfs` may not have finished.
@@ -103,7 +112,7 @@ impl MirrorDisks {
     pub fn new(layout: &Layout, boot: BootId, confinement: Confinement) -> Self {
         Self {
             server: OnceLock::new(),
-            disks: OnceLock::new(),
+            disks: SetOnce::new(),
             records: Records::new(layout.disk_records(), boot),
             mounts: Mounts::new(confinement),
             mkfs_marker_dir: layout.data_dir().join("unmade"),
@@ -119,6 +128,22 @@ impl MirrorDisks {
 
     fn disks(&self) -> Result<&dyn Disks, AgentError> {
         self.disks.get().map(|disks| &**disks).ok_or_else(|| failed("TSK-1819", "the node is still starting"))
+    }
+
+    /// Waits until it is known whether a recorded disk's device is alive. Every operation of a new node begins so.
+    pub(super) async fn await_adoption(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Result<(), AgentError> {
+        if self.read_record(group, resource)?.is_none() {
+            return Ok(());
+        }
+        let settled = async { self.disks.wait().await.settled(&VolumeName::new(resource.as_str())).await };
+        timeout(ADOPTION_TIMEOUT, settled).await.map_err(|_| AgentError::Timeout {
+            what: format!("TSK-1819: opening the replica of mirrored disk {resource}"),
+            limit: ADOPTION_TIMEOUT,
+        })
     }
 
     /// Promotes, checks and mounts the disk.
@@ -137,7 +162,7 @@ impl MirrorDisks {
         if let Some(ended) = self.already_up(request, config, disks, &volume)? {
             return Ok(ended);
         }
-        // A mount left by an earlier node is dead.
+        // A mount without its device is dead.
         self.detach_dead_mount(&request.group, &request.resource)?;
         let is_new = !disks.is_formed(&volume) || self.is_mkfs_pending(&volume);
         let mkfs = is_new && config.mount.is_some();
@@ -343,7 +368,7 @@ impl MirrorDisks {
         Ok(found)
     }
 
-    /// Detaches a mount whose device ended with the node that served it, and so accepts no writes.
+    /// Detaches a mount whose device ended with the process that served it, and so accepts no writes.
     fn detach_dead_mount(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let _one = self.lock_mounts();
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };

@@ -46,6 +46,8 @@ pub trait Mirrors: Send + Sync + 'static {
     fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError>;
     /// The extents that other replicas are known to lack: offsets and lengths in bytes.
     fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError>;
+    /// Brings [`Self::lacks`] up to date.
+    async fn refresh_lacks(&self, _volume: &VolumeName) {}
     /// Whether the local replica and another server's have diverged (split brain).
     fn is_apart(&self, volume: &VolumeName, server: &ServerName) -> bool {
         let link = |copy: MirrorView| {
@@ -83,6 +85,10 @@ impl Mirrors for MirrorsHandle {
 
     fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError> {
         Self::lacks(self, volume)
+    }
+
+    async fn refresh_lacks(&self, volume: &VolumeName) {
+        Self::refresh_lacks(self, volume).await;
     }
 
     fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {

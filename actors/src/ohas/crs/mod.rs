@@ -40,7 +40,7 @@ impl Parts {
     #[must_use]
     pub fn new(mirrors: MirrorsHandle) -> Self {
         let agents = Arc::new(Agents::default());
-        let groups = Arc::new(Groups::new(agents.clone()));
+        let groups = Arc::new(Groups::new(agents.clone()).with_mirrors(mirrors.clone()));
         let monitors = Arc::new(Monitors::new(groups.clone(), mirrors));
         Self { agents, groups, monitors, claims: Arc::default() }
     }

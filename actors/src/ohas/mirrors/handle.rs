@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use tasuki_core::{
@@ -25,6 +26,9 @@ use crate::{
     context::Context,
     ports::volumes::{VerifyReport, VolumeError, VolumePath, VolumeView},
 };
+
+/// How often to check whether the reconciler has seen a new volume.
+const RECONCILER_DELAY: Duration = Duration::from_millis(5);
 
 /// Why a local volume operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,6 +123,10 @@ impl MirrorsHandle {
     /// When there is no good replica or no disk, or this server is no longer the owner.
     pub async fn promote(&self, volume: &VolumeName, group_epoch: Epoch) -> Result<Promoted, MirrorError> {
         let volume_slot = self.volume_slot(volume)?;
+        if let Some(path) = volume_slot.path() {
+            // The promotion starts from what the last primary has stored here.
+            let _the_actor_notices_an_end = path.answers().await;
+        }
         let answer = {
             let mut inner = volume_slot.inner();
             if inner.closed {
@@ -159,6 +167,21 @@ impl MirrorsHandle {
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
+    /// Fails the I/O of a group that this server has lost, and waits until the data paths have done so (R46).
+    pub(crate) async fn fail_io_of(&self, group: &GroupName) {
+        let slots = self.mirrors.upgrade().map(|mirrors| mirrors.all_slots()).unwrap_or_default();
+        for (_, volume_slot) in slots {
+            let is_in_group =
+                volume_slot.inner().opened_as.as_ref().is_some_and(|it| it.rules.group == *group);
+            if let Some(path) =
+                volume_slot.path().filter(|path| is_in_group && path.view().role == Role::Primary)
+            {
+                path.fail_io();
+                let _it_has_ended = path.answers().await;
+            }
+        }
+    }
+
     /// The device and group epoch of a volume that is promoted here.
     #[must_use]
     pub fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)> {
@@ -174,10 +197,18 @@ impl MirrorsHandle {
         Some(inner.hand_out(device).ended)
     }
 
-    /// Waits until the local replica is open or has failed to open. Returns at once if there is none.
+    /// Waits until the local replica is open and adopted, or has failed to open. Returns at once if there is none.
     pub async fn settled(&self, volume: &VolumeName) {
-        if let Ok(volume_slot) = self.volume_slot(volume) {
-            volume_slot.settled().await;
+        let is_configured =
+            |context: Arc<Context>| configured(&context.state(), context.me()).contains_key(volume);
+        loop {
+            match self.volume_slot(volume) {
+                Ok(volume_slot) => return volume_slot.settled().await,
+                Err(MirrorError::NoSuchVolume(_)) if self.context.upgrade().is_some_and(is_configured) => {
+                    tokio::time::sleep(RECONCILER_DELAY).await;
+                }
+                Err(_) => return,
+            }
         }
     }
 
@@ -237,15 +268,44 @@ impl MirrorsHandle {
         Ok(peers.into_iter().flatten().map(missing_spans).collect())
     }
 
-    /// Starts an online verification against `peer`. The result appears in the view.
+    /// Brings [`Self::lacks`] up to date.
+    pub async fn refresh_lacks(&self, volume: &VolumeName) {
+        let (Ok(path), Ok(peers)) = (self.path(volume), self.lacks(volume)) else { return };
+        for peer in peers.keys() {
+            path.refresh_lacks(peer).await;
+        }
+    }
+
+    /// Starts an online verification against `peer`. The result appears in the view. It changes nothing, even with
+    /// `_repair`: only an operator knows which replica is right.
     ///
     /// # Errors
     /// When this server is not the primary.
-    pub fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {
-        let path = self.primary(volume)?;
-        self.volume_slot(volume)?.inner().verified = None;
-        path.verify(peer, repair);
+    pub fn verify(&self, volume: &VolumeName, peer: &ServerName, _repair: bool) -> Result<(), MirrorError> {
+        self.begin_verification(volume)?.verify(peer, false);
         Ok(())
+    }
+
+    /// The same, and overwrites the differences from the replica on `source`, after saving them on this server.
+    ///
+    /// # Errors
+    /// When this server is not the primary.
+    pub fn repair(
+        &self,
+        volume: &VolumeName,
+        peer: &ServerName,
+        source: &ServerName,
+    ) -> Result<(), MirrorError> {
+        self.begin_verification(volume)?.repair(peer, source);
+        Ok(())
+    }
+
+    fn begin_verification(&self, volume: &VolumeName) -> Result<Arc<dyn VolumePath>, MirrorError> {
+        let (path, volume_slot) = (self.primary(volume)?, self.volume_slot(volume)?);
+        let now = self.context.upgrade().ok_or(MirrorError::Closed)?.ports.clock.now();
+        let mut inner = volume_slot.inner();
+        (inner.verified, inner.verification_active) = (None, Some(now));
+        Ok(path)
     }
 
     /// Puts a failed disk back into use at an operator's request: its content is distrusted and fully
@@ -279,7 +339,7 @@ impl MirrorsHandle {
 }
 
 /// Whether a resync or verification is running.
-fn is_busy(view: &VolumeView) -> bool {
+pub(super) fn is_busy(view: &VolumeView) -> bool {
     view.peers.iter().any(|peer| peer.progress.is_some())
 }
 

@@ -4,13 +4,15 @@
 //! progress of a promotion or resync. The data path and the device stay open, and a primary is promoted again
 //! under the next epoch.
 //!
-//! The submodules open the local replica, record disk failures, handle the data path's events, and perform
-//! the core's actions.
+//! The submodules open or adopt the local replica, record disk failures and verifications, handle the data path's
+//! events, and perform the core's actions.
 
+mod adoption;
 mod failed;
 mod opening;
 mod path_events;
 mod perform;
+mod verification;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,6 +54,8 @@ pub enum MirrorMsg {
     Path(VolumeEvent),
     /// The data path has stopped responding, or responds again.
     Answers(bool),
+    /// Sent every second while the data path responds.
+    Tick,
     /// The result of a data path request or a proposal, or a timer.
     Event(Event),
     /// The result of attaching the device.
@@ -174,6 +178,7 @@ impl Actor for MirrorActor {
             MirrorMsg::OpenAgain => state.open(),
             MirrorMsg::Path(event) => state.on_volume_event(event),
             MirrorMsg::Answers(answers) => state.set_responsive(answers),
+            MirrorMsg::Tick => state.verify_if_due(),
             MirrorMsg::Event(event) => state.on_event(event),
             MirrorMsg::Attached(attached) => state.on_attached(attached),
             MirrorMsg::Problem(why) => {

@@ -9,7 +9,10 @@ use std::{
 };
 
 use ractor::ActorRef;
-use tasuki_core::ids::{Epoch, ServerName, VolumeName};
+use tasuki_core::{
+    ids::{Epoch, ServerName, VolumeName},
+    time::Timestamp,
+};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc, oneshot};
 
 use super::{
@@ -90,6 +93,10 @@ pub struct Inner {
     pub apart: BTreeSet<ServerName>,
     /// The result of the last verification.
     pub verified: Option<VerifyReport>,
+    /// When a verification last began or ended.
+    pub verification_active: Option<Timestamp>,
+    /// The replica is open, but the actor has not yet decided what becomes of its device.
+    pub adopting: bool,
     /// Closed permanently.
     pub closed: bool,
 }
@@ -123,7 +130,7 @@ impl VolumeSlot {
         loop {
             {
                 let inner = self.inner();
-                if inner.open.is_some() || inner.problem.is_some() || inner.closed {
+                if inner.open.is_some() && !inner.adopting || inner.problem.is_some() || inner.closed {
                     return;
                 }
             }
@@ -139,11 +146,17 @@ impl VolumeSlot {
             close(opened.path);
             return false;
         }
+        inner.adopting = opened.path.adopted().is_some();
         inner.open = Some((opened.path, Arc::new(AsyncMutex::new(opened.events))));
         inner.problem = None;
         drop(inner);
         self.open_attempted.notify_waiters();
         true
+    }
+
+    pub fn end_adoption(&self) {
+        self.inner().adopting = false;
+        self.open_attempted.notify_waiters();
     }
 
     /// Closes the volume permanently and answers all waiting callers.

@@ -36,6 +36,7 @@ pub fn watch(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> JoinHandl
                 let _gone = actor.cast(MirrorMsg::Path(ended));
                 return;
             }
+            let _gone = actor.cast(MirrorMsg::Tick);
         }
     })
 }

@@ -20,6 +20,21 @@ pub struct ReplicaConfig {
     pub disk: MirrorDiskConfig,
 }
 
+impl ReplicaConfig {
+    /// Whether the two differ only in settings that apply while the replica is open.
+    pub(super) fn opens_like(&self, other: &Self) -> bool {
+        let MirrorDiskConfig { resync_floor, resync_ceiling, disk_timeout, verify_every, .. } = other.disk;
+        let disk = MirrorDiskConfig {
+            resync_floor,
+            resync_ceiling,
+            disk_timeout,
+            verify_every,
+            ..self.disk.clone()
+        };
+        self.rules == other.rules && disk == other.disk
+    }
+}
+
 /// The volumes with a replica on `me`: those of the groups that it may run.
 #[must_use]
 pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, ReplicaConfig> {

@@ -131,6 +131,7 @@ impl App {
         };
         let own = mirrors.list().into_iter().find(|copy| copy.volume == *volume).map(LocalReplica::from);
         let is_open = own.as_ref().is_some_and(|own| own.device.is_some());
+        mirrors.refresh_lacks(volume).await;
         let lacks = mirrors.lacks(volume).map_err(failed)?;
         let mut parts: Vec<_> = lacks.into_iter().map(|(peer, ranges)| (peer, ranges, false)).collect();
         // One server lists what verifications have found: the primary, or else the first good replica.

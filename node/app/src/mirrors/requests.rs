@@ -9,7 +9,7 @@ use tasuki_core::{
     registry::{Command, Key, State, mirror::VolumeCommand},
 };
 
-use super::{LocalReplica, coded, endpoint_of, failed, group_of_disk};
+use super::{LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
@@ -189,6 +189,21 @@ impl App {
                         ),
                         &format!(
                             "`tasuki mirror differences {volume}` lists the differences; --discard {copy} then overwrites the data that only {copy} has, after saving it there"
+                        ),
+                        Exit::Refused,
+                    ));
+                }
+                let own =
+                    mirrors.list().into_iter().find(|own| own.volume == *volume).map(LocalReplica::from);
+                let overwrites_good = !discard && copies.iter().any(|copy| good.contains(copy));
+                if overwrites_good && !known_differences(state, volume, own.as_ref()).is_empty() {
+                    return Err(coded(
+                        "TSK-1911",
+                        format!(
+                            "the replicas of {volume} differ, and a full rebuild could overwrite the only correct data"
+                        ),
+                        &format!(
+                            "name the server whose data to keep: `tasuki mirror verify {volume} --repair --from SERVER`"
                         ),
                         Exit::Refused,
                     ));

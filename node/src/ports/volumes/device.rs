@@ -14,7 +14,7 @@ use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
     block::VolumeHandle,
     device::{self, Device},
-    export::{Export, ExportSpec},
+    export::{Export, ExportSpec, coherence},
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::rustls::ServerConfig;
@@ -29,6 +29,8 @@ pub(super) struct Plan {
     pub run: PathBuf,
     /// The address and TLS configuration of an additional TCP export.
     pub tcp: Option<(SocketAddr, Arc<ServerConfig>)>,
+    /// A file system will be mounted on the device.
+    pub is_mounted: bool,
 }
 
 impl Plan {
@@ -88,7 +90,11 @@ pub(super) async fn run_device(
     ready: oneshot::Sender<Result<DeviceHandle, VolumeError>>,
 ) {
     let socket = plan.socket();
-    let (offer, sized) = (ExportSpec::new(&plan.name, handle.clone()), handle.size.clone());
+    let (sized, device_name) = (handle.size.clone(), Path::new(device::DEVICE_DIRECTORY).join(&plan.name));
+    let offer = match plan.is_mounted {
+        true => ExportSpec::read_only(&plan.name, handle.clone()),
+        false => ExportSpec::new(&plan.name, coherence::invalidating(handle.clone(), device_name)),
+    };
     let export = dir(&plan.run).and_then(|()| Export::unix(&socket, offer.clone()));
     let export = match export {
         Ok(export) => export,

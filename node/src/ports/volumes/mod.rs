@@ -1,5 +1,6 @@
 //! Implements the `Volumes` port: local replicas, their data paths, devices and exports, and the replication
-//! streams. These are adapters; the mechanisms are in `tasuki-volume`.
+//! streams. These are adapters; the mechanisms are in `tasuki-volume`. They run in the mirror process, or in the node
+//! if its guard is too old to start one.
 
 mod areas;
 mod device;
@@ -64,7 +65,7 @@ pub struct SystemVolumes {
 }
 
 impl SystemVolumes {
-    /// Removes the devices left by an earlier node, which blocks. Does not listen yet.
+    /// Removes the devices left by an earlier process, which blocks. Does not listen yet.
     ///
     /// # Errors
     /// When a directory or the listener's thread cannot be created.
@@ -74,7 +75,7 @@ impl SystemVolumes {
         for left in tasuki_volume::device::clean_up_left(&run, |_| true) {
             let users = left.users.join(", ");
             let node = left.node.display();
-            tracing::warn!(volume = %left.name, %node, users, "removed a device that an earlier node had left");
+            tracing::warn!(volume = %left.name, %node, users, "removed a device that an earlier process had left");
         }
         let settings = StreamSettings::from_timing(timing);
         let acceptor = Arc::new(StreamAcceptor::default());
@@ -124,6 +125,7 @@ impl SystemVolumes {
             peer_timeout: config.peer_timeout,
             resync_floor: config.resync_floor,
             resync_ceiling: config.resync_ceiling,
+            disk_timeout: config.disk_timeout,
             compression: config.compression,
             saved: self.saved_dir.clone(),
             hold: self.hold.clone(),
@@ -154,6 +156,7 @@ impl SystemVolumes {
             link: spec.config.device.clone(),
             run: self.run_dir.clone(),
             tcp: self.tcp_export(&spec)?,
+            is_mounted: spec.config.mount.is_some(),
         };
         let options = self.options(&spec.config);
         let dialer: Arc<dyn Dialer> = Arc::new(self.dialer.clone());

@@ -3,19 +3,23 @@
 use std::{
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
 use futures::FutureExt;
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent, VolumePath, VolumeView};
 use tasuki_core::{
+    config::MirrorDiskConfig,
     ids::{Epoch, Generation, ServerName},
     mirror::{handshake::LocalCopy, state::PeerMode},
 };
 use tasuki_volume::{
     device::clean_up_left,
-    path::{PathError, Volume},
+    path::{Limits, PathError, Volume},
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -32,6 +36,8 @@ pub(super) struct SystemPath {
     plan: Plan,
     events: mpsc::UnboundedSender<VolumeEvent>,
     held: Mutex<Option<DeviceHandle>>,
+    /// The device fails its I/O or is being detached, so a new node must not adopt it (R46).
+    withdrawn: AtomicBool,
     /// Serialises attach, detach and resize.
     changing: tokio::sync::Mutex<()>,
     close: Close,
@@ -51,7 +57,15 @@ impl SystemPath {
         events: mpsc::UnboundedSender<VolumeEvent>,
         close: Close,
     ) -> Self {
-        Self { volume, plan, events, held: Mutex::default(), changing: tokio::sync::Mutex::default(), close }
+        Self {
+            volume,
+            plan,
+            events,
+            held: Mutex::default(),
+            withdrawn: AtomicBool::default(),
+            changing: tokio::sync::Mutex::default(),
+            close,
+        }
     }
 
     fn lock_held(&self) -> MutexGuard<'_, Option<DeviceHandle>> {
@@ -101,7 +115,17 @@ impl VolumePath for SystemPath {
         self.volume.verify(peer, repair);
     }
 
+    fn repair(&self, peer: &ServerName, source: &ServerName) {
+        self.volume.repair(peer, source);
+    }
+
+    fn set_limits(&self, config: &MirrorDiskConfig) {
+        let MirrorDiskConfig { resync_floor, resync_ceiling, disk_timeout, .. } = *config;
+        self.volume.set_limits(Limits { resync_floor, resync_ceiling, disk_timeout });
+    }
+
     async fn attach(&self) -> Result<PathBuf, VolumeError> {
+        self.withdrawn.store(false, Ordering::SeqCst);
         let _alone = self.changing.lock().await;
         if let Some(held) = &*self.lock_held() {
             return Ok(held.device.clone());
@@ -116,6 +140,7 @@ impl VolumePath for SystemPath {
     }
 
     async fn detach(&self) -> Result<(), VolumeError> {
+        self.withdrawn.store(true, Ordering::SeqCst);
         let _alone = self.changing.lock().await;
         let held = self.lock_held().clone();
         let Some(held) = held else { return Ok(()) };
@@ -141,6 +166,7 @@ impl VolumePath for SystemPath {
     }
 
     fn fail_io(&self) {
+        self.withdrawn.store(true, Ordering::SeqCst);
         self.volume.fail_io();
     }
 
@@ -159,7 +185,8 @@ impl VolumePath for SystemPath {
     }
 
     fn view(&self) -> VolumeView {
-        let held = self.lock_held().clone();
+        let held =
+            self.lock_held().clone().filter(|held| !held.is_lost() && !self.withdrawn.load(Ordering::SeqCst));
         let (device, export) = held.map(|held| (held.device, held.socket)).unzip();
         VolumeView { device, export, ..self.volume.view() }
     }

@@ -32,7 +32,10 @@ use self::{
 use crate::{
     context::Context,
     follow::TaskGuard,
-    ohas::crs::agents::{Agents, ResourceKey},
+    ohas::{
+        crs::agents::{Agents, ResourceKey},
+        mirrors::MirrorsHandle,
+    },
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
     task,
 };
@@ -45,6 +48,7 @@ pub struct Groups {
     owned: Mutex<BTreeMap<(GroupName, Epoch), Slot<GroupMsg>>>,
     shared: Shared,
     recover_commands: RecoverCommands,
+    mirrors: Option<MirrorsHandle>,
 }
 
 impl Groups {
@@ -58,7 +62,12 @@ impl Groups {
             owned: Mutex::default(),
             shared,
             recover_commands: RecoverCommands::default(),
+            mirrors: None,
         }
+    }
+
+    pub(super) fn with_mirrors(self, mirrors: MirrorsHandle) -> Self {
+        Self { mirrors: Some(mirrors), ..self }
     }
 
     pub fn actor(&self, group: &GroupName, epoch: Epoch) -> Option<ActorRef<GroupMsg>> {
@@ -228,7 +237,7 @@ impl State {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));
                 if was_revoked {
-                    self.ride_through.on_revoked(key.0.clone(), slot.clone());
+                    self.ride_through.on_revoked(key.0.clone(), slot.clone(), groups.mirrors.clone());
                 }
             }
             keep

@@ -2,8 +2,8 @@
 //! server still owns.
 //!
 //! A group that was revoked meanwhile (R45) must leave nothing behind that could act after the guard lets go. So its
-//! actors end first, then its addresses are abandoned, and only then is the guard asked. What remains of it, such as a
-//! mount, is cleaned up afterwards.
+//! actors end and its mirrored disks fail their I/O first, then its addresses are abandoned, and only then is the guard
+//! asked. What remains of it, such as a mount, is cleaned up afterwards.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use super::{
     GroupsMsg, RECONCILE_INTERVAL,
     group_actor::{GroupMsg, clean_up},
 };
-use crate::{context::Context, propose::propose, supervise::Slot, task};
+use crate::{context::Context, ohas::mirrors::MirrorsHandle, propose::propose, supervise::Slot, task};
 
 /// How often to check whether the actors of a revoked group have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -46,8 +46,19 @@ pub(super) struct RideThrough {
 
 impl RideThrough {
     /// A group was taken from this server during an isolation.
-    pub(super) fn on_revoked(&mut self, group: GroupName, slot: Slot<GroupMsg>) {
-        self.revoked.insert(group, slot);
+    pub(super) fn on_revoked(
+        &mut self,
+        group: GroupName,
+        slot: Slot<GroupMsg>,
+        mirrors: Option<MirrorsHandle>,
+    ) {
+        self.revoked.insert(group.clone(), slot.clone());
+        task::spawn(async move {
+            if let Some(mirrors) = mirrors {
+                mirrors.fail_io_of(&group).await;
+            }
+            drop(slot);
+        });
     }
 
     pub(super) fn on_cleaned(&mut self, group: &GroupName) {

@@ -39,7 +39,9 @@ impl State {
             Some((path, events)) => {
                 let was_primary = path.view().role == Role::Primary;
                 self.start_machine(events);
-                if was_primary && self.volume_slot.inner().wanted.is_none() {
+                if self.volume_slot.inner().adopting {
+                    self.adopt(&*path);
+                } else if was_primary && self.volume_slot.inner().wanted.is_none() {
                     self.phase = Phase::Closing; // it was being closed
                     self.perform(Action::Demoted);
                 }
@@ -108,6 +110,7 @@ impl State {
                         });
                     }
                     self.start_machine(events);
+                    self.adopt(&*path);
                     self.repair_replica(); // asked for while it was being opened
                 }
                 self.reopen_if_changed(); // the settings may have changed meanwhile
@@ -141,6 +144,7 @@ impl State {
     /// Creates the state machine for the open replica and subscribes to its data path.
     pub(super) fn start_machine(&mut self, events: Events) {
         let (Some(path), Some(config)) = (self.volume_slot.path(), &self.config) else { return };
+        path.set_limits(&config.disk);
         self.machine = Some(Mirror::new(config.rules.clone(), Some(path.copy())));
         if let Some(before) = self.liveness_task.replace(watch::watch(path.clone(), self.me.clone())) {
             before.abort();
@@ -168,6 +172,9 @@ impl State {
         if let Some(machine) = &mut self.machine {
             machine.rules = config.rules.clone();
         }
+        if let Some(path) = self.volume_slot.path() {
+            path.set_limits(&config.disk);
+        }
         self.config = Some(config);
         self.reopen_if_changed();
     }
@@ -178,8 +185,9 @@ impl State {
         let open = {
             let mut inner = self.volume_slot.inner();
             let at = listen_addresses(&self.context.config(), &config.disk, self.context.me());
-            let as_before = inner.opened_as.as_ref() == Some(&config) && at == self.listen_addresses;
-            if inner.open.is_none() || as_before {
+            let as_before = inner.opened_as.as_ref().is_some_and(|opened| opened.opens_like(&config))
+                && at == self.listen_addresses;
+            if inner.open.is_none() || inner.adopting || as_before {
                 return;
             }
             inner.open.take()

@@ -1,9 +1,6 @@
 //! Handles the data path's events.
 
-use tasuki_core::{
-    ids::ServerName,
-    mirror::state::{Event, ResyncRequest},
-};
+use tasuki_core::{ids::ServerName, mirror::state::Event};
 
 use super::{Phase, State};
 use crate::ports::volumes::{VolumeError, VolumeEvent};
@@ -30,21 +27,7 @@ impl State {
                     self.record_failure();
                 }
             },
-            VolumeEvent::Verified(report) => {
-                let text = match (&report.problem, report.different.len()) {
-                    (Some(why), _) => format!("verification ended early: {why}"),
-                    (None, 0) => format!("the replicas are identical: {} bytes compared", report.compared),
-                    (None, spans) => format!("TSK-1809: the replicas differ in {spans} ranges"),
-                };
-                self.emit_event("mirror-verified", text);
-                // A replica known to differ is not good: it is excluded until the differences are resynced.
-                let rebuild_peer =
-                    report.peer.clone().filter(|_| report.repaired && !report.different.is_empty());
-                self.volume_slot.inner().verified = Some(report);
-                if let Some(peer) = rebuild_peer {
-                    self.on_event(Event::Wish(ResyncRequest::Rebuild { peer, full: true, discard: false }));
-                }
-            }
+            VolumeEvent::Verified(report) => self.on_verified(report),
             VolumeEvent::Saved(Ok(path)) => {
                 let text = format!("the local replica's divergent data was saved as {}", path.display());
                 self.emit_event("mirror-saved", text);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     ids::Revision,
-    mirror::state::{Action, Event, Outcome, PromoteError, Wake},
+    mirror::state::{Action, Event, Note, Outcome, PromoteError, Wake},
     registry::{Author, Command, Key, mirror::VolumeCommand},
 };
 
@@ -66,6 +66,9 @@ impl State {
             Action::Tell(note) => {
                 let (kind, text) = event_text::kind_and_message(&note);
                 self.emit_event(kind, text);
+                if matches!(note, Note::InStep(_)) {
+                    self.verify_known_differences();
+                }
             }
         }
     }
@@ -98,6 +101,10 @@ impl State {
                 inner.wanted = None;
                 inner.end_use(&why.to_string());
                 drop(inner);
+                // An adopted device is in use, and its requests may be waiting for a decision.
+                if let Some(path) = self.volume_slot.path().filter(|_| self.device.is_some()) {
+                    path.fail_io();
+                }
                 self.set_phase(Phase::Closing);
                 self.send_request(PathRequest::LetGo);
             }

@@ -1,0 +1,97 @@
+//! Starts scheduled verifications, and records the result of every one in the registry.
+
+use std::{sync::Arc, time::Duration};
+
+use tasuki_core::{
+    ids::{Epoch, VolumeName},
+    mirror::verification::{bounded, is_due},
+    registry::{Author, Command, Key, Level, mirror::VolumeCommand},
+};
+
+use super::{super::handle::is_busy, Phase, State};
+use crate::{context::Context, ports::volumes::VerifyReport, propose::propose, task};
+
+/// A scheduled verification that was stopped or failed is repeated after this time, or its interval if that is less.
+const RETRY_DELAY: Duration = Duration::from_secs(3600);
+/// A result is proposed this often, because the volume's other commands and elections may get in its way.
+const MAX_PROPOSALS: u32 = 10;
+
+impl State {
+    pub(super) fn verify_if_due(&self) {
+        let Some(every) = self.config.as_ref().and_then(|config| config.disk.verify_every) else { return };
+        let (clock, registry) = (&self.context.ports.clock, self.context.state());
+        let last = self.volume_slot.inner().verification_active;
+        let has_rested = last.is_none_or(|last| clock.now().since(last) >= every.min(RETRY_DELAY));
+        let facts = registry.volumes.get(&self.volume);
+        if has_rested && facts.is_some_and(|facts| is_due(&facts.value, Some(every), clock.wall())) {
+            self.start_verification();
+        }
+    }
+
+    /// A resync may have overwritten the differences that are on record.
+    pub(super) fn verify_known_differences(&self) {
+        let registry = self.context.state();
+        let verified = registry.volumes.get(&self.volume).and_then(|facts| facts.value.verified.as_ref());
+        if verified.is_some_and(|verified| !verified.different.is_empty()) {
+            self.start_verification();
+        }
+    }
+
+    fn start_verification(&self) {
+        let path = self
+            .volume_slot
+            .path()
+            .filter(|path| matches!(self.phase, Phase::Open(_)) && !is_busy(&path.view()));
+        if let Some((path, peer)) =
+            path.zip(self.config.as_ref().and_then(|config| config.rules.peers.first()))
+        {
+            self.volume_slot.inner().verification_active = Some(self.context.ports.clock.now());
+            path.verify(peer, false);
+        }
+    }
+
+    /// Shows the report once the registry has it, so that the operator's next command sees the same.
+    pub(super) fn on_verified(&self, report: VerifyReport) {
+        let text = match (&report.problem, report.different.len(), &report.saved) {
+            (Some(why), ..) => format!("verification ended early: {why}"),
+            (None, 0, _) => format!("the replicas are identical: {} bytes compared", report.compared),
+            (None, spans, Some(image)) => {
+                format!("repaired {spans} ranges; their former content is in {}", image.display())
+            }
+            (None, spans, None) => format!("TSK-1809: the replicas differ in {spans} ranges"),
+        };
+        self.emit_event("mirror-verified", text);
+        let ended = Some(self.context.ports.clock.now());
+        self.volume_slot.inner().verification_active = ended;
+        let (context, volume_slot) = (self.context.clone(), self.volume_slot.clone());
+        let (volume, epoch) = (self.volume.clone(), self.epoch);
+        task::spawn(async move {
+            record(&context, volume, epoch, &report).await;
+            let mut inner = volume_slot.inner();
+            if inner.verification_active == ended {
+                inner.verified = Some(report);
+            }
+        });
+    }
+}
+
+async fn record(context: &Arc<Context>, volume: VolumeName, epoch: Epoch, report: &VerifyReport) {
+    let complete = report.problem.is_none();
+    let different = if report.repaired { Vec::new() } else { bounded(&report.different) };
+    if context.state().level() < Level::INTEGRITY || !complete && different.is_empty() {
+        return;
+    }
+    let (server, key) = (context.me().clone(), Key::Volume(volume.clone()));
+    let command = VolumeCommand::Verified { server: server.clone(), epoch, different, complete };
+    let command = Command::Volume { volume: volume.clone(), command };
+    for attempt in 1..=MAX_PROPOSALS {
+        let read = vec![(key.clone(), context.state().revision_of(&key))];
+        match propose(context, Author::Server(server.clone()), command.clone(), None, read).await {
+            Ok(_) => return,
+            Err(error) if attempt == MAX_PROPOSALS => {
+                tracing::warn!(%volume, %error, "cannot record a verification")
+            }
+            Err(_) => tokio::time::sleep(context.timing().beat).await,
+        }
+    }
+}

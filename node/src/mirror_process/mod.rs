@@ -1,0 +1,46 @@
+//! The mirror process, which serves this server's mirrored disks while nodes come and go (R46).
+//!
+//! ```text
+//!            guard ── starts on request, kills when it self-fences ──┐
+//!              │ lease file: I/O waits once that has expired         ▼
+//!  node: mirror actors ── `client` ──── Unix socket ────► `server` ── areas, streams, exports, devices
+//! ```
+//!
+//! It decides nothing. Without a node, every peer keeps its mode, so a write that needs an absent peer waits.
+
+mod client;
+mod connection;
+mod host;
+mod protocol;
+mod replica;
+mod server;
+
+use std::{ffi::OsString, io, path::Path, process::ExitCode};
+
+use tasuki_system::{guard, layout::Layout, scheduling};
+
+pub(crate) use self::host::VolumeHost;
+
+/// `tasuki __mirror DATA RUN`: runs until the guard kills it. Must be called before there is a second thread.
+/// `start_log` returns a value that keeps the log running.
+#[must_use]
+pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnOnce() -> T) -> ExitCode {
+    let (Some(data), Some(run), Ok(())) = (arguments.next(), arguments.next(), guard::die_with_parent())
+    else {
+        eprintln!("the mirror process is not meant to be run directly: run `tasuki guard`");
+        return ExitCode::from(2);
+    };
+    let _log = start_log();
+    // The kernel's writeback waits for this process, so it must not wait for paging.
+    let locked_memory = scheduling::keep_touched_memory();
+    tracing::info!(locked_memory, "the mirror process starts");
+    let Err(error) = serve(Path::new(&data), Path::new(&run));
+    tracing::error!(%error, "TSK-1870: the mirror process has failed");
+    ExitCode::FAILURE
+}
+
+fn serve(data: &Path, run: &Path) -> io::Result<std::convert::Infallible> {
+    let layout = Layout::open(data, run)?;
+    scheduling::process_ahead();
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(server::serve(layout))
+}

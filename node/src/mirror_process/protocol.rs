@@ -1,0 +1,115 @@
+//! The protocol between a node and the mirror process: one JSON message per line.
+//!
+//! After an upgrade of the node, the two are of different versions. So nothing here is ever renamed or removed, a
+//! new field has a default, and a request that the mirror process does not know gets an error.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent, VolumeSpec, VolumeView};
+use tasuki_core::{
+    config::MirrorDiskConfig,
+    ids::{Epoch, Generation, NetworkName, ServerName, VolumeName},
+    mirror::{handshake::LocalCopy, state::PeerMode},
+    registry::State,
+    timing::Timing,
+};
+use tasuki_identity::KeyHandover;
+use tokio::{io::AsyncWriteExt as _, net::unix::OwnedWriteHalf, sync::mpsc};
+
+/// Numbers the requests of one connection. That of an `Open` also names the replica, until it is closed.
+pub type RequestId = u64;
+
+/// Requests start in order, and may complete in any.
+#[derive(Serialize, Deserialize)]
+pub struct ToMirror<R = Request> {
+    pub id: RequestId,
+    pub request: R,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Request {
+    /// The first request, repeated after each change.
+    Configure(Box<Settings>),
+    /// The part of the registry that says which certificates are valid.
+    Credentials(Box<State>),
+    /// Answered with the [`VolumeSpec`] of an earlier node, if the replica is open already.
+    Open(Box<VolumeSpec>),
+    Call(RequestId, Call),
+    /// Closes the replicas that this connection has not opened, except these.
+    CloseUnclaimed(Vec<VolumeName>),
+    Ping,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Settings {
+    pub keys: KeyHandover,
+    pub timing: Timing,
+    /// The network of each server's address, for simulated link failures.
+    pub networks: BTreeMap<IpAddr, NetworkName>,
+}
+
+/// The methods of [`VolumePath`](tasuki_actors::ports::volumes::VolumePath), with their arguments.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Call {
+    StoreEpoch(Epoch),
+    StoreStep(Generation, ServerName),
+    BecomePrimary(Epoch),
+    Connect(ServerName, Vec<SocketAddr>, Epoch),
+    Disconnect(ServerName),
+    SetPeer(ServerName, PeerMode),
+    StartResync { peer: ServerName, full: bool, save: bool },
+    PauseResync { peer: ServerName, pause: bool },
+    StopResync(ServerName),
+    Verify { peer: ServerName, repair: bool },
+    Repair { peer: ServerName, source: ServerName },
+    StopVerify,
+    SetLimits(Box<MirrorDiskConfig>),
+    Attach,
+    Detach,
+    GoDiskless(ServerName),
+    Lacks(ServerName),
+    FailIo,
+    Resize,
+    Answers,
+    BecomeSecondary,
+    RememberFailure,
+    Close,
+}
+
+/// A replica's status precedes every reply and event that concerns it, if it has changed.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ToNode {
+    Reply(RequestId, Result<Value, VolumeError>),
+    Event(RequestId, VolumeEvent),
+    Status(RequestId, Box<Status>),
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub view: VolumeView,
+    pub copy: LocalCopy,
+}
+
+/// Writes messages until their senders or the other side are gone.
+pub async fn write_lines(
+    mut socket: OwnedWriteHalf,
+    mut messages: mpsc::UnboundedReceiver<impl Serialize>,
+) -> io::Result<()> {
+    loop {
+        let Some(mut line) = messages.recv().await.map(|message| serde_json::to_vec(&message)).transpose()?
+        else {
+            return Ok(());
+        };
+        line.push(b'\n');
+        socket.write_all(&line).await?;
+    }
+}
