@@ -447,6 +447,30 @@ async fn a_restarted_mirror_actor_adopts_the_open_volume() {
     client.check();
 }
 
+#[tokio::test(start_paused = true)]
+async fn r46_a_new_node_adopts_the_open_volume_and_restarts_nothing() {
+    for peer_is_cut_off in [false, true] {
+        let (cluster, client) = served().await;
+        let (starts, before) = (cluster.machine(&kiki()).starts(), cluster.node(&kiki()).unwrap().state());
+        for server in [kiki(), lala(), kiki()] {
+            if peer_is_cut_off {
+                cluster.disks().end_path(&lala(), VOLUME);
+            }
+            cluster.kill_node(&server).await;
+            cluster.boot(&server).await;
+            client.await_progress().await;
+            until_good(&cluster, &["kiki", "lala"]).await;
+            tokio::time::sleep(2 * DETECT).await;
+        }
+        assert_eq!(cluster.machine(&kiki()).starts(), starts, "no resource is restarted");
+        let after = cluster.node(&kiki()).unwrap().state();
+        assert!(peer_is_cut_off || volume(&after).unwrap().epoch == volume(&before).unwrap().epoch);
+        cluster.kill_machine(&kiki()).await;
+        cluster.until_online("web", &[lala()]).await;
+        client.check();
+    }
+}
+
 /// A crashed data path is reopened and the node survives; the resource restarts or fails over.
 #[tokio::test(start_paused = true)]
 async fn a_data_path_that_has_ended_is_opened_again() {

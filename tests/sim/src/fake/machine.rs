@@ -59,7 +59,7 @@ struct Inner {
     running: BTreeMap<ResourceKey, Vec<oneshot::Sender<String>>>,
     log: Vec<(Duration, MachineEvent)>,
     fail_starts: u32,
-    /// Resources that are mirrored volumes: they end with the node's process.
+    /// Resources that are mirrored volumes: they end with the mirror process.
     mirrored: BTreeSet<ResourceKey>,
     disks: Option<(ServerName, Arc<Disks>)>,
     watchdog: Option<Duration>,
@@ -123,13 +123,15 @@ impl Machine {
         *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.mirrors());
     }
 
-    /// The node process has died, which closes its volumes.
+    /// The node process has died. The mirror process outlives it, unless the machine has self-fenced or is off.
     pub(super) fn node_dies(&self) {
         *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = None;
         let mut inner = self.inner();
-        if let Some((server, disks)) = &inner.disks {
-            disks.process_dies(server);
+        let Some((server, disks)) = &inner.disks else { return };
+        if inner.lease.is_some() {
+            return disks.node_dies(server);
         }
+        disks.process_dies(server);
         for which in std::mem::take(&mut inner.mirrored) {
             if inner.running.remove(&which).is_some() {
                 inner.record(MachineEvent::Stopped(which));
@@ -334,11 +336,16 @@ impl ResourceAgent for Machine {
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let which = (request.group.clone(), request.resource.clone());
-        let mut inner = self.inner();
-        if !inner.running.contains_key(&which) {
+        if !self.inner().running.contains_key(&which) {
             return Ok(RunStatus::Stopped);
         }
-        Ok(RunStatus::Running(Some(inner.run(which))))
+        if let ResourceKind::MirrorDisk(_) = request.kind {
+            let (mirrors, volume) = (self.mirrors().await, VolumeName::from(request.resource.as_str()));
+            mirrors.settled(&volume).await;
+            let ended = mirrors.device(&volume).and_then(|_| mirrors.watch(&volume));
+            return Ok(ended.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))));
+        }
+        Ok(RunStatus::Running(Some(self.inner().run(which))))
     }
 
     async fn running(&self) -> Result<BTreeSet<ResourceKey>, AgentError> {

@@ -17,7 +17,7 @@ use tasuki_actors::ports::{
     volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumeSpec},
 };
 use tasuki_core::{
-    ids::{Epoch, Lineage, ServerName, VolumeName},
+    ids::{Epoch, ServerName, VolumeName},
     mirror::{
         DiskState, Role, geometry::Geometry, handshake::LocalCopy, history::History, state::PeerMode,
         wire::WireVersions,
@@ -70,9 +70,9 @@ struct Copy {
 struct OpenReplica {
     /// Distinguishes two openings of the same replica.
     life: u64,
-    lineage: Lineage,
-    /// Its listening addresses.
-    at: Vec<SocketAddr>,
+    /// Identifies the [`Path`] through which a node controls it; `None` while no node does (R46).
+    claim: Option<u64>,
+    spec: VolumeSpec,
     events: mpsc::UnboundedSender<VolumeEvent>,
     role: Role,
     device: bool,
@@ -171,7 +171,16 @@ impl Disks {
         Arc::new(OfServer { disks: self.clone(), server: server.clone() })
     }
 
-    /// A server's node has died, which closes all its volumes.
+    /// A server's node has died. Its mirror process keeps the volumes open for the next one (R46).
+    pub(super) fn node_dies(&self, server: &ServerName) {
+        self.inner()
+            .open
+            .iter_mut()
+            .filter(|((of, _), _)| of == server)
+            .for_each(|(_, live)| live.claim = None);
+    }
+
+    /// A server's mirror process has died, which closes all its volumes.
     pub(super) fn process_dies(&self, server: &ServerName) {
         self.inner().open.retain(|(of, _), _| of != server);
     }
@@ -229,7 +238,7 @@ impl Disks {
     pub fn at(&self, server: &ServerName, volume: &str) -> Vec<SocketAddr> {
         let inner = self.inner();
         let live = inner.open.get(&(server.clone(), VolumeName::from(volume)));
-        live.map(|live| live.at.clone()).unwrap_or_default()
+        live.map(|live| live.spec.at.clone()).unwrap_or_default()
     }
 
     /// The total number of blocks copied by resyncs.
@@ -349,6 +358,16 @@ impl Volumes for OfServer {
         let which = (self.server.clone(), spec.volume.clone());
         let (events, receiver) = mpsc::unbounded_channel();
         let mut inner = self.disks.inner();
+        inner.lives += 1;
+        let claim = inner.lives;
+        if let Some(live) = inner.open.get_mut(&which) {
+            assert!(live.claim.replace(claim).is_none(), "{which:?} was opened twice");
+            live.events = events;
+            let (life, adopted) = (live.life, Some(live.spec.clone()));
+            let copy = inner.copies[&which].local_copy();
+            let path = Path { disks: self.disks.clone(), which, life, claim: Some(claim), adopted };
+            return Ok(OpenedVolume { path: Arc::new(path), copy, events: receiver });
+        }
         if !inner.copies.contains_key(&which) {
             if !spec.may_be_new {
                 return Err(VolumeError::Lost(spec.config.metadata));
@@ -359,11 +378,10 @@ impl Volumes for OfServer {
             (copy.disk, copy.history, copy.crashed) = (DiskState::Inconsistent, History::default(), false);
         }
         let copy = inner.copies[&which].local_copy();
-        inner.lives += 1;
         let live = OpenReplica {
-            life: inner.lives,
-            lineage: spec.lineage,
-            at: spec.at,
+            life: claim,
+            claim: Some(claim),
+            spec,
             events,
             role: Role::Secondary,
             device: false,
@@ -374,10 +392,8 @@ impl Volumes for OfServer {
             calling: BTreeMap::new(),
             resyncs: BTreeMap::new(),
         };
-        let life = live.life;
-        assert!(inner.open.insert(which.clone(), live).is_none(), "{which:?} was opened twice");
-        drop(inner);
-        let path = Path { disks: self.disks.clone(), which, life };
+        inner.open.insert(which.clone(), live);
+        let path = Path { disks: self.disks.clone(), which, life: claim, claim: Some(claim), adopted: None };
         Ok(OpenedVolume { path: Arc::new(path), copy, events: receiver })
     }
 }

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use tasuki_actors::ports::volumes::{
-    PeerView, VolumeCounters, VolumeError, VolumeEvent, VolumePath, VolumeView,
+    PeerView, VolumeCounters, VolumeError, VolumeEvent, VolumePath, VolumeSpec, VolumeView,
 };
 use tasuki_core::{
     ids::{Epoch, Generation, ServerName},
@@ -26,18 +26,24 @@ pub(super) struct Path {
     pub disks: Arc<Disks>,
     pub which: ReplicaKey,
     pub life: u64,
+    pub claim: Option<u64>,
+    pub adopted: Option<VolumeSpec>,
 }
 
 impl Path {
-    /// Runs `with` on the open replica, unless it has been closed since.
+    fn device(&self) -> PathBuf {
+        PathBuf::from(format!("/dev/fake/{}/{}", self.which.0, self.which.1))
+    }
+
+    /// Runs `with` on the open replica, unless it has been closed, or its node has died.
     fn live<T>(&self, with: impl FnOnce(&mut OpenReplica) -> T) -> Option<T> {
         let mut inner = self.disks.inner();
-        inner.open.get_mut(&self.which).filter(|live| live.life == self.life).map(with)
+        inner.open.get_mut(&self.which).filter(|live| live.claim == self.claim).map(with)
     }
 
     fn change<T>(&self, with: impl FnOnce(&mut Inner) -> T) -> Result<T, VolumeError> {
         let mut inner = self.disks.inner();
-        let is_open = inner.open.get(&self.which).is_some_and(|live| live.life == self.life);
+        let is_open = inner.open.get(&self.which).is_some_and(|live| live.claim == self.claim);
         if is_open { Ok(with(&mut inner)) } else { Err(VolumeError::Ended) }
     }
 }
@@ -54,7 +60,7 @@ async fn call(
     let emit = |event: VolumeEvent| {
         let inner = disks.inner();
         let live = inner.open.get(&which).filter(|live| live.life == life);
-        live.is_some_and(|live| live.events.send(event).is_ok())
+        live.map(|live| drop(live.events.send(event))).is_some()
     };
     loop {
         let lost = |why: &str| VolumeEvent::PeerLost { peer: peer.clone(), why: why.to_owned() };
@@ -94,7 +100,7 @@ fn greet(
 ) -> Option<Result<VolumeEvent, HandshakeRefusal>> {
     let mut inner = disks.inner();
     let own = inner.copies.get(which)?.clone();
-    let lineage = inner.open.get(which).filter(|live| live.life == life)?.lineage.clone();
+    let lineage = inner.open.get(which).filter(|live| live.life == life)?.spec.lineage.clone();
     if !disks.wire.carries(&which.0, peer, NETWORK) {
         return None;
     }
@@ -102,12 +108,12 @@ fn greet(
     let Some(live) = inner.open.get(&there) else {
         return Some(Err(HandshakeRefusal::NoVolume(which.1.clone())));
     };
-    if !live.at.iter().any(|address| at.contains(address)) {
+    if !live.spec.at.iter().any(|address| at.contains(address)) {
         return None; // nothing listens there
     }
     let (peer_life, primary) = (live.life, live.role == Role::Primary);
     let (calls, speaks) = (inner.speaks(&which.0), inner.speaks(peer));
-    let (their_lineage, copy) = (live.lineage.clone(), inner.copies.get_mut(&there)?);
+    let (their_lineage, copy) = (live.spec.lineage.clone(), inner.copies.get_mut(&there)?);
     let hello = Hello {
         lineage,
         volume: which.1.clone(),
@@ -219,7 +225,7 @@ impl VolumePath for Path {
                 copy.history = history;
             }
         }
-        let Some(live) = inner.open.get_mut(&self.which).filter(|live| live.life == self.life) else {
+        let Some(live) = inner.open.get_mut(&self.which).filter(|live| live.claim == self.claim) else {
             return false;
         };
         live.modes.insert(peer.clone(), mode);
@@ -248,7 +254,16 @@ impl VolumePath for Path {
     }
 
     fn verify(&self, peer: &ServerName, repair: bool) {
-        let _ended = self.change(|inner| super::resync::verify(inner, &self.which, peer, repair));
+        let source = repair.then_some(&self.which.0);
+        let _ended = self.change(|inner| super::resync::verify(inner, &self.which, peer, source));
+    }
+
+    fn repair(&self, peer: &ServerName, source: &ServerName) {
+        let _ended = self.change(|inner| super::resync::verify(inner, &self.which, peer, Some(source)));
+    }
+
+    fn adopted(&self) -> Option<VolumeSpec> {
+        self.adopted.clone()
     }
 
     async fn attach(&self) -> Result<PathBuf, VolumeError> {
@@ -256,7 +271,7 @@ impl VolumePath for Path {
             if let Some(live) = inner.open.get_mut(&self.which) {
                 live.device = true;
             }
-            PathBuf::from(format!("/dev/twin/{}/{}", self.which.0, self.which.1))
+            self.device()
         })
     }
 
@@ -291,7 +306,7 @@ impl VolumePath for Path {
     fn view(&self) -> VolumeView {
         let inner = self.disks.inner();
         let copy = inner.copies.get(&self.which).map(super::Copy::local_copy);
-        let live = inner.open.get(&self.which).filter(|live| live.life == self.life);
+        let live = inner.open.get(&self.which).filter(|live| live.claim == self.claim);
         let peers = live.into_iter().flat_map(|live| {
             live.modes.iter().map(|(peer, mode)| PeerView {
                 server: peer.clone(),
@@ -306,6 +321,18 @@ impl VolumePath for Path {
                 progress: None,
             })
         });
+        let me = &self.which.0;
+        let primary = inner
+            .open
+            .iter()
+            .find(|(which, _)| which.1 == self.which.1 && self.disks.is_connected(&inner, which, me));
+        let primary = primary.map(|((server, _), primary)| PeerView {
+            server: server.clone(),
+            link: if primary.resyncs.contains_key(me) { LinkState::SyncTarget } else { LinkState::Connected },
+            mode: PeerMode::Absent,
+            dirty: 0,
+            progress: None,
+        });
         VolumeView {
             role: live.map(|live| live.role).unwrap_or_default(),
             disk: copy.as_ref().map_or(DiskState::Diskless, |copy| copy.disk),
@@ -313,10 +340,10 @@ impl VolumePath for Path {
             size: copy.as_ref().map_or(0, |copy| copy.geometry.size),
             epoch: copy.as_ref().map(|copy| copy.epoch).unwrap_or_default(),
             generation: copy.map(|copy| copy.history.generation()).unwrap_or_default(),
-            device: None,
+            device: live.filter(|live| live.device && !live.failed).map(|_| self.device()),
             export: None,
             frozen: false,
-            peers: peers.collect(),
+            peers: peers.chain(primary).collect(),
             counters: VolumeCounters::default(),
         }
     }
@@ -349,7 +376,7 @@ impl VolumePath for Path {
 
     async fn close(&self) {
         let mut inner = self.disks.inner();
-        if inner.open.get(&self.which).is_some_and(|live| live.life == self.life) {
+        if inner.open.get(&self.which).is_some_and(|live| live.claim == self.claim) {
             inner.open.remove(&self.which);
         }
     }

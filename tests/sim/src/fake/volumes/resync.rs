@@ -62,20 +62,24 @@ pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: S
     }
 }
 
-/// Compares all blocks at once.
-pub(super) fn verify(inner: &mut Inner, which: &ReplicaKey, peer: &ServerName, repair: bool) {
+/// Compares all blocks at once, and repairs them from `source`.
+pub(super) fn verify(inner: &mut Inner, which: &ReplicaKey, peer: &ServerName, source: Option<&ServerName>) {
     let there = (peer.clone(), which.1.clone());
     let (Some(own), Some(theirs)) = (inner.copies.get(which), inner.copies.get(&there)) else { return };
     let differ: Vec<usize> =
         (0..BLOCKS).filter(|block| own.blocks[*block] != theirs.blocks[*block]).collect();
-    if repair && let Some(copy) = inner.copies.get_mut(which) {
-        copy.dirty.entry(peer.clone()).or_default().extend(&differ);
+    let repair = source.map(|source| if source == peer { (theirs, which) } else { (own, &there) });
+    if let Some((blocks, target)) = repair.map(|(source, target)| (source.blocks.clone(), target))
+        && let Some(target) = inner.copies.get_mut(target)
+    {
+        target.blocks = blocks;
     }
     let report = VerifyReport {
         peer: Some(peer.clone()),
         compared: BLOCKS as u64 * 4096,
         different: differ.iter().map(|block| (*block as u64 * 4096, 4096)).collect(),
-        repaired: repair,
+        repaired: source.is_some(),
+        saved: None,
         problem: None,
     };
     if let Some(live) = inner.open.get(which) {
