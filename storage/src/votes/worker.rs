@@ -12,6 +12,9 @@ use tokio::sync::oneshot;
 
 use super::{error::VoteError, file::VotingFile};
 
+/// The thread runs ahead of ordinary programs, because a tie-break waits for it while the lease runs out.
+const NICE: i32 = -15;
+
 type Work = Box<dyn FnOnce(&mut Option<VotingFile>) + Send>;
 
 struct Job {
@@ -44,6 +47,7 @@ impl Worker {
         let shared = running.clone();
         let set = move |now| *shared.lock().unwrap_or_else(PoisonError::into_inner) = now;
         let thread = std::thread::Builder::new().name("voting-file".into()).spawn(move || {
+            let _as_far_as_permitted = rustix::process::setpriority_process(None, NICE);
             let mut file = None;
             for job in queue {
                 let since = Instant::now();
