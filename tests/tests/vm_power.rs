@@ -206,10 +206,3 @@ fn r29_a_write_before_its_log_is_noticed_on_a_real_disk() {
     let _turn = turn::beside();
     is_noticed("R29NoLog");
 }
-
-#[test]
-#[ignore = "one more machine: just vm-mirror"]
-fn r32_a_flush_of_one_copy_is_noticed_on_a_real_disk() {
-    let _turn = turn::beside();
-    is_noticed("R32OwnOnly");
-}
