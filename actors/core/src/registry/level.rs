@@ -58,11 +58,13 @@ impl Level {
     pub const ISOLATION: Self = Self(12);
     /// The results of verifying a mirrored volume, its `verify_every` and its `disk_timeout`.
     pub const INTEGRITY: Self = Self(13);
+    /// Maintenance, restarts and renames of groups, degraded health checks, and server attributes.
+    pub const MAINTENANCE: Self = Self(14);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::INTEGRITY;
+pub const KNOWN: Level = Level::MAINTENANCE;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
