@@ -5,7 +5,7 @@
 //! Raft is reduced to one committed registry, a proposal that commits late, and the node's copy, which lags.
 //! Isolation takes no time, and there is no clock drift. The guard is late only on a paused machine, where no
 //! group executes; the node may still wake before the guard. Every time is the number of ticks left, so time
-//! needs no bound.
+//! needs no bound. The node may be replaced once, under a lease; its successor inherits the guard's policy.
 
 use stateright::{Model, Property};
 
@@ -37,6 +37,8 @@ pub struct Rules {
     pub revocation_withholds: bool,
     /// A grant counts only once the holder has applied the last revocation (R4).
     pub barrier_covers_revocation: bool,
+    /// A successor also abandons the groups that only its predecessor's policy names.
+    pub successor_reads_policy: bool,
 }
 
 impl Rules {
@@ -50,6 +52,7 @@ impl Rules {
         start_rereads_registry: true,
         revocation_withholds: true,
         barrier_covers_revocation: true,
+        successor_reads_policy: true,
     };
 }
 
@@ -68,6 +71,7 @@ type Epochs = [u8; 2];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Registry {
     epochs: Epochs,
+    up: bool,
     /// The revision of the server's presence.
     revision: u8,
 }
@@ -99,6 +103,14 @@ enum Proposal {
     Death,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Node {
+    First,
+    /// A successor that the registry does not know yet.
+    Starting,
+    Successor,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     registry: Registry,
@@ -107,7 +119,9 @@ pub struct World {
     proposal: Option<Proposal>,
     /// A grant that does not count yet: the end of its lease, and its barrier.
     grant: Option<(u8, u8)>,
+    was_reassigned: bool,
 
+    node: Node,
     applied: Registry,
     node_lease: u8,
     first_read: Option<FirstRead>,
@@ -122,6 +136,8 @@ pub struct World {
     paused: bool,
     has_resumed: bool,
     groups: [Processes; 2],
+    /// The slow group's mirrored disk serves I/O whenever the guard has a lease, until the node abandons it (R46).
+    has_disk: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -135,6 +151,10 @@ pub enum Step {
     Commit,
     /// The fast group returns to the server in a new epoch, after it has run elsewhere.
     AssignAgain,
+    /// The node dies under a lease, and the guard starts another.
+    Restart,
+    /// The registry accepts the successor, which voids every proposal about its predecessor (R5).
+    Register,
     Apply,
     /// The node counts the grant, and renews the guard's lease.
     Accept,
@@ -224,12 +244,14 @@ impl Model for Isolation {
     type Action = Step;
 
     fn init_states(&self) -> Vec<World> {
-        let registry = Registry { epochs: [1, 1], revision: 0 };
+        let registry = Registry { epochs: [1, 1], up: true, revision: 0 };
         let world = |fast| World {
             registry,
             death: self.lease + DELAY,
             proposal: None,
             grant: None,
+            was_reassigned: false,
+            node: Node::First,
             applied: registry,
             node_lease: self.lease,
             first_read: None,
@@ -240,12 +262,13 @@ impl Model for Isolation {
             paused: false,
             has_resumed: false,
             groups: [fast, Processes::Running(1)],
+            has_disk: true,
         };
         vec![world(Processes::Running(1)), world(Processes::Stopped)]
     }
 
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
-        let (up, owns_fast) = (world.registry.epochs[SLOW] > 0, world.registry.epochs[FAST] > 0);
+        let (up, owns_fast) = (world.registry.up, world.registry.epochs[FAST] > 0);
         let decides = up && world.proposal.is_none();
         let unwithheld = world.proposal == Some(Proposal::Revocation) && !self.rules.revocation_withholds;
         let counts = world.grant.is_some_and(|(_, barrier)| world.applied.revision >= barrier);
@@ -253,12 +276,14 @@ impl Model for Isolation {
         let is_wanted = world.groups[FAST] == Processes::Stopped && world.applied.epochs[FAST] > 0;
         let possible = [
             (Step::Tick, true),
-            (Step::Grant, decides || unwithheld),
+            (Step::Grant, (decides || unwithheld) && world.node != Node::Starting),
             (Step::Elect, up),
             (Step::Revoke, decides && owns_fast && world.death <= DELAY),
             (Step::DeclareDead, decides && world.death == 0),
             (Step::Commit, true),
-            (Step::AssignAgain, up && !owns_fast && world.registry.revision == 1),
+            (Step::AssignAgain, up && !owns_fast && !world.was_reassigned),
+            (Step::Restart, world.node == Node::First && world.guard_lease > 0 && !world.isolated),
+            (Step::Register, world.node == Node::Starting),
             (Step::Apply, true),
             (Step::Accept, counts && has_room),
             (Step::PrepareResume, world.isolated && world.node_lease > 0),
@@ -285,11 +310,19 @@ impl Model for Isolation {
             Step::Commit => {
                 match world.proposal.take()? {
                     Proposal::Revocation => world.registry.epochs[FAST] = 0,
-                    Proposal::Death => world.registry.epochs = [0, 0],
+                    Proposal::Death => (world.registry.epochs, world.registry.up) = ([0, 0], false),
                 }
                 world.registry.revision += 1;
             }
-            Step::AssignAgain => world.registry.epochs[FAST] = 2,
+            Step::AssignAgain => (world.registry.epochs[FAST], world.was_reassigned) = (2, true),
+            Step::Restart => {
+                (world.node, world.node_lease) = (Node::Starting, 0);
+                (world.grant, world.first_read, world.starting) = (None, None, None);
+            }
+            Step::Register => {
+                (world.node, world.proposal, world.registry.up) = (Node::Successor, None, true);
+                world.registry.revision += 1;
+            }
             Step::Apply => world.applied = world.registry,
             Step::Accept => {
                 let (until, _) = world.grant.take()?;
@@ -305,6 +338,8 @@ impl Model for Isolation {
                     FirstRead::Lease(until) => Message::Resume { until, policy: world.applied.epochs },
                     FirstRead::Registry(policy) => Message::Resume { until: world.node_lease, policy },
                 };
+                let knows_disk = world.node == Node::First || rules.successor_reads_policy;
+                world.has_disk &= !(knows_disk && matches!(resume, Message::Resume { policy: [_, 0], .. }));
                 world.queue.push(resume);
             }
             Step::DecideStart => world.starting = Some(world.applied.epochs[FAST]),
@@ -324,9 +359,12 @@ impl Model for Isolation {
         vec![
             Property::always("never two owners", |_, world: &World| {
                 let owned = world.registry.epochs;
-                [FAST, SLOW]
-                    .into_iter()
-                    .all(|group| world.executes(group).is_none_or(|epoch| epoch == owned[group]))
+                let is_owner = |group| world.executes(group).is_none_or(|epoch| epoch == owned[group]);
+                let disk_serves = world.has_disk && !world.isolated && !world.paused;
+                is_owner(FAST) && is_owner(SLOW) && (!disk_serves || owned[SLOW] > 0)
+            }),
+            Property::sometimes("the server goes on after it was declared dead", |_, world: &World| {
+                world.has_resumed && !world.isolated && world.registry.epochs[SLOW] == 0
             }),
             Property::sometimes("a group resumes", |_, world: &World| {
                 world.has_resumed && world.executes(SLOW).is_some()

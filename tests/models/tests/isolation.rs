@@ -35,6 +35,7 @@ fn r43_a_frozen_group_never_executes_after_a_takeover() {
         ("R43, comparing epochs", Rules { resume_compares_epochs: false, ..all }),
         ("R43, the lock", Rules { lock_blocks_starts: false, ..all }),
         ("R43, the check under the lock", Rules { start_rereads_registry: false, ..all }),
+        ("R43, the predecessor's groups", Rules { successor_reads_policy: false, ..all }),
     ] {
         missed(name, walk(name, isolation(rules), MOST));
     }
