@@ -17,6 +17,7 @@ use tasuki_core::{
         ClusterConfig, ClusterSettings, ExecConfig, FinalAction, GroupConfig, HeartbeatPath, Network,
         NetworkUse, ResourceConfig, ResourceKind, Role, ServerConfig, StartFailurePolicy,
     },
+    group::isolation::IsolationPolicy,
     ids::{BootId, GroupName, Incarnation, Lineage, NetworkName, RaftId, ResourceName, ServerName},
     membership::{hang::WatchedComponent, tie_break::Record},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
@@ -182,6 +183,7 @@ pub struct Inner {
     pub log: Vec<String>,
     /// Lease expiry as known to the guard.
     pub lease: Option<Timestamp>,
+    pub inherited_policy: Option<IsolationPolicy>,
     /// Running resources, with the subscribers to their exit.
     pub running: BTreeMap<Which, Vec<oneshot::Sender<String>>>,
     pub starts_hang: bool,
@@ -242,6 +244,10 @@ impl Guard for Machine {
 
     fn lease_end(&self) -> Option<Timestamp> {
         self.inner().lease
+    }
+
+    fn inherited_policy(&self) -> Option<IsolationPolicy> {
+        self.inner().inherited_policy.clone()
     }
 
     fn hangs(&self, part: WatchedComponent, why: &str) {

@@ -139,6 +139,10 @@ pub trait Guard: Send + Sync + 'static {
     fn hangs(&self, part: WatchedComponent, why: &str) {
         self.stand_down(&format!("{part} {why}"));
     }
+    /// The policy of the node that this one replaces under a lease. Valid until [`set_policy`](Self::set_policy).
+    fn inherited_policy(&self) -> Option<IsolationPolicy> {
+        None
+    }
     /// Says how to isolate the resources at lease expiry (R43). `unchanged`: the previous call had the same policy.
     /// Returns whether it is in force, which it is not while the guard isolates by an earlier one.
     ///

@@ -146,7 +146,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     refuse_witness(&config, &identity)?;
     // Check for a clone before sending to any peer. A machine that holds a lease is the original, and must
     // not be delayed.
-    if guard.lease_end().is_none() {
+    if guard.held_nothing() {
         tokio::select! {
             () = clones::stay_out_if_clone(identity.server(), own_addresses(&config, &identity)) => {}
             () = guard.stop_requested() => return Ok(()),
@@ -174,7 +174,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
     let threads = handles.of_actors(prober.thread());
-    let cleaned = agent.clean_up_leftovers(guard.lease_end().is_some()).await;
+    let cleaned = agent.clean_up_leftovers(!guard.held_nothing()).await;
     cleaned.map_err(|e| NodeError::System("the records of leftover resources", std::io::Error::other(e)))?;
     let own = own_addresses(&config, &identity);
     let listen_addresses = sockets(&config, &own);

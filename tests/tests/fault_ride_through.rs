@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::sys::signal::Signal;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
@@ -169,8 +170,25 @@ fn r43_a_group_is_isolated_while_all_switches_are_away_and_resumes_with_its_sess
     assert_eq!(snapshot(), before, "pids, node, epoch and counted failures");
 }
 
+/// Cuts a server off. With `kills_node`, a new node meets the lease's expiry there.
+fn cut(cluster: &Cluster, server: usize, kills_node: bool) {
+    if kills_node {
+        done(cluster, cluster.node(server).and_then(|node| node.signal(Signal::SIGKILL)));
+    }
+    disconnect(cluster, &[server]);
+}
+
 #[test]
 fn r43_r45_a_revoked_group_is_killed_without_thawing_and_a_group_with_a_delay_resumes() {
+    lose_one_of_two_groups(false);
+}
+
+#[test]
+fn r43_a_new_node_resumes_only_the_groups_that_are_left() {
+    lose_one_of_two_groups(true);
+}
+
+fn lose_one_of_two_groups(kills_node: bool) {
     let Some(service) = echo_service() else { return };
     let cluster = start(service.ticking_resource("echo", EchoService::PORT));
     let rest = format!("{LONG_DELAY}{}", service.ticking_resource("waits", EchoService::PORT + 1));
@@ -181,7 +199,7 @@ fn r43_r45_a_revoked_group_is_killed_without_thawing_and_a_group_with_a_delay_re
     }
     let patient = pid(&cluster, 0, "patient", "waits").unwrap();
 
-    disconnect(&cluster, &[0]);
+    cut(&cluster, 0, kills_node);
     until(&cluster, "failover", || owner(&cluster, GROUP).is_some_and(|server| server != 0));
     assert_ne!(cluster.activity(0, GROUP, "echo"), Activity::Running);
     assert!(!has_address(&cluster, 0));
@@ -199,6 +217,8 @@ fn r43_r45_a_revoked_group_is_killed_without_thawing_and_a_group_with_a_delay_re
     assert!(!has_address(&cluster, 0));
     assert_eq!(pid(&cluster, 0, "patient", "waits"), Some(patient));
     assert_eq!(owner(&cluster, "patient"), Some(0));
+    place(&cluster, GROUP, 0);
+    assert!(has_address(&cluster, 0));
 }
 
 #[test]
@@ -344,15 +364,17 @@ fn r43_a_writer_on_a_mirrored_disk_rides_through_a_cut() {
     let active = done(cluster, stage.active());
     let before = pid(cluster, active, GROUP, "web").unwrap();
 
-    disconnect(cluster, &[active]);
-    await_isolated(cluster, active);
-    thread::sleep(CUT_PAST_LEASE);
-    reconnect(cluster, &[active]);
+    for kills_node in [false, true] {
+        cut(cluster, active, kills_node);
+        await_isolated(cluster, active);
+        thread::sleep(CUT_PAST_LEASE);
+        reconnect(cluster, &[active]);
 
-    done(cluster, stage.await_lines(&writer, SOME));
-    done(cluster, stage.await_whole());
-    assert_eq!(pid(cluster, active, GROUP, "web"), Some(before), "{}", cluster.last_words(60));
-    // The peer's replica has the writes from before, during and after the cut.
+        done(cluster, stage.await_lines(&writer, SOME));
+        done(cluster, stage.await_whole());
+        assert_eq!(pid(cluster, active, GROUP, "web"), Some(before), "{}", cluster.last_words(60));
+    }
+    // The peer's replica has the writes from before, during and after the cuts.
     let acknowledged = writer.count();
     place(cluster, GROUP, 1 - active);
     let missing = writer.missing(&done(cluster, stage.on_disk(1 - active, "cat ledger")), acknowledged);

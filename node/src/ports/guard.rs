@@ -120,6 +120,10 @@ impl Guard for SystemGuard {
         }
     }
 
+    fn inherited_policy(&self) -> Option<IsolationPolicy> {
+        self.client.inherited_policy()
+    }
+
     fn set_policy(&self, policy: &IsolationPolicy, unchanged: bool) -> Result<bool, String> {
         self.client.set_policy(policy, unchanged).map_err(|error| error.to_string())
     }

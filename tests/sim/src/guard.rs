@@ -149,7 +149,6 @@ impl State {
         if guard.node_at.is_some_and(|start| start <= now) {
             guard.node_at = None;
             guard.told = guard.decider.lease_end();
-            guard.held_nothing = guard.told.is_none();
             cleaner.blocked = cleaner.cleanup.leftovers().into_keys().collect();
             effects.push(GuardEffect::StartNode);
         }
@@ -234,8 +233,10 @@ impl State {
             }
             Action::StartNode => {
                 let takes = self.dice.between(5, 80);
+                let takes = self.machines[at].slow_start.take().unwrap_or(takes);
                 if let Some(guard) = &mut self.machines[at].guard {
                     guard.node_at = Some(now + Duration::from_millis(takes));
+                    guard.held_nothing = guard.decider.lease_end().is_none();
                 }
             }
             Action::StopAll { cause, deadline } => {

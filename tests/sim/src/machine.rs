@@ -110,6 +110,8 @@ pub struct MachineState {
     pub groups_hang: Option<u64>,
     /// Its resources need the whole guard budget to stop.
     pub whole_budget: bool,
+    /// Milliseconds that its next node takes to start.
+    pub slow_start: Option<u64>,
 }
 
 impl MachineState {
@@ -146,6 +148,7 @@ impl MachineState {
             restored: false,
             groups_hang: None,
             whole_budget: false,
+            slow_start: None,
         }
     }
 
@@ -248,7 +251,12 @@ pub struct Ports {
 impl Ports {
     #[must_use]
     pub fn new(world: World, at: usize) -> Self {
-        world.state().machines[at].isolation.status = watch::Sender::default();
+        {
+            let isolation = &mut world.state().machines[at].isolation;
+            // A report that the guard sent while this node was starting waits in its socket.
+            let isolated = isolation.status.borrow().isolated.filter(|_| isolation.in_force.is_some());
+            isolation.status = watch::Sender::new(IsolationStatus { isolated, ..IsolationStatus::default() });
+        }
         Self { world, at }
     }
 
@@ -320,6 +328,11 @@ impl Guard for Ports {
 
     fn hangs(&self, part: WatchedComponent, why: &str) {
         self.notify_guard(GuardEvent::Hangs { why: format!("{part} {why}") });
+    }
+
+    fn inherited_policy(&self) -> Option<IsolationPolicy> {
+        let policy = self.world.state().machines[self.at].isolation.policy.clone();
+        policy.filter(|_| !self.held_nothing())
     }
 
     fn set_policy(&self, policy: &IsolationPolicy, _unchanged: bool) -> Result<bool, String> {

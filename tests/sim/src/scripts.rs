@@ -67,7 +67,9 @@ fn of(profile: Profile) -> &'static [Script] {
             isolation::owner_away,
             isolation::declared_dead,
         ],
-        Profile::Isolation => &[isolation::revoked, isolation::unpinned, isolation::any_fault],
+        Profile::Isolation => {
+            &[isolation::revoked, isolation::unpinned, isolation::slow_successor, isolation::any_fault]
+        }
         Profile::QuorumChecks => &[quorum_checks::leader_cut_off, quorum_checks::leader_replaced],
         Profile::DetectChanges => &[detect::while_cut_off, detect::while_cut_off, detect::among_faults],
         Profile::Watchdogs => &[detect::while_guard_fails, detect::while_guard_fails, detect::among_faults],

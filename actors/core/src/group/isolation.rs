@@ -98,6 +98,17 @@ impl IsolationPolicy {
         names.filter(|name| self.is_exempt(name))
     }
 
+    /// The groups of this policy that `server` no longer owns in the same epoch.
+    #[must_use]
+    pub fn lost(&self, state: &State, server: &ServerName) -> Vec<GroupName> {
+        let owner = |name| state.groups.get(name).map(|entry| &entry.ownership.value);
+        let is_kept = |name, epoch| {
+            owner(name).is_some_and(|now| now.owner.as_ref() == Some(server) && now.epoch == epoch)
+        };
+        let lost = self.groups.iter().filter(|(name, group)| !is_kept(*name, group.epoch));
+        lost.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Whether the ownership of a group that `self` describes still holds in `later`.
     #[must_use]
     pub fn still_owns(&self, group: &GroupName, later: &Self) -> bool {

@@ -168,7 +168,14 @@ impl MirrorsHandle {
     }
 
     /// Fails the I/O of a group that this server has lost, and waits until the data paths have done so (R46).
-    pub(crate) async fn fail_io_of(&self, group: &GroupName) {
+    /// Returns false if a replica cannot be opened, so that the mirror process may still serve it for an earlier node.
+    pub(crate) async fn fail_io_of(&self, group: &GroupName) -> bool {
+        let replicas = self.context.upgrade().map(|context| configured(&context.state(), context.me()));
+        let mut is_reachable = true;
+        for (volume, _) in replicas.iter().flatten().filter(|(_, replica)| replica.rules.group == *group) {
+            self.settled(volume).await;
+            is_reachable &= self.volume_slot(volume).is_ok_and(|volume_slot| volume_slot.path().is_some());
+        }
         let slots = self.mirrors.upgrade().map(|mirrors| mirrors.all_slots()).unwrap_or_default();
         for (_, volume_slot) in slots {
             let is_in_group =
@@ -180,6 +187,7 @@ impl MirrorsHandle {
                 let _it_has_ended = path.answers().await;
             }
         }
+        is_reachable
     }
 
     /// The device and group epoch of a volume that is promoted here.

@@ -259,6 +259,12 @@ impl GuardClient {
         }
     }
 
+    /// The policy of the node that this one replaces under a lease. Valid until [`set_policy`](Self::set_policy).
+    #[must_use]
+    pub fn inherited_policy(&self) -> Option<IsolationPolicy> {
+        self.shared.isolation_files.get().filter(|_| !self.held_nothing())?.0.policy()
+    }
+
     /// Hands the guard its isolation policy (R43). `unchanged`: the previous call had the same one. Returns
     /// whether it is in force, which it is not while the guard isolates by an earlier one.
     ///

@@ -54,8 +54,10 @@ pub struct Decider {
     early_exits: u32,
     /// A watchdog resets the machine if something outlasts the budget.
     has_watchdog: bool,
-    /// The running node has handed over an isolation policy.
+    /// A node has handed over an isolation policy for what runs.
     has_policy: bool,
+    /// That node has died under a lease, and its successor has no policy of its own yet.
+    is_policy_inherited: bool,
     /// The number of isolations so far.
     isolations: u64,
     missed_time: Option<MissedTime>,
@@ -126,6 +128,7 @@ impl Decider {
             early_exits: 0,
             has_watchdog: false,
             has_policy: false,
+            is_policy_inherited: false,
             isolations: 0,
             missed_time: None,
             last_event: Timestamp(0),
@@ -178,7 +181,7 @@ impl Decider {
         };
         let phase = match &self.phase {
             Phase::Serving | Phase::Done => None,
-            Phase::Isolated(isolation) => Some(isolation.next_tick(now)),
+            Phase::Isolated(isolation) => Some(isolation.next_tick(self.isolation_limit(), now)),
             Phase::Leaving { until, .. } => Some(*until),
             Phase::Stopping { deadline, .. } => Some(now + poll_interval(*deadline, now)),
         };
@@ -226,6 +229,7 @@ impl Decider {
             Event::Paused { by } => self.on_missed_time(by, now),
             Event::HasPolicy => {
                 self.has_policy = matches!(self.node, Node::Runs { .. });
+                self.is_policy_inherited = false;
                 Vec::new()
             }
             Event::Resume { id, until } => self.on_resume(id, until, now),
@@ -339,7 +343,8 @@ impl Decider {
         };
         self.node = Node::Ended { start_at: now + pause.max(least_pause) };
         self.hang_detector.forget();
-        self.has_policy = false;
+        self.has_policy &= leased && self.phase == Phase::Serving;
+        self.is_policy_inherited = self.has_policy;
         match self.phase {
             Phase::Isolated(_) => self.end_isolation(now),
             Phase::Leaving { after, .. } => {

@@ -99,7 +99,7 @@ fn watch_serving(driver: &mut Driver, only: Option<&'static str>, polls: u64) {
     }
 }
 
-/// A server is cut off or paused for less than its groups' failover delay.
+/// A server is cut off, paused or without a node for less than its groups' failover delay.
 pub fn owner_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let owner = |group: &str| {
         let state = driver.world.state();
@@ -113,12 +113,27 @@ pub fn owner_away(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     }
     let millis = dice.between(200, 2500);
     log_fault(driver, &format!("{} is away for {millis} ms", name(driver, at)));
-    match dice.below(3) {
+    match dice.below(4) {
         0 => wires(driver, alone(at, driver), millis, |quality| quality.cut = true),
         1 => driver.freeze(at, Freeze::Machine, millis),
-        _ => driver.freeze(at, Freeze::Clock, millis),
+        2 => driver.freeze(at, Freeze::Clock, millis),
+        _ => restart_slowly(driver, at, millis),
     }
     must_survive(driver, dice, millis)
+}
+
+fn restart_slowly(driver: &mut Driver, at: usize, millis: u64) {
+    driver.world.state().machines[at].slow_start = Some(millis);
+    driver.kill_node(at);
+}
+
+/// R43: a new node inherits an isolation, in which its server may lose one group or be declared dead.
+pub fn slow_successor(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    let Some(leads) = leader(driver) else { return 200 };
+    let (at, millis) = (leases::owner(driver, dice, leads).unwrap_or(leads), dice.between(500, 6000));
+    log_fault(driver, &format!("the node of {} takes {millis} ms to restart", name(driver, at)));
+    restart_slowly(driver, at, millis);
+    millis + dice.between(500, 2500)
 }
 
 /// R44: the server of the exempt group is declared dead, and returns. That group never stops.

@@ -15,6 +15,7 @@ use std::{
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
+    group::isolation::IsolationPolicy,
     ids::{Epoch, GroupName},
     planted::{self, Planted},
     registry::State as Registry,
@@ -129,6 +130,8 @@ pub struct State {
     groups: Arc<Groups>,
     me: ActorRef<GroupsMsg>,
     ride_through: RideThrough,
+    /// The previous node's policy, until this node has a lease and knows which of its groups are left.
+    inherited: Option<IsolationPolicy>,
     /// Resources left at lease expiry and not yet handled.
     survivors: Vec<(ResourceKey, Epoch)>,
     availability: AvailabilityChecks,
@@ -148,8 +151,9 @@ impl Actor for GroupsActor {
         (context, groups): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         groups.keeper.set(me.clone());
+        let has_begun = groups.shared.has_policy.load(Ordering::SeqCst);
         // An earlier actor knew which groups were revoked.
-        if context.is_isolated() {
+        if has_begun && context.is_isolated() {
             context.ports.guard.stand_down("the resource manager has restarted during an isolation");
         }
         let follow = [
@@ -161,11 +165,13 @@ impl Actor for GroupsActor {
             TaskGuard::beats(context.born, RECONCILE_INTERVAL, me.clone(), || GroupsMsg::Registry),
         ];
         find_survivors(&context, me.clone());
+        let inherited = if has_begun { None } else { context.ports.guard.inherited_policy() };
         let mut state = State {
             context,
             groups,
             me,
             ride_through: RideThrough::default(),
+            inherited,
             survivors: Vec::new(),
             availability: AvailabilityChecks::default(),
             last_pass: None,
@@ -219,8 +225,14 @@ impl State {
         let lease = *context.lease.borrow();
         let registry = context.state();
         if lease.is_some() {
+            for group in self.inherited.take().iter().flat_map(|policy| policy.lost(&registry, context.me()))
+            {
+                self.ride_through.on_revoked(context, group, Slot::default(), groups.mirrors.clone());
+            }
             self.ride_through.update_policy(context, &registry);
             groups.shared.has_policy.store(true, Ordering::SeqCst);
+        } else if self.inherited.is_some() {
+            return; // an adopted address would return after an isolation, even if its group was revoked
         }
         let mine: Vec<(GroupName, Epoch)> = registry
             .owned_by(context.me())
@@ -237,7 +249,12 @@ impl State {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));
                 if was_revoked {
-                    self.ride_through.on_revoked(key.0.clone(), slot.clone(), groups.mirrors.clone());
+                    self.ride_through.on_revoked(
+                        context,
+                        key.0.clone(),
+                        slot.clone(),
+                        groups.mirrors.clone(),
+                    );
                 }
             }
             keep
@@ -318,9 +335,12 @@ fn find_survivors(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
 
 #[cfg(test)]
 mod tests {
-    use tasuki_core::registry::{
-        Command,
-        state::{GroupState, StartEvent},
+    use tasuki_core::{
+        group::isolation::GroupPolicy,
+        registry::{
+            Command,
+            state::{GroupState, StartEvent},
+        },
     };
 
     use super::*;
@@ -372,6 +392,24 @@ mod tests {
         assert_eq!(machine.done(), ["stop service"]);
         assert_eq!(group(&context.state()).ownership.value.owner, None);
         assert!(groups.live().borrow().is_empty() && groups.actor(&"web".into(), epoch).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn r43_a_successor_cleans_up_the_groups_that_only_its_predecessors_policy_names() {
+        let machine = Machine::new();
+        let of = |name: &str| {
+            machine.inner().running.insert((name.into(), "service".into()), Vec::new());
+            (name.into(), GroupPolicy { epoch: Epoch(1), exempt: false, resources: BTreeMap::new() })
+        };
+        let groups = [of("web"), of("revoked")].into();
+        machine.inner().inherited_policy = Some(IsolationPolicy { groups });
+        let (context, groups) = owned(&machine).await;
+        assert!(groups.actor(&"web".into(), Epoch(1)).is_none(), "it may have been revoked too");
+        grant(&context);
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
+        let running: Vec<_> = machine.inner().running.keys().map(|(group, _)| group.to_string()).collect();
+        assert_eq!(running, ["web"]);
+        assert_eq!(groups.live().borrow().len(), 1);
     }
 
     #[tokio::test(start_paused = true)]

@@ -45,17 +45,25 @@ pub(super) struct RideThrough {
 }
 
 impl RideThrough {
-    /// A group was taken from this server during an isolation.
+    /// A group was taken from this server during an isolation, or before this node had a lease.
     pub(super) fn on_revoked(
         &mut self,
+        context: &Arc<Context>,
         group: GroupName,
         slot: Slot<GroupMsg>,
         mirrors: Option<MirrorsHandle>,
     ) {
         self.revoked.insert(group.clone(), slot.clone());
+        let (context, is_inherited) = (context.clone(), self.policy.is_none());
         task::spawn(async move {
-            if let Some(mirrors) = mirrors {
-                mirrors.fail_io_of(&group).await;
+            if let Some(mirrors) = mirrors
+                && !mirrors.fail_io_of(&group).await
+                && is_inherited
+                && context.is_isolated()
+            {
+                give_up(&context, &group, &"its mirrored disk is not open");
+                // The slot is never released, so the guard is never asked to resume.
+                std::future::pending::<()>().await;
             }
             drop(slot);
         });

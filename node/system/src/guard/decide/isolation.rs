@@ -9,6 +9,8 @@
 //!
 //! A renewal alone never ends an isolation, because the leader may have given some groups to other servers meanwhile
 //! (R45). Only the node can tell which ones are left.
+//!
+//! The policy outlives a node that dies under a lease, so its successor need not win a race against the expiry.
 
 use std::time::Duration;
 
@@ -19,12 +21,14 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-use super::{Action, Cause, Decider, Phase};
+use super::{Action, Cause, Decider, Node, Phase};
 
 /// How long after its budget the guard waits for agents that are stopping, before it stops everything.
 const ISOLATION_GRACE: Duration = Duration::from_secs(3);
 /// A node whose resources can be isolated may hang for this long: killing it sooner would protect nothing.
 const MIN_HANG_LIMIT: Duration = Duration::from_secs(3);
+/// How long an isolation waits for a new node's first lease. That node may hang before anything watches it.
+pub(super) const SUCCESSOR_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Isolation {
@@ -36,10 +40,10 @@ pub(super) struct Isolation {
 }
 
 impl Isolation {
-    pub(super) fn next_tick(&self, now: Timestamp) -> Timestamp {
+    pub(super) fn next_tick(&self, limit: Duration, now: Timestamp) -> Timestamp {
         match self.deadline {
             Some(deadline) => (now + poll_interval(deadline, now)).min(deadline + ISOLATION_GRACE),
-            None => self.since + ISOLATION_LIMIT,
+            None => self.since + limit,
         }
     }
 }
@@ -64,7 +68,11 @@ impl Decider {
     }
 
     pub(super) fn may_isolate(&self) -> bool {
-        self.has_policy && self.phase == Phase::Serving
+        self.has_policy && self.phase == Phase::Serving && matches!(self.node, Node::Runs { .. })
+    }
+
+    pub(super) fn isolation_limit(&self) -> Duration {
+        if self.is_policy_inherited { SUCCESSOR_LIMIT } else { ISOLATION_LIMIT }
     }
 
     pub(super) fn isolate(&mut self, deadline: Timestamp, now: Timestamp) -> Vec<Action> {
@@ -90,7 +98,7 @@ impl Decider {
         let Phase::Isolated(isolation) = self.phase else { return Vec::new() };
         match isolation.deadline {
             Some(deadline) if now < deadline + ISOLATION_GRACE => vec![Action::Isolate { deadline }],
-            None if now < isolation.since + ISOLATION_LIMIT => Vec::new(),
+            None if now < isolation.since + self.isolation_limit() => Vec::new(),
             Some(_) | None => self.end_isolation(now),
         }
     }

@@ -80,10 +80,36 @@ fn r43_lease_expiry_isolates_and_spares_the_node() {
     assert_eq!((guard.is_isolated(), guard.lease_end()), (true, None));
 }
 
-#[test]
-fn r43_a_node_without_a_policy_of_its_own_is_killed_at_expiry() {
+/// The node died under its lease, and the successor had none at 800 ms.
+fn isolated_with_successor() -> Decider {
     let mut guard = serving();
     assert_eq!(guard.on(Event::NodeEnded, at(10)), [Action::StartNode]);
+    assert_eq!(guard.on(Event::Tick, at(800)), isolates(1, 900));
+    guard.on(Event::AllStopped, at(810));
+    guard
+}
+
+#[test]
+fn r43_a_successor_resumes_an_isolation_by_its_predecessors_policy() {
+    let mut guard = isolated_with_successor();
+    guard.on(Event::HasPolicy, at(900));
+    assert_eq!(guard.next_tick(at(900)), Some(at(800) + ISOLATION_LIMIT));
+    assert_eq!(guard.on(resume(1, 1600), at(1000)), resumes(1600, 200));
+}
+
+#[test]
+fn r43_a_successor_that_gets_no_lease_is_killed() {
+    let (mut guard, limit) = (isolated_with_successor(), at(800) + isolation::SUCCESSOR_LIMIT);
+    assert_eq!(guard.next_tick(at(810)), Some(limit));
+    assert!(kills(&guard.on(Event::Tick, limit)));
+}
+
+#[test]
+fn r43_nothing_is_isolated_without_a_node() {
+    assert!(kills(&serving().on(Event::NodeEnded, at(800))), "it died after the expiry");
+    let mut guard = serving();
+    guard.on(Event::NodeEnded, at(770));
+    assert_eq!(guard.on(Event::NodeNotStarted, at(770)), []);
     assert!(kills(&guard.on(Event::Tick, at(800))));
 }
 
