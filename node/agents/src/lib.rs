@@ -165,6 +165,11 @@ impl SystemAgent {
         self.network.clone()
     }
 
+    /// Called once the node has started. Floating IP addresses are defended from then on (R39).
+    pub fn connect(&self, node: &tasuki_actors::NodeHandle) {
+        self.addresses.connect(node.context());
+    }
+
     /// Called after a timing change.
     pub fn set_two_leases(&self, two_leases: Duration) {
         self.addresses.set_two_leases(two_leases);
