@@ -8,7 +8,6 @@ use tasuki_core::{
     group::lifecycle::CheckedState,
     monitor::{ProbeError, ProbeOutput, ProbeRequest, Program},
     recovery::backoff::in_place,
-    registry::state::ClusterMode,
     time::Timestamp,
     types::Call,
 };
@@ -41,8 +40,8 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
     };
     let (mut was_online, mut late, mut recovered) = (false, false, None);
     loop {
-        // No checks run while the cluster is suspended.
-        let should_probe = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
+        // No checks run during maintenance or while the cluster is suspended.
+        let should_probe = !context.state().is_unmanaged(&request.group) && !changes_role();
         let answer = if should_probe {
             Some(context.undisturbed(|| context.ports.prober.look(&probe)).await)
         } else {
