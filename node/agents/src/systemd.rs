@@ -6,6 +6,7 @@
 mod bus;
 mod connection;
 mod drop_in;
+mod stop;
 
 use std::{
     collections::BTreeMap,
@@ -19,10 +20,9 @@ use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName},
-    types::unit::Activity,
+    types::{OWN_UNIT, unit::Activity},
 };
 use tasuki_system::{
-    clock,
     confinement::{HeldUnit, UnitGroup},
     guard,
     isolation::IsolationLock,
@@ -31,8 +31,8 @@ use tasuki_system::{
 };
 use tokio::{
     sync::oneshot,
-    task::{AbortHandle, spawn_blocking},
-    time::{Instant, timeout, timeout_at},
+    task::AbortHandle,
+    time::{Instant, timeout},
 };
 
 use self::{
@@ -55,8 +55,6 @@ const VALIDATE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for undoing a failed start.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
-/// The wait after SIGKILL, which only processes blocked on I/O survive.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Services {
@@ -64,6 +62,8 @@ pub(super) struct Services {
     drop_ins: DropIns,
     isolation: IsolationLock,
     bus: Arc<Bus>,
+    /// Locked while starts are being permitted again.
+    permitting: tokio::sync::Mutex<()>,
     /// The exit watch of each service.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
 }
@@ -86,6 +86,7 @@ impl Services {
             drop_ins,
             isolation: IsolationLock::new(layout),
             bus: Arc::new(bus),
+            permitting: tokio::sync::Mutex::default(),
             watches: Mutex::default(),
         }
     }
@@ -115,6 +116,42 @@ impl Services {
         Ok(record.map(|record| record.content))
     }
 
+    /// Whether any resource has a record of the unit.
+    fn is_recorded(&self, unit: &str) -> Result<bool, AgentError> {
+        Ok(self.records.all().map_err(record_error)?.iter().any(|record| record.content.unit == unit))
+    }
+
+    /// The resource's unit, if it is active here without a record.
+    async fn find_unmanaged(&self, request: &ResourceRequest) -> Result<Option<UnitStatus>, AgentError> {
+        // The record is read before and after the state, because a start or stop may run meanwhile.
+        if !self.drop_ins.systemd_runs() || self.read_record(&request.group, &request.resource)?.is_some() {
+            return Ok(None);
+        }
+        let seen = self.bus.read_state(service_config(request)?.text("unit")).await.map_err(bus_error)?;
+        let is_unmanaged = seen.unit.activity() != Activity::Stopped && !self.is_recorded(&seen.unit.id)?;
+        Ok(is_unmanaged.then_some(seen))
+    }
+
+    /// Whether the cluster has started the unit itself, as a dependency of another one.
+    fn was_pulled_in(&self, seen: &UnitStatus) -> bool {
+        // Without a process, its start is only queued.
+        let is_queued = matches!(seen.unit.active.as_str(), "inactive" | "failed");
+        let mut managed_since = seen.started_by.iter().filter_map(|by| self.drop_ins.written_at(by));
+        managed_since.any(|since| is_queued || since <= seen.started_at)
+    }
+
+    /// The unit with its cgroup, which need not exist yet.
+    async fn locate(&self, seen: &UnitStatus) -> Result<HeldUnit, AgentError> {
+        let unit = seen.unit.id.clone();
+        let group = if seen.cgroup.is_empty() {
+            UnitGroup::of(&self.bus.cgroup().await.map_err(bus_error)?, &seen.slice, &unit)
+        } else {
+            UnitGroup::at(&seen.cgroup)
+        };
+        let why = "cgroup v2 is required, so that the guard can stop systemd units";
+        Ok(HeldUnit { unit, group: group.ok_or_else(|| failed("TSK-1341", why))? })
+    }
+
     /// Resolves when the unit stops outside the cluster's control.
     fn watch(&self, request: &ResourceRequest, unit: String) -> oneshot::Receiver<String> {
         let (tx, ended) = oneshot::channel();
@@ -137,37 +174,77 @@ impl Services {
         before.iter().for_each(AbortHandle::abort);
     }
 
-    /// Writes the unit's drop-in, and reloads systemd if necessary.
-    async fn write_drop_in(&self, unit: &str, at_shutdown: AtShutdown) -> Result<(), AgentError> {
-        let changed = self.drop_ins.write(unit, at_shutdown).map_err(|error| {
+    /// Writes the unit's drop-in, and reloads systemd if necessary. Returns the unit as it is then.
+    async fn write_drop_in(&self, unit: &str, at_shutdown: AtShutdown) -> Result<UnitStatus, AgentError> {
+        let replaced = self.drop_ins.write(unit, at_shutdown).map_err(|error| {
             failed("TSK-1341", format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()))
         })?;
-        let path = self.drop_ins.path(unit).display().to_string();
-        // An earlier node may have written the drop-in without reloading.
-        let holds = |seen: UnitStatus| !seen.is_stale && seen.drop_ins.contains(&path);
-        if changed || !holds(self.bus.read_state(unit).await.map_err(bus_error)?) {
-            self.bus.reload().await.map_err(bus_error)?;
+        // systemd unloads an inactive unit that nothing refers to, and then reads its files without a reload.
+        let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
+        if !replaced && !seen.is_stale && self.drop_ins.is_among(unit, &seen.drop_ins) {
+            return Ok(seen);
+        }
+        self.bus.reload().await.map_err(bus_error)?;
+        self.bus.read_state(unit).await.map_err(bus_error)
+    }
+
+    /// Puts the drop-in into effect, and checks that nothing overrides it.
+    async fn take_control(&self, seen: &UnitStatus, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let unit = &seen.unit.id;
+        // systemd breaks an ordering cycle by dropping a job of its choice, which may be Tasuki's stop.
+        let cycle = self.bus.first_after(OWN_UNIT, &seen.after).await.map_err(bus_error)?;
+        let at_shutdown = if cycle.is_some() { AtShutdown::Goes } else { AtShutdown::Waits };
+        remarks.extend(cycle.map(|through| {
+            format!(
+                "TSK-1342: {unit} has `After={through}`, so ordering it before {OWN_UNIT} would make a cycle. \
+                 At shutdown systemd stops it ahead of its group, which counts as a failure; remove that \
+                 ordering with `systemctl edit --full {unit}`"
+            )
+        }));
+        if self.write_drop_in(unit, at_shutdown).await?.restarts {
+            let why = format!(
+                "another drop-in overrides {}, so systemd would restart {unit} after the guard has killed it; \
+                 find it with `systemctl cat {unit}`, and remove its `Restart=` and `RestartForceExitStatus=`",
+                self.drop_ins.path(unit).display()
+            );
+            return Err(failed("TSK-1342", why));
         }
         Ok(())
     }
 
-    async fn bring_up(&self, request: &ResourceRequest, seen: &UnitStatus) -> Result<(), AgentError> {
+    /// Lets systemd start managed units. The guard withdraws that at lease expiry, for all units at once. So
+    /// those that it has killed lose their triggers first: their groups may run elsewhere by now.
+    async fn permit_starts(&self, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let _one_at_a_time = self.permitting.lock().await;
+        drop(self.isolation.share().await);
+        if self.drop_ins.is_permitted() {
+            return Ok(());
+        }
+        for record in self.records.all().map_err(record_error)? {
+            let seen = self.bus.read_state(&record.content.unit).await.map_err(bus_error)?;
+            if seen.unit.activity() != Activity::Running {
+                self.stop_triggers(&seen, remarks).await;
+            }
+        }
+        let _not_isolated = self.isolation.share().await;
+        self.drop_ins.permit().map_err(record_error)
+    }
+
+    async fn bring_up(
+        &self,
+        request: &ResourceRequest,
+        seen: &UnitStatus,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
         let unit = &seen.unit.id;
-        let root = self.bus.cgroup().await.map_err(bus_error)?;
-        let cgroup = UnitGroup::of(&root, &seen.slice, unit).ok_or_else(|| {
-            let why = "cgroup v2 is required, so that the guard can stop systemd units";
-            failed("TSK-1341", why)
-        })?;
-        let held = HeldUnit { unit: unit.clone(), group: cgroup };
+        let held = self.locate(seen).await?;
         let record = |held| {
             let written = self.records.write(&request.group, &request.resource, request.epoch, held);
             written.map_err(record_error)
         };
         record(held.clone())?;
-        self.write_drop_in(unit, AtShutdown::Waits).await?;
-        let not_isolated = self.isolation.share().await;
-        self.drop_ins.permit().map_err(record_error)?;
-        drop(not_isolated);
+        self.take_control(seen, remarks).await?;
+        self.permit_starts(remarks).await?;
         let result = self.bus.run_job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
         let now = self.bus.read_state(unit).await.map_err(bus_error)?;
         if now.unit.activity() != Activity::Running {
@@ -188,73 +265,10 @@ impl Services {
         }
     }
 
-    /// Stops the recorded unit and removes its drop-in.
-    async fn release(
-        &self,
-        group: &GroupName,
-        resource: &ResourceName,
-        until: Instant,
-        remarks: &mut Vec<String>,
-    ) -> Result<(), AgentError> {
-        self.replace_watch(group, resource, None);
-        let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
-        let unit = &held.unit;
-        let trouble = match timeout_at(until, self.stop_unit(&held)).await {
-            Ok(Ok(())) => None,
-            Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some("it did not stop in time".to_owned()),
-        };
-        let left = held.group.members().map_err(record_error)?;
-        if !left.is_empty() {
-            let groups = [held.group.clone()];
-            let killed = spawn_blocking(move || UnitGroup::end_all(&groups, clock::now() + KILL_TIMEOUT));
-            let killed = killed.await.map_err(|error| failed("TSK-1344", error))?;
-            killed.map_err(|error| failed("TSK-1344", format!("{unit}: {error}")))?;
-            let why = trouble.as_deref().unwrap_or("systemd left them running");
-            remarks.push(format!("{} processes of {unit} were killed: {why}", left.len()));
-        } else if let Some(why) = trouble {
-            // A unit can be active without any process.
-            let now =
-                self.bus.read_state(unit).await.map_err(|_| failed("TSK-1344", format!("{unit}: {why}")))?;
-            if now.unit.activity() == Activity::Running {
-                return Err(failed("TSK-1344", format!("{unit} is still active: {why}")));
-            }
-        }
-        if let Err(error) = self.forget(unit).await {
-            remarks
-                .push(format!("systemd may still be using {}: {error}", self.drop_ins.path(unit).display()));
-        }
-        self.records.remove(group, resource).map_err(record_error)
-    }
-
-    async fn stop_unit(&self, held: &HeldUnit) -> Result<(), AgentError> {
-        let unit = &held.unit;
-        let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
-        if seen.unit.activity() == Activity::Stopped {
-            return Ok(());
-        }
-        self.write_drop_in(unit, AtShutdown::Goes).await?;
-        match self.bus.run_job(Verb::Stop, unit).await {
-            Ok(_) => Ok(()),
-            // The unit's files were removed, and the unit with them.
-            Err(BusError::Refused { name, .. }) if name.ends_with(".NoSuchUnit") => Ok(()),
-            Err(error) => Err(bus_error(error)),
-        }
-    }
-
-    async fn forget(&self, unit: &str) -> Result<(), String> {
-        let path = self.drop_ins.path(unit).display().to_string();
-        let was_there = self.drop_ins.remove(unit).map_err(|error| error.to_string())?;
-        let holds = |seen: UnitStatus| seen.drop_ins.contains(&path);
-        if was_there || holds(self.bus.read_state(unit).await.map_err(|error| error.to_string())?) {
-            self.bus.reload().await.map_err(|error| error.to_string())?;
-        }
-        Ok(())
-    }
-
     async fn check_unit(&self, typed: &TypedConfig) -> Result<Vec<String>, String> {
         let unit = typed.text("unit");
-        let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
+        let mut seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
+        seen.unit.is_managed = self.drop_ins.written_at(&seen.unit.id).is_some();
         if let Some(why) = seen.unit.unfit() {
             return Ok(vec![why]);
         }
@@ -272,18 +286,24 @@ impl Agent for Services {
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let typed = service_config(request)?;
         let limit = typed.time("start_timeout");
-        let until = Instant::now() + limit;
         self.check_usable().map_err(AgentError::Failed)?;
         let seen = self.bus.read_state(typed.text("unit")).await.map_err(bus_error)?;
         if let Some(why) = seen.unit.unfit() {
             return Err(failed("TSK-1342", why));
         }
+        remarks.extend(seen.unit.umbrella().map(|why| format!("TSK-1342: {why}")));
         let unit = &seen.unit.id;
-        if self.read_record(&request.group, &request.resource)?.is_some_and(|held| held.unit != *unit) {
-            // The configuration has changed.
+        if self.read_record(&request.group, &request.resource)?.is_none_or(|held| held.unit != *unit) {
+            let until = Instant::now() + typed.time("stop_timeout");
+            // The configuration may have named another unit before.
             self.release(&request.group, &request.resource, until, remarks).await?;
+            // A start does nothing to an active unit, which would go on without the group's disks and addresses.
+            if seen.unit.activity() != Activity::Stopped && !self.was_pulled_in(&seen) {
+                remarks.push(format!("{unit} was running outside the cluster's control, and is restarted"));
+                self.halt(&self.locate(&seen).await?, until, remarks).await?;
+            }
         }
-        let up = timeout_at(until, self.bring_up(request, &seen)).await;
+        let up = timeout(limit, self.bring_up(request, &seen, remarks)).await;
         let up = up.unwrap_or_else(|_| {
             Err(AgentError::Timeout { what: format!("TSK-1343: the start of {unit}"), limit })
         });
@@ -307,12 +327,37 @@ impl Agent for Services {
             return Ok(RunStatus::Stopped);
         };
         let runs = match self.bus.read_state(&held.unit).await {
-            Ok(seen) => seen.unit.activity() != Activity::Stopped,
+            Ok(seen) if seen.unit.activity() == Activity::Stopped => false,
+            Ok(seen) => {
+                // An earlier version has started it, with a drop-in that others can override.
+                let path = self.drop_ins.path(&held.unit).display().to_string();
+                if !seen.drop_ins.contains(&path)
+                    && let Err(error) = self.take_control(&seen, &mut Vec::new()).await
+                {
+                    tracing::warn!(resource = %request.resource, %error, "systemd may restart the adopted service");
+                }
+                true
+            }
             // Its processes exist, even if systemd does not respond.
             Err(_) if held.group.members().is_ok_and(|all| !all.is_empty()) => true,
             Err(error) => return Err(bus_error(error)),
         };
         Ok(if runs { RunStatus::Running(Some(self.watch(request, held.unit))) } else { RunStatus::Stopped })
+    }
+
+    async fn is_running_unmanaged(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        Ok(self.find_unmanaged(request).await?.is_some())
+    }
+
+    async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        let until = Instant::now() + service_config(request)?.time("stop_timeout");
+        let Some(seen) = self.find_unmanaged(request).await? else { return Ok(()) };
+        let mut remarks = Vec::new();
+        let stopped = self.halt(&self.locate(&seen).await?, until, &mut remarks).await;
+        for remark in remarks {
+            tracing::warn!(resource = %request.resource, "{remark}");
+        }
+        stopped
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -334,6 +379,13 @@ impl Agent for Services {
             Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],
         }
+    }
+
+    async fn unfit_if_new(&self, typed: &TypedConfig) -> Option<String> {
+        // `unfit` reports a systemd that is missing or does not respond.
+        self.check_usable().ok()?;
+        let seen = timeout(VALIDATE_TIMEOUT, self.bus.read_state(typed.text("unit"))).await.ok()?.ok()?;
+        seen.unit.umbrella().map(|why| format!("TSK-1342: {why}"))
     }
 }
 

@@ -24,6 +24,14 @@ pub struct Unit {
     pub start_timeout: Option<Duration>,
     /// TimeoutStopSec=; `None` for infinity.
     pub stop_timeout: Option<Duration>,
+    /// A job is queued or running, as between the two halves of a restart.
+    pub has_job: bool,
+    /// ConsistsOf: the units that are `PartOf=` this one.
+    pub parts: Vec<String>,
+    /// The programs of its start and stop commands.
+    pub programs: Vec<String>,
+    /// The cluster runs it on this server.
+    pub is_managed: bool,
 }
 
 /// Whether a unit runs.
@@ -41,6 +49,7 @@ impl Unit {
         match self.active.as_str() {
             "active" | "reloading" | "refreshing" => Activity::Running,
             "activating" | "deactivating" | "maintenance" => Activity::Changing,
+            _ if self.has_job => Activity::Changing,
             _ => Activity::Stopped,
         }
     }
@@ -72,6 +81,34 @@ impl Unit {
         })
     }
 
+    /// Whether the unit only stands for other units, whose processes the cluster would neither watch nor kill;
+    /// with a remedy. It can be started, so a configuration that has it already keeps running.
+    #[must_use]
+    pub fn umbrella(&self) -> Option<String> {
+        let id = &self.id;
+        let is_true = |program: &String| program.rsplit('/').next() == Some("true");
+        let does_nothing = !self.programs.is_empty() && self.programs.iter().all(is_true);
+        let instance = format!("{}@", id.trim_end_matches(".service"));
+        let mut services: Vec<String> = self
+            .parts
+            .iter()
+            .filter(|part| part.ends_with(".service") && (does_nothing || part.starts_with(&instance)))
+            .map(|part| format!("`unit = \"{part}\"`"))
+            .collect();
+        services.sort();
+        let remedy = match &services[..] {
+            _ if self.kind != "oneshot" => return None,
+            [] if !does_nothing => return None,
+            [] => format!("name the unit that runs the daemon, such as an instance of {instance}.service"),
+            [one] => format!("write {one}"),
+            several => format!("write one resource each for {}", several.join(", ")),
+        };
+        Some(format!(
+            "{id} runs no daemon itself, so the cluster would neither notice a crash nor stop the daemon at \
+             lease expiry; {remedy}"
+        ))
+    }
+
     /// Warnings, with remedies, about running the unit with these timeouts. `at_boot` lists the enabled units
     /// that start it.
     #[must_use]
@@ -83,17 +120,12 @@ impl Unit {
             starters.push(id.clone());
         }
         if !starters.is_empty() {
-            // A socket or timer could start it before the next boot, so those need `--now`.
-            let (services, triggers): (Vec<_>, Vec<_>) =
-                starters.into_iter().partition(|name| name.ends_with(".service"));
-            let disable = |now: &str, names: &[String]| {
-                (!names.is_empty()).then(|| format!("`systemctl disable {now}{}`", names.join(" ")))
-            };
-            let commands: Vec<String> =
-                disable("", &services).into_iter().chain(disable("--now ", &triggers)).collect();
+            // `disable` alone stops nothing, which is right only where the cluster runs the unit.
+            let now = if self.is_managed { "" } else { "--now " };
             harm.push(format!(
-                "{id} starts with this server, before the cluster has decided where it runs; {}",
-                commands.join(" and ")
+                "{id} starts with this server, before the cluster has decided where it runs; \
+                 `systemctl disable {now}{}`",
+                starters.join(" ")
             ));
         }
         let times = [
@@ -164,10 +196,29 @@ mod tests {
         };
         assert_eq!(harm(&unit(), &[]), "");
         let enabled = Unit { file: "enabled".into(), ..unit() };
-        assert!(harm(&enabled, &[]).ends_with("; `systemctl disable db.service`"));
+        assert!(harm(&enabled, &[]).ends_with("; `systemctl disable --now db.service`"));
+        let managed = Unit { is_managed: true, ..enabled };
+        assert!(harm(&managed, &[]).ends_with("; `systemctl disable db.service`"));
         let through = harm(&unit(), &["databases.service", "db.socket"]);
-        let commands = "; `systemctl disable databases.service` and `systemctl disable --now db.socket`";
+        let commands = "; `systemctl disable --now databases.service db.socket`";
         assert!(through.ends_with(commands), "{through}");
+    }
+
+    #[test]
+    fn an_umbrella_is_reported_with_the_units_that_run_the_daemons() {
+        let remedy = |kind: &str, programs: &[&str], parts: &[&str]| {
+            let texts = |all: &[&str]| -> Vec<String> { all.iter().map(ToString::to_string).collect() };
+            let unit = Unit { kind: kind.into(), programs: texts(programs), parts: texts(parts), ..unit() };
+            unit.umbrella().and_then(|why| Some(why.split_once("; ")?.1.to_owned())).unwrap_or_default()
+        };
+        let one = "write `unit = \"db@-.service\"`";
+        assert_eq!(remedy("oneshot", &["/bin/true"], &["db@-.service", "db.socket"]), one);
+        assert_eq!(remedy("oneshot", &["/bin/prepare"], &["db@-.service", "other.service"]), one);
+        let both = "write one resource each for `unit = \"a.service\"`, `unit = \"b.service\"`";
+        assert_eq!(remedy("oneshot", &["true"], &["b.service", "a.service"]), both);
+        assert!(remedy("oneshot", &["/usr/bin/true"], &[]).ends_with("an instance of db@.service"));
+        assert_eq!(remedy("notify", &["/bin/db"], &["db@-.service"]), "");
+        assert_eq!(remedy("oneshot", &["/bin/true", "/bin/clean-up"], &["other.service"]), "");
     }
 
     #[test]
@@ -189,5 +240,6 @@ mod tests {
             (of("inactive"), of("failed"), of("")),
             (Activity::Stopped, Activity::Stopped, Activity::Stopped)
         );
+        assert_eq!(Unit { has_job: true, ..unit() }.activity(), Activity::Changing);
     }
 }

@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
     path::PathBuf,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -36,10 +39,15 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Polling interval, in case a signal is lost.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of units searched for one that starts the given unit.
+/// How long a reload waits for further requests, such as those of a group's other units.
+const RELOAD_DELAY: Duration = Duration::from_millis(20);
+/// Maximum number of units visited in a search along dependencies.
 const MAX_UNITS_SEARCHED: usize = 200;
 /// The properties that list the units that start a unit.
 const STARTED_BY_PROPERTIES: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+/// The properties that list a service's start and stop commands.
+const COMMAND_PROPERTIES: [&str; 5] =
+    ["ExecStartPre", "ExecStart", "ExecStartPost", "ExecStop", "ExecStopPost"];
 
 /// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +70,16 @@ pub(super) struct UnitStatus {
     pub(super) is_stale: bool,
     /// A description of its last exit.
     pub(super) last_exit: String,
+    /// systemd would restart it after some exit.
+    pub(super) restarts: bool,
+    /// The sockets, timers and paths that start it.
+    pub(super) triggers: Vec<String>,
+    /// The other units that start it.
+    pub(super) started_by: Vec<String>,
+    /// When its last start began, since the Unix epoch.
+    pub(super) started_at: Duration,
+    /// The units that it is ordered after.
+    pub(super) after: Vec<String>,
 }
 
 /// A client that connects on demand.
@@ -70,11 +88,20 @@ pub(super) struct Bus {
     socket: PathBuf,
     reply_timeout: Duration,
     connection: Mutex<Option<Arc<Connection>>>,
+    reloads_begun: AtomicU64,
+    /// The number of the last reload that succeeded. Locked during a reload.
+    last_reload: Mutex<u64>,
 }
 
 impl Bus {
     pub(super) fn new(socket: PathBuf, answers_within: Duration) -> Self {
-        Self { socket, reply_timeout: answers_within, connection: Mutex::default() }
+        Self {
+            socket,
+            reply_timeout: answers_within,
+            connection: Mutex::default(),
+            reloads_begun: AtomicU64::new(0),
+            last_reload: Mutex::default(),
+        }
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, BusError> {
@@ -100,11 +127,20 @@ impl Bus {
         Ok(Properties(self.connection().await?.call(method, &interface).await?))
     }
 
+    async fn unit_properties(&self, unit: &str) -> Result<Properties, BusError> {
+        self.properties(&self.path(unit).await?, UNIT).await
+    }
+
     async fn read_state_once(&self, unit: &str) -> Result<UnitStatus, BusError> {
         let path = self.path(unit).await?;
         let mut common = self.properties(&path, UNIT).await?;
         let mut own = self.properties(&path, SERVICE).await?;
         let (_, load_error): (String, String) = common.get("LoadError");
+        // The program is a command's first field.
+        let commands = COMMAND_PROPERTIES.iter().flat_map(|of| own.get::<Vec<(String,)>>(of));
+        let programs = commands.map(|(program,)| program).collect();
+        let (codes, signals): (Vec<i32>, Vec<i32>) = own.get("RestartForceExitStatus");
+        let restart: Option<String> = own.find("Restart");
         Ok(UnitStatus {
             unit: Unit {
                 id: common.find("Id").unwrap_or_else(|| unit.to_owned()),
@@ -116,23 +152,27 @@ impl Bus {
                 remains: own.get("RemainAfterExit"),
                 start_timeout: own.time("TimeoutStartUSec"),
                 stop_timeout: own.time("TimeoutStopUSec"),
+                has_job: common.has_job(),
+                parts: common.get("ConsistsOf"),
+                programs,
+                is_managed: false,
             },
             slice: own.get("Slice"),
             cgroup: own.get("ControlGroup"),
             drop_ins: common.get("DropInPaths"),
             is_stale: common.get("NeedDaemonReload"),
             last_exit: describe_exit(&mut own),
+            restarts: restart.is_some_and(|when| when != "no") || !codes.is_empty() || !signals.is_empty(),
+            triggers: common.get("TriggeredBy"),
+            started_by: common.started_by(),
+            started_at: common.time("InactiveExitTimestamp").unwrap_or_default(),
+            after: common.get("After"),
         })
     }
 
     /// Reads a unit's current state.
     pub(super) async fn read_state(&self, unit: &str) -> Result<UnitStatus, BusError> {
-        let mut retrier = Retrier::default();
-        loop {
-            if let Some(seen) = retrier.outcome_or_retry(self.read_state_once(unit).await).await {
-                return seen;
-            }
-        }
+        retried(|| self.read_state_once(unit)).await
     }
 
     /// The cgroup under which systemd creates its units' cgroups.
@@ -147,9 +187,7 @@ impl Bus {
         let mut next = VecDeque::from([unit.to_owned()]);
         let mut found = Vec::new();
         while let Some(name) = next.pop_front() {
-            let mut common = self.properties(&self.path(&name).await?, UNIT).await?;
-            let by: Vec<String> =
-                STARTED_BY_PROPERTIES.iter().flat_map(|of| common.get::<Vec<_>>(of)).collect();
+            let by = self.unit_properties(&name).await?.started_by();
             if by.iter().any(|one| one.ends_with(".target")) {
                 found.push(name);
             }
@@ -162,14 +200,39 @@ impl Bus {
         Ok(found)
     }
 
-    /// Runs `daemon-reload`.
-    pub(super) async fn reload(&self) -> Result<(), BusError> {
-        let mut retrier = Retrier::default();
-        loop {
-            if let Some(reloaded) = retrier.outcome_or_retry(self.reload_once().await).await {
-                return reloaded;
+    /// The first of `units` that is `earlier` itself or ordered after it, directly or not.
+    pub(super) async fn first_after(
+        &self,
+        earlier: &str,
+        units: &[String],
+    ) -> Result<Option<String>, BusError> {
+        let mut seen = BTreeSet::from([earlier.to_owned()]);
+        let mut next = VecDeque::from([earlier.to_owned()]);
+        while let Some(name) = next.pop_front() {
+            if units.contains(&name) {
+                return Ok(Some(name));
+            }
+            let later: Vec<String> = retried(|| self.unit_properties(&name)).await?.get("Before");
+            for one in later {
+                if seen.len() < MAX_UNITS_SEARCHED && seen.insert(one.clone()) {
+                    next.push_back(one);
+                }
             }
         }
+        Ok(None)
+    }
+
+    /// Waits for a `daemon-reload` that begins after this call. Concurrent callers share one.
+    pub(super) async fn reload(&self) -> Result<(), BusError> {
+        let begun_before = self.reloads_begun.load(Ordering::SeqCst);
+        let mut last = self.last_reload.lock().await;
+        if *last <= begun_before {
+            sleep(RELOAD_DELAY).await;
+            let number = self.reloads_begun.fetch_add(1, Ordering::SeqCst) + 1;
+            retried(|| self.reload_once()).await?;
+            *last = number;
+        }
+        Ok(())
     }
 
     async fn reload_once(&self) -> Result<(), BusError> {
@@ -179,12 +242,16 @@ impl Bus {
     /// Starts or stops a unit and waits for the job. Returns systemd's result: `done`, `failed`, `timeout`,
     /// `dependency` and so on. Idempotent.
     pub(super) async fn run_job(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
-        let mut retrier = Retrier::default();
-        loop {
-            if let Some(result) = retrier.outcome_or_retry(self.run_job_once(verb, unit).await).await {
-                return result;
-            }
-        }
+        retried(|| self.run_job_once(verb, unit)).await
+    }
+
+    /// Queues a stop job without waiting for it.
+    pub(super) async fn queue_stop(&self, unit: &str) -> Result<(), BusError> {
+        retried(|| self.queue_stop_once(unit)).await.map(drop)
+    }
+
+    async fn queue_stop_once(&self, unit: &str) -> Result<OwnedObjectPath, BusError> {
+        self.connection().await?.call(manager_method("StopUnit"), &(unit, "replace")).await
     }
 
     async fn run_job_once(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
@@ -218,13 +285,11 @@ impl Bus {
         }
     }
 
-    async fn has_job(&self, unit: &str) -> Result<bool, BusError> {
-        let mut common = self.properties(&self.path(unit).await?, UNIT).await?;
-        let (job, _): (u32, OwnedObjectPath) = common.get("Job");
-        Ok(job != 0)
+    pub(super) async fn has_job(&self, unit: &str) -> Result<bool, BusError> {
+        Ok(self.unit_properties(unit).await?.has_job())
     }
 
-    /// Waits for a running unit to stop, and describes its exit.
+    /// Waits for a running unit to stop, and describes its exit. A restart is no exit.
     pub(super) async fn wait_for_exit(&self, unit: &str) -> String {
         loop {
             // Without an answer, the unit counts as running.
@@ -261,7 +326,20 @@ fn manager_method(member: &str) -> Method<'_> {
     Method { destination: SYSTEMD, path: ROOT, interface: MANAGER, member }
 }
 
-/// Retries unanswered calls for as long as systemd may need to come back.
+/// Repeats an unanswered call for as long as systemd may need to come back.
+async fn retried<T, Call>(call: impl Fn() -> Call) -> Result<T, BusError>
+where
+    Call: Future<Output = Result<T, BusError>>,
+{
+    let mut retrier = Retrier::default();
+    loop {
+        let outcome = call().await;
+        if let Some(outcome) = retrier.outcome_or_retry(outcome).await {
+            return outcome;
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Retrier {
     last_attempt: Option<Instant>,
@@ -308,6 +386,15 @@ impl Properties {
     /// The default for a property that this systemd lacks.
     fn get<T: TryFrom<OwnedVariant> + Default>(&mut self, name: &str) -> T {
         self.find(name).unwrap_or_default()
+    }
+
+    fn has_job(&mut self) -> bool {
+        let (job, _): (u32, OwnedObjectPath) = self.get("Job");
+        job != 0
+    }
+
+    fn started_by(&mut self) -> Vec<String> {
+        STARTED_BY_PROPERTIES.iter().flat_map(|of| self.get::<Vec<String>>(of)).collect()
     }
 
     /// `None` for infinity.

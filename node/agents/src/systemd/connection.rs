@@ -28,6 +28,13 @@ pub(super) enum BusError {
     },
 }
 
+impl BusError {
+    /// The unit's files were removed, and the unit with them.
+    pub(super) fn is_no_such_unit(&self) -> bool {
+        matches!(self, Self::Refused { name, .. } if name.ends_with(".NoSuchUnit"))
+    }
+}
+
 impl From<zbus::Error> for BusError {
     fn from(error: zbus::Error) -> Self {
         use fdo::Error as Of;

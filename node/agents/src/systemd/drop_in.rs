@@ -5,11 +5,15 @@ use std::{
     fs, io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use tasuki_core::types::OWN_UNIT;
 
-const FILE: &str = "50-tasuki.conf";
+/// Drop-ins apply in the order of their names, so this one overrides the `override.conf` of `systemctl edit`.
+const FILE: &str = "zz-tasuki.conf";
+/// The name that earlier versions used.
+const FORMER_FILE: &str = "50-tasuki.conf";
 
 /// The service's ordering at system shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,10 @@ impl DropIns {
         fs::write(&self.permit, "")
     }
 
+    pub(super) fn is_permitted(&self) -> bool {
+        self.permit.exists()
+    }
+
     /// systemd creates the directory when it runs as PID 1.
     pub(super) fn systemd_runs(&self) -> bool {
         self.units.is_dir()
@@ -52,34 +60,56 @@ impl DropIns {
         self.units.join(format!("{unit}.d")).join(FILE)
     }
 
-    /// Returns whether the file changed.
-    pub(super) fn write(&self, unit: &str, at_shutdown: AtShutdown) -> io::Result<bool> {
-        let path = self.path(unit);
-        let text = render(at_shutdown, &self.permit);
-        if fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
-            return Ok(false);
-        }
-        if let Some(dir) = path.parent() {
-            fs::create_dir_all(dir)?;
-            fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
-        }
-        let unfinished = path.with_extension("new");
-        fs::write(&unfinished, text)?;
-        fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644))?;
-        fs::rename(unfinished, path).map(|()| true)
+    fn paths(&self, unit: &str) -> [PathBuf; 2] {
+        [self.path(unit), self.path(unit).with_file_name(FORMER_FILE)]
     }
 
-    /// Returns whether the file existed.
-    pub(super) fn remove(&self, unit: &str) -> io::Result<bool> {
-        let path = self.path(unit);
-        let was_there = match fs::remove_file(&path) {
-            Ok(()) => true,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-            Err(error) => return Err(error),
-        };
+    /// Whether the unit's drop-in is among those that systemd has `loaded`, under either name.
+    pub(super) fn is_among(&self, unit: &str, loaded: &[String]) -> bool {
+        self.paths(unit).iter().any(|path| loaded.iter().any(|one| Path::new(one) == path))
+    }
+
+    /// When the unit's drop-in was written, since the Unix epoch; `None` if it has none.
+    pub(super) fn written_at(&self, unit: &str) -> Option<Duration> {
+        let modified = self.paths(unit).iter().find_map(|path| fs::metadata(path).ok()?.modified().ok())?;
+        modified.duration_since(UNIX_EPOCH).ok()
+    }
+
+    /// Returns whether it replaced another version of the drop-in.
+    pub(super) fn write(&self, unit: &str, at_shutdown: AtShutdown) -> io::Result<bool> {
+        let [path, former] = self.paths(unit);
+        let text = render(at_shutdown, &self.permit);
+        let there = fs::read(&path).ok();
+        let differs = there.as_deref() != Some(text.as_bytes());
+        if differs {
+            if let Some(dir) = path.parent() {
+                fs::create_dir_all(dir)?;
+                fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+            }
+            let unfinished = path.with_extension("new");
+            fs::write(&unfinished, text)?;
+            fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644))?;
+            fs::rename(unfinished, path)?;
+        }
+        Ok(remove_if_there(&former)? || (differs && there.is_some()))
+    }
+
+    pub(super) fn remove(&self, unit: &str) -> io::Result<()> {
+        for path in self.paths(unit) {
+            remove_if_there(&path)?;
+        }
         // The directory may hold other drop-ins.
-        let _stays_with_what_is_in_it = path.parent().map(fs::remove_dir);
-        Ok(was_there)
+        let _stays_with_what_is_in_it = self.path(unit).parent().map(fs::remove_dir);
+        Ok(())
+    }
+}
+
+/// Returns whether the file existed.
+fn remove_if_there(path: &Path) -> io::Result<bool> {
+    match fs::remove_file(path) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -91,7 +121,8 @@ fn render(at_shutdown: AtShutdown, permit: &Path) -> String {
     };
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
-         [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n[Service]\nRestart=no\n",
+         [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n\
+         [Service]\nRestart=no\nRestartForceExitStatus=\n",
         // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
@@ -107,9 +138,9 @@ mod tests {
     fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
         let dir = tempfile::tempdir().unwrap();
         let drop_ins = DropIns::new(dir.path().to_owned(), "/run/50%".into());
-        assert!(drop_ins.write("a.service", AtShutdown::Waits).unwrap());
         assert!(!drop_ins.write("a.service", AtShutdown::Waits).unwrap());
-        let path = dir.path().join("a.service.d/50-tasuki.conf");
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits).unwrap());
+        let path = dir.path().join("a.service.d/zz-tasuki.conf");
         assert!(fs::read_to_string(&path).unwrap().contains("Before=tasuki.service\n"));
         assert!(fs::read_to_string(&path).unwrap().contains("AssertPathExists=/run/50%%\n"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
@@ -117,10 +148,10 @@ mod tests {
         let text = fs::read_to_string(&path).unwrap();
         assert!(!text.contains("Before=") && text.contains("Restart=no\n"), "{text}");
         fs::write(path.with_file_name("other.conf"), "").unwrap();
-        assert!(drop_ins.remove("a.service").unwrap());
+        drop_ins.remove("a.service").unwrap();
         assert!(!path.exists() && path.with_file_name("other.conf").exists());
         fs::remove_file(path.with_file_name("other.conf")).unwrap();
-        assert!(!drop_ins.remove("a.service").unwrap());
+        drop_ins.remove("a.service").unwrap();
         assert!(!path.parent().unwrap().exists());
     }
 }

@@ -14,6 +14,7 @@ use std::{
 };
 
 use serde::Serialize;
+use tasuki_core::types::OWN_UNIT;
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use zbus::{
@@ -43,6 +44,7 @@ pub(super) enum Jobs {
     Late,
     /// Without a signal.
     Untold,
+    /// A start never completes.
     Never,
     /// With this result, leaving the unit unchanged.
     With(&'static str),
@@ -59,6 +61,15 @@ pub(super) struct Unit {
     pub(super) kind: &'static str,
     pub(super) wanted_by: Vec<&'static str>,
     pub(super) triggered_by: Vec<&'static str>,
+    pub(super) consists_of: Vec<&'static str>,
+    pub(super) before: Vec<&'static str>,
+    pub(super) after: Vec<&'static str>,
+    /// The program of its ExecStart=.
+    pub(super) program: &'static str,
+    /// When it was started, in microseconds since the Unix epoch.
+    pub(super) started_at: u64,
+    /// No other unit refers to it, so it is unloaded while it is inactive.
+    pub(super) is_collected: bool,
     pub(super) jobs: Jobs,
     pub(super) job: u32,
 }
@@ -72,20 +83,43 @@ impl Default for Unit {
             kind: "notify",
             wanted_by: Vec::new(),
             triggered_by: Vec::new(),
+            consists_of: Vec::new(),
+            before: Vec::new(),
+            after: Vec::new(),
+            program: "/usr/sbin/daemon",
+            started_at: 0,
+            is_collected: false,
             jobs: Jobs::default(),
             job: 0,
         }
     }
 }
 
+/// A unit's drop-ins, in the order in which they apply.
+type DropIns = BTreeMap<PathBuf, String>;
+
 #[derive(Debug, Default)]
 struct State {
     units: BTreeMap<String, Unit>,
-    /// The drop-ins as of the last reload.
-    read: BTreeMap<PathBuf, String>,
-    /// The requested jobs, each with the drop-in in effect.
+    /// Each unit's drop-ins as of its last load.
+    read: BTreeMap<String, DropIns>,
+    /// The requested jobs, as method and unit, each with the drop-ins in effect.
     asked: Vec<(String, String)>,
+    /// The units whose stop jobs wait for Tasuki's.
+    blocked: Vec<String>,
     jobs: u32,
+    reloads: u32,
+}
+
+impl State {
+    fn in_effect(&self, name: &str) -> String {
+        self.read.get(name).into_iter().flat_map(BTreeMap::values).map(String::as_str).collect()
+    }
+
+    fn waits_for_tasuki(&self, name: &str) -> bool {
+        self.units.get(OWN_UNIT).is_some_and(|own| own.job != 0)
+            && self.in_effect(name).contains("Before=tasuki.service")
+    }
 }
 
 pub(super) struct Mock {
@@ -139,18 +173,52 @@ impl Mock {
         self.state.lock().unwrap().units.insert(name.to_owned(), unit);
     }
 
-    /// Drains the requested jobs, each with the drop-in in effect.
+    /// Drains the requested jobs, as method and unit, each with the drop-ins in effect.
     pub(super) fn asked(&self) -> Vec<(String, String)> {
         std::mem::take(&mut self.state.lock().unwrap().asked)
     }
 
-    pub(super) fn drop_in(&self, name: &str) -> Option<String> {
-        fs::read_to_string(drop_in(&self.dir, name)).ok()
+    /// Drains the requested jobs, as method and unit.
+    pub(super) fn jobs(&self) -> Vec<String> {
+        self.asked().into_iter().map(|(job, _)| job).collect()
+    }
+
+    /// The number of reloads since the last call.
+    pub(super) fn reloads(&self) -> u32 {
+        std::mem::take(&mut self.state.lock().unwrap().reloads)
+    }
+
+    /// The unit's drop-ins as systemd has loaded them.
+    pub(super) fn in_effect(&self, name: &str) -> String {
+        self.state.lock().unwrap().in_effect(name)
+    }
+
+    /// The names of the unit's drop-in files.
+    pub(super) fn drop_ins(&self, name: &str) -> Vec<String> {
+        let files = drop_ins(&self.dir, name).into_keys();
+        files.map(|path| path.file_name().unwrap().to_str().unwrap().to_owned()).collect()
+    }
+
+    /// Adds a drop-in file and loads it.
+    pub(super) fn add_drop_in(&self, name: &str, file: &str, text: &str) {
+        let dir = self.dir.join(format!("units/{name}.d"));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join(file), text).unwrap();
+        self.state.lock().unwrap().read.insert(name.to_owned(), drop_ins(&self.dir, name));
     }
 
     /// Simulates a crash of the unit.
     pub(super) async fn end(&self, name: &str) {
-        self.state.lock().unwrap().units.get_mut(name).unwrap().active = "failed";
+        self.change(name, "failed", 0).await;
+    }
+
+    /// Changes the unit's state and job, and signals that.
+    pub(super) async fn change(&self, name: &str, active: &'static str, job: u32) {
+        {
+            let mut state = self.state.lock().unwrap();
+            let unit = state.units.get_mut(name).unwrap();
+            (unit.active, unit.job) = (active, job);
+        }
         let changed =
             ("org.freedesktop.systemd1.Unit", BTreeMap::<&str, Variant<'_>>::new(), ["ActiveState"]);
         signal(
@@ -178,8 +246,12 @@ pub(super) fn socket(dir: &Path) -> PathBuf {
     dir.join("bus")
 }
 
-fn drop_in(dir: &Path, name: &str) -> PathBuf {
-    dir.join("units").join(format!("{name}.d/50-tasuki.conf"))
+fn drop_ins(dir: &Path, name: &str) -> DropIns {
+    let files = fs::read_dir(dir.join(format!("units/{name}.d"))).into_iter().flatten();
+    files
+        .map(|file| file.unwrap().path())
+        .map(|path| (path.clone(), fs::read_to_string(path).unwrap()))
+        .collect()
 }
 
 fn path_of(name: &str) -> ObjectPath<'static> {
@@ -211,8 +283,7 @@ impl Answering {
         match head.member().unwrap().as_str() {
             "LoadUnit" => {
                 let name: String = body.deserialize().unwrap();
-                let missing = Unit { loaded: "not-found", ..Unit::default() };
-                self.state.lock().unwrap().units.entry(name.clone()).or_insert(missing);
+                self.load(&name);
                 self.reply(message, &path_of(&name)).await;
             }
             "GetAll" => {
@@ -220,13 +291,11 @@ impl Answering {
                 self.reply(message, &values).await;
             }
             "Reload" => {
-                let mut read = BTreeMap::new();
-                let names: Vec<String> = self.state.lock().unwrap().units.keys().cloned().collect();
-                for path in names.iter().map(|name| drop_in(&self.dir, name)) {
-                    read.extend(fs::read_to_string(&path).ok().map(|text| (path, text)));
-                }
-                self.state.lock().unwrap().read = read;
+                let unblocked = self.reload();
                 self.reply(message, &()).await;
+                for (job, name) in unblocked {
+                    self.removed(job, &name, "done").await;
+                }
             }
             verb @ ("StartUnit" | "StopUnit") => {
                 let (name, mode): (&str, &str) = body.deserialize().unwrap();
@@ -237,15 +306,50 @@ impl Answering {
         }
     }
 
+    fn load(&self, name: &str) {
+        let mut state = self.state.lock().unwrap();
+        let missing = Unit { loaded: "not-found", ..Unit::default() };
+        let unit = state.units.entry(name.to_owned()).or_insert(missing);
+        if unit.is_collected && unit.active == "inactive" {
+            state.read.insert(name.to_owned(), drop_ins(&self.dir, name));
+        }
+    }
+
+    /// Returns the stop jobs that could complete.
+    fn reload(&self) -> Vec<(u32, String)> {
+        let mut state = self.state.lock().unwrap();
+        state.reloads += 1;
+        state.read = state.units.keys().map(|name| (name.clone(), drop_ins(&self.dir, name))).collect();
+        let mut done = Vec::new();
+        for name in std::mem::take(&mut state.blocked) {
+            if state.waits_for_tasuki(&name) {
+                state.blocked.push(name);
+            } else {
+                let unit = state.units.get_mut(&name).unwrap();
+                unit.active = "inactive";
+                done.push((std::mem::take(&mut unit.job), name));
+            }
+        }
+        done
+    }
+
     async fn job(&self, message: &Message, member: &str, name: &str) {
         let (job, how) = {
             let mut state = self.state.lock().unwrap();
-            let held = state.read.get(&drop_in(&self.dir, name)).cloned().unwrap_or_default();
-            state.asked.push((member.to_owned(), held));
+            let held = state.in_effect(name);
+            state.asked.push((format!("{member} {name}"), held));
             state.jobs += 1;
             let job = state.jobs;
+            let is_blocked = member == "StopUnit" && state.waits_for_tasuki(name);
+            if is_blocked {
+                state.blocked.push(name.to_owned());
+            }
             let unit = state.units.get_mut(name).unwrap();
-            let how = unit.jobs;
+            let how = match unit.jobs {
+                _ if is_blocked => Jobs::Never,
+                Jobs::Never if member == "StopUnit" => Jobs::AtOnce,
+                how => how,
+            };
             if how == Jobs::FirstUnanswered {
                 unit.jobs = Jobs::AtOnce;
                 return;
@@ -304,9 +408,17 @@ impl Answering {
         }
         let (name, unit) = state.units.iter().find(|(name, _)| path_of(name) == *path).unwrap();
         if interface.ends_with(".Service") {
+            let settings = state.in_effect(name);
+            let last = |key: &str| settings.lines().rev().find_map(|line| line.strip_prefix(key));
+            let forced: Vec<i32> =
+                last("RestartForceExitStatus=").and_then(|code| code.parse().ok()).into_iter().collect();
+            let command = (unit.program.to_owned(), vec![unit.program.to_owned()], false);
             return BTreeMap::from([
+                ("Restart", last("Restart=").unwrap_or("always").to_owned().into()),
+                ("RestartForceExitStatus", Variant::new((forced, Vec::<i32>::new()))),
+                ("ExecStart", Variant::new(vec![command])),
                 ("Type", unit.kind.into()),
-                ("RemainAfterExit", false.into()),
+                ("RemainAfterExit", (unit.program == "/bin/true").into()),
                 ("TimeoutStartUSec", 90_000_000_u64.into()),
                 ("TimeoutStopUSec", u64::MAX.into()),
                 ("Slice", "system.slice".into()),
@@ -315,9 +427,8 @@ impl Answering {
                 ("ExecMainStatus", 3_i32.into()),
             ]);
         }
-        let file = drop_in(&self.dir, name);
-        let read = state.read.get(&file);
-        let held: Vec<&str> = read.and(file.to_str()).into_iter().collect();
+        let read = state.read.get(name).cloned().unwrap_or_default();
+        let held: Vec<&str> = read.keys().map(|path| path.to_str().unwrap()).collect();
         BTreeMap::from([
             ("Id", name.clone().into()),
             ("LoadState", unit.loaded.into()),
@@ -326,7 +437,11 @@ impl Answering {
             ("WantedBy", texts(&unit.wanted_by)),
             ("TriggeredBy", texts(&unit.triggered_by)),
             ("DropInPaths", texts(&held)),
-            ("NeedDaemonReload", (fs::read_to_string(&file).ok().as_ref() != read).into()),
+            ("NeedDaemonReload", (drop_ins(&self.dir, name) != read).into()),
+            ("ConsistsOf", texts(&unit.consists_of)),
+            ("Before", texts(&unit.before)),
+            ("After", texts(&unit.after)),
+            ("InactiveExitTimestamp", unit.started_at.into()),
             ("Job", Variant::new((unit.job, job_path(unit.job)))),
         ])
     }

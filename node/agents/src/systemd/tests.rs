@@ -1,6 +1,8 @@
 //! Tests against a fake systemd. `tests/tests/deploy_systemd.rs` uses a real one.
 #![allow(clippy::unwrap_used)]
 
+mod interference;
+
 use tasuki_core::{
     config::{AtLeaseEnd, Value},
     ids::Epoch,
@@ -70,14 +72,15 @@ async fn r10_it_is_written_down_and_kept_from_starting_by_itself_before_it_start
     assert!(held.group.path().ends_with("system.slice/tasuki-mock.service"), "{held:?}");
     let asked = systemd.asked();
     let [(verb, drop_in)] = &asked[..] else { panic!("{asked:?}") };
-    assert_eq!(verb, "StartUnit");
+    assert_eq!(verb, "StartUnit tasuki-mock.service");
     assert!(drop_in.contains("Restart=no") && drop_in.contains("Before=tasuki.service"), "{drop_in}");
     services.stop(&request, &mut remarks).await.unwrap();
     let asked = systemd.asked();
     let [(verb, drop_in)] = &asked[..] else { panic!("{asked:?}") };
-    assert_eq!(verb, "StopUnit");
-    assert!(drop_in.contains("Restart=no") && !drop_in.contains("Before="), "{drop_in}");
-    assert_eq!((systemd.drop_in(UNIT), services.running().await.unwrap()), (None, Vec::new()));
+    assert_eq!(verb, "StopUnit tasuki-mock.service");
+    assert!(drop_in.contains("Restart=no"), "{drop_in}");
+    assert_eq!((systemd.drop_ins(UNIT), services.running().await.unwrap()), (Vec::new(), Vec::new()));
+    assert_eq!(systemd.in_effect(UNIT), "");
     services.stop(&request, &mut remarks).await.unwrap();
     assert_eq!((systemd.asked(), remarks), (Vec::new(), Vec::new()));
 }
@@ -112,7 +115,11 @@ async fn a_failed_start_is_reported_and_leaves_nothing() {
         let request = make_request(&[("start_timeout", Value::Duration(400))]);
         let refused = services.start(&request, &mut Vec::new()).await.unwrap_err().to_string();
         assert!(refused.starts_with(code) && refused.contains(why), "{refused}");
-        assert_eq!((services.running().await.unwrap(), systemd.drop_in(UNIT)), (Vec::new(), None), "{why}");
+        assert_eq!(
+            (services.running().await.unwrap(), systemd.drop_ins(UNIT)),
+            (Vec::new(), Vec::new()),
+            "{why}"
+        );
     }
 }
 
@@ -130,7 +137,7 @@ async fn the_next_node_adopts_it_and_hears_of_its_end() {
     let how = ended.await.unwrap();
     assert!(how.starts_with("tasuki-mock.service: it ended with exit code 3"), "{how}");
     next.clean(&request.group, &request.resource).await.unwrap();
-    assert_eq!((systemd.drop_in(UNIT), next.running().await.unwrap()), (None, Vec::new()));
+    assert_eq!((systemd.drop_ins(UNIT), next.running().await.unwrap()), (Vec::new(), Vec::new()));
 }
 
 fn services_again(before: Services, dir: &std::path::Path) -> Services {
@@ -145,7 +152,12 @@ async fn a_check_reports_what_would_start_the_unit_outside_the_cluster() {
     let (systemd, services) = (&bench.systemd, &bench.services);
     let unfit = async || services.unfit(&typed(&[])).await.join("");
     let problem = unfit().await;
+    assert!(problem.ends_with("`systemctl disable --now tasuki-mock.service`"), "{problem}");
+    // The remedy does not stop what the cluster runs.
+    let _ended = services.start(&make_request(&[]), &mut Vec::new()).await.unwrap();
+    let problem = unfit().await;
     assert!(problem.ends_with("`systemctl disable tasuki-mock.service`"), "{problem}");
+    services.stop(&make_request(&[]), &mut Vec::new()).await.unwrap();
     let waits = Unit { wanted_by: vec!["sockets.target"], ..Unit::default() };
     systemd.set("tasuki-mock.socket", waits);
     systemd.set(UNIT, Unit { triggered_by: vec!["tasuki-mock.socket"], ..Unit::default() });
@@ -164,4 +176,5 @@ async fn without_systemd_it_is_refused_at_once() {
     let refused = services.start(&make_request(&[]), &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.starts_with("TSK-1341: systemd does not run this server"), "{refused}");
     assert_eq!(services.unfit(&typed(&[])).await, [refused]);
+    assert_eq!(services.is_running_unmanaged(&make_request(&[])).await, Ok(false));
 }

@@ -1,0 +1,131 @@
+//! Stops a service and whatever would start it again, and hands it back to systemd.
+
+use std::{convert::Infallible, future::pending, time::Duration};
+
+use tasuki_actors::ports::AgentError;
+use tasuki_core::{
+    ids::{GroupName, ResourceName},
+    types::{OWN_UNIT, unit::Activity},
+};
+use tasuki_system::{
+    clock,
+    confinement::{HeldUnit, UnitGroup},
+};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout_at},
+};
+
+use super::{
+    Services,
+    bus::{UnitStatus, Verb},
+    bus_error,
+    drop_in::AtShutdown,
+};
+use crate::{mounted::failed, record_error};
+
+/// The wait after SIGKILL, which only processes blocked on I/O survive.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a pending stop checks whether Tasuki itself is being stopped.
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+impl Services {
+    /// Stops the recorded unit and removes its drop-in.
+    pub(super) async fn release(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        until: Instant,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        self.replace_watch(group, resource, None);
+        let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
+        self.halt(&held, until, remarks).await?;
+        if let Err(error) = self.forget(&held.unit).await {
+            let path = self.drop_ins.path(&held.unit);
+            remarks.push(format!("systemd may still be using {}: {error}", path.display()));
+        }
+        self.records.remove(group, resource).map_err(record_error)
+    }
+
+    /// Stops the unit, and kills what is left of it at `until`.
+    pub(super) async fn halt(
+        &self,
+        held: &HeldUnit,
+        until: Instant,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        let unit = &held.unit;
+        let trouble = match timeout_at(until, self.stop_unit(unit, remarks)).await {
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(_) => Some("it did not stop in time".to_owned()),
+        };
+        let left = held.group.members().map_err(record_error)?;
+        if !left.is_empty() {
+            let groups = [held.group.clone()];
+            let killed = spawn_blocking(move || UnitGroup::end_all(&groups, clock::now() + KILL_TIMEOUT));
+            let killed = killed.await.map_err(|error| failed("TSK-1344", error))?;
+            killed.map_err(|error| failed("TSK-1344", format!("{unit}: {error}")))?;
+            let why = trouble.as_deref().unwrap_or("systemd left them running");
+            remarks.push(format!("{} processes of {unit} were killed: {why}", left.len()));
+        } else if let Some(why) = trouble {
+            // A unit can be active without any process.
+            let now =
+                self.bus.read_state(unit).await.map_err(|_| failed("TSK-1344", format!("{unit}: {why}")))?;
+            if now.unit.activity() == Activity::Running {
+                return Err(failed("TSK-1344", format!("{unit} is still active: {why}")));
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop_unit(&self, unit: &str, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
+        // A trigger may start it at any moment.
+        if seen.unit.activity() == Activity::Stopped && seen.triggers.is_empty() {
+            return Ok(());
+        }
+        self.stop_triggers(&seen, remarks).await;
+        tokio::select! {
+            result = self.bus.run_job(Verb::Stop, unit) => match result {
+                Err(error) if !error.is_no_such_unit() => Err(bus_error(error)),
+                _ => Ok(()),
+            },
+            result = self.unblock_at_shutdown(unit) => result.map(|never| match never {}),
+        }
+    }
+
+    /// Keeps sockets, timers and paths from starting the unit. A queued stop job suffices for that. It must not
+    /// be awaited: when the machine shuts down, it runs only after Tasuki has stopped.
+    pub(super) async fn stop_triggers(&self, seen: &UnitStatus, remarks: &mut Vec<String>) {
+        for trigger in &seen.triggers {
+            if let Err(error) = self.bus.queue_stop(trigger).await
+                && !error.is_no_such_unit()
+            {
+                remarks.push(format!("{trigger} may start {} here again: {error}", seen.unit.id));
+            }
+        }
+    }
+
+    /// Lifts the drop-in's ordering once Tasuki itself has a stop job, for which the unit's would wait. That
+    /// takes a reload, which other stops do without.
+    async fn unblock_at_shutdown(&self, unit: &str) -> Result<Infallible, AgentError> {
+        if self.drop_ins.written_at(unit).is_some() {
+            while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {
+                sleep(SHUTDOWN_POLL_INTERVAL).await;
+            }
+            self.write_drop_in(unit, AtShutdown::Goes).await?;
+        }
+        pending().await
+    }
+
+    async fn forget(&self, unit: &str) -> Result<(), String> {
+        self.drop_ins.remove(unit).map_err(|error| error.to_string())?;
+        let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
+        if self.drop_ins.is_among(unit, &seen.drop_ins) {
+            self.bus.reload().await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+}
