@@ -48,7 +48,7 @@ fn the_manuals_example_is_taken() {
         (ipmi.timeout, ipmi.retries, ipmi.delay),
         (Duration::from_secs(20), 1, Duration::from_secs(2))
     );
-    let FenceKind::Agent { program, parameters } = &ipmi.kind else { panic!("{ipmi:?}") };
+    let FenceKind::Agent { program, parameters, .. } = &ipmi.kind else { panic!("{ipmi:?}") };
     assert_eq!(program, &PathBuf::from("fence_ipmilan"));
     assert_eq!(parameters["lanplus"], "1", "numbers are told as agents read them");
     let outlets = &fences[&"outlets".into()];
@@ -76,6 +76,17 @@ fn the_short_form_means_every_server_and_breaks_the_tie_of_two() {
     assert_eq!(loaded.config.settings.votes.tie_break, TieBreak::Fence);
     let again = parse(&to_toml(&loaded.config), "again.toml").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(again.config, loaded.config);
+}
+
+#[test]
+fn r19_a_fabric_agent_is_kept_but_breaks_no_tie() {
+    let device = "\n[[server]]\nname = \"kiki\"\naddresses = { public = \"10.1.0.85\" }\n\n\
+                  [[fence]]\nname = \"san\"\nkind = \"agent\"\nprogram = \"fence_brocade\"\nfabric = true\n";
+    let loaded = parse(&format!("{BEGINNING}{device}"), "").unwrap_or_else(|errors| panic!("{errors}"));
+    assert_eq!(parse(&to_toml(&loaded.config), "").unwrap().config, loaded.config);
+    let text = BEGINNING.replace("name = \"manual\"", "name = \"manual\"\nfence = \"san\"") + device;
+    let refused = parse(&text, "").unwrap_err().to_string();
+    assert!(refused.contains("TSK-1069") && refused.contains("protects only its disks"), "{refused}");
 }
 
 #[test]

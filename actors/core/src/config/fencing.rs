@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::ServerName, time::millis};
+use crate::{ids::ServerName, registry::Level, time::millis};
 
 /// One fencing device (`[[fence]]`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,9 @@ pub enum FenceKind {
         program: PathBuf,
         /// Its parameters, besides `action` and the port. May hold secrets.
         parameters: BTreeMap<String, String>,
+        /// It cuts the target's I/O instead of its power. Needs level 14.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        fabric: bool,
     },
     /// A script called with `off NAME`, `on NAME` or `status NAME`. `off` and `on` exit with 0 on success;
     /// `status` exits with 0 for on and 2 for off.
@@ -75,9 +78,12 @@ impl FenceConfig {
 impl fmt::Debug for FenceKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.hidden() {
-            Self::Agent { program, parameters } => {
-                f.debug_struct("Agent").field("program", &program).field("parameters", &parameters).finish()
-            }
+            Self::Agent { program, parameters, fabric } => f
+                .debug_struct("Agent")
+                .field("program", &program)
+                .field("parameters", &parameters)
+                .field("fabric", &fabric)
+                .finish(),
             Self::Script { program } => f.debug_struct("Script").field("program", &program).finish(),
             Self::Reservation { devices } => {
                 f.debug_struct("Reservation").field("devices", &devices).finish()
@@ -101,10 +107,16 @@ impl FenceKind {
     }
 
     /// Whether a confirmed `off` proves that the target neither runs nor writes, as a two-node tie-break
-    /// requires (R19). A reservation protects only its disks.
+    /// requires (R19). A reservation or a fabric agent protects only disks.
     #[must_use]
     pub fn proves_off(&self) -> bool {
-        matches!(self, Self::Agent { .. } | Self::Script { .. })
+        matches!(self, Self::Agent { fabric: false, .. } | Self::Script { .. })
+    }
+
+    /// The feature level that the registry needs to store it.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        if matches!(self, Self::Agent { fabric: true, .. }) { Level::MAINTENANCE } else { Level::BASE }
     }
 }
 
@@ -116,7 +128,11 @@ mod tests {
     fn secrets_are_hidden_wherever_a_device_is_shown() {
         let parameters = [("ip", "10.0.0.9"), ("passwd", "hunter2"), ("Password", "hunter2")];
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let kind = FenceKind::Agent { program: "fence_ipmilan".into(), parameters: parameters.into() };
+        let kind = FenceKind::Agent {
+            program: "fence_ipmilan".into(),
+            parameters: parameters.into(),
+            fabric: false,
+        };
         let shown = format!("{kind:?}");
         assert!(shown.contains("10.0.0.9") && !shown.contains("hunter2"), "{shown}");
     }

@@ -7,6 +7,7 @@
 //! | `kind` | One of `agent`, `script`, `reservation` and `watchdog` | required |
 //! | `program` | For `agent` and `script`: a name in `PATH`, or an absolute path | required for these |
 //! | `parameters` | For `agent`: the parameters to pass, besides the action | none |
+//! | `fabric` | For `agent`: it cuts a server's I/O instead of its power, so it breaks no tie | `false` |
 //! | `devices` | For `reservation`: the shared disks | required for `reservation` |
 //! | `ports` | The device's name for each server: a plug, a machine or a key | the server's name |
 //! | `timeout` | The timeout of one attempt | `60s` |
@@ -19,7 +20,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use tasuki_core::config::{FenceKind, HIDDEN, is_secret};
+use tasuki_core::config::{FenceKind, HIDDEN, RESERVED_FENCE_PARAMETERS, is_secret};
 use toml::{Spanned, de::DeValue};
 
 use crate::{
@@ -52,8 +53,6 @@ pub(crate) const FENCE_KINDS: [(&str, FenceKeyword); 4] = [
     ("reservation", FenceKeyword::Reservation),
     ("watchdog", FenceKeyword::Watchdog),
 ];
-/// The parameters that Tasuki itself passes to an agent.
-const RESERVED_PARAMETERS: [&str; 4] = ["action", "nodename", "plug", "port"];
 
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     let name = section.string("name");
@@ -69,12 +68,14 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
         section.string("program")
     });
     let parameters = of("parameters", &[FenceKeyword::Agent]).map(parameters);
+    let fabric = of("fabric", &[FenceKeyword::Agent]).and_then(|section| section.boolean("fabric"));
     let devices = of("devices", &[FenceKeyword::Reservation]).and_then(devices);
     let draft = FenceDraft {
         kind: kind.and_then(|kind| match kind {
             FenceKeyword::Agent => Some(FenceKind::Agent {
                 program: PathBuf::from(program.as_ref()?.get_ref()),
                 parameters: parameters?,
+                fabric: fabric.is_some_and(Spanned::into_inner),
             }),
             FenceKeyword::Script => {
                 Some(FenceKind::Script { program: PathBuf::from(program.as_ref()?.get_ref()) })
@@ -135,7 +136,7 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
             }
         };
         let parameter = name.get_ref();
-        let (message, expected, remedy) = if RESERVED_PARAMETERS.contains(&parameter.as_str()) {
+        let (message, expected, remedy) = if RESERVED_FENCE_PARAMETERS.contains(&parameter.as_str()) {
             (
                 format!("`{parameter}` is a parameter that Tasuki itself passes to {}", section.what),
                 "the device's address, user and password, and other parameters of its agent",

@@ -3,20 +3,24 @@
 //! | module | device |
 //! |---|---|
 //! | [`agent`] | a fence agent: `name=value` on its standard input |
+//! | [`checked`] | the same, after checking the device against the agent's metadata |
 //! | [`script`] | a script: `off NAME`, `on NAME`, `status NAME` |
-//! | [`switch`] | shared by those two: off, on, and verifying the status |
+//! | [`switch`] | shared by agents and scripts: off, on, and verifying the status |
 //! | [`reservation`] | SCSI-3 persistent reservations on shared disks |
 //!
 //! A fencing counts only once its result has been read back. Every attempt ends within its timeout, with all
 //! processes that it started.
 
 pub mod agent;
+pub mod checked;
 pub mod reservation;
 mod run;
 pub mod script;
 pub mod switch;
 
 use std::{io, path::PathBuf, time::Duration};
+
+use tasuki_core::config::FenceFinding;
 
 pub use self::run::find_program;
 
@@ -53,6 +57,9 @@ pub enum FenceError {
         /// The last status.
         last: String,
     },
+    /// The device was not run, because its confirmation would prove nothing.
+    #[error("{}: {}; {}", .0.code(), .0.message, .0.remedy)]
+    Unsafe(FenceFinding),
     /// A reservation command failed.
     #[error("{}: {why}", disk.display())]
     Disk { disk: PathBuf, why: String },

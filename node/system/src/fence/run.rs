@@ -83,13 +83,22 @@ impl Drop for KillOnDrop {
 impl Run<'_> {
     /// Runs it to its end, for at most `limit`.
     pub(super) async fn run_to_completion(&self, limit: Duration) -> Result<ProgramExit, FenceError> {
+        Ok(self.capture(limit, MAX_OUTPUT_BYTES).await?.0)
+    }
+
+    /// The same, and returns the last `most` bytes of its output, then those of its error output.
+    pub(super) async fn capture(
+        &self,
+        limit: Duration,
+        most: usize,
+    ) -> Result<(ProgramExit, Vec<u8>), FenceError> {
         let mut printed = Vec::new();
-        match timeout(limit, self.run(&mut printed)).await {
+        match timeout(limit, self.run(&mut printed, most)).await {
             Ok(ended) => {
                 let status =
                     ended.map_err(|source| FenceError::NotRun { what: self.what.clone(), source })?;
                 let output = self.masked_tail(&printed);
-                Ok(ProgramExit { code: status.code(), how: describe(status), output })
+                Ok((ProgramExit { code: status.code(), how: describe(status), output }, printed))
             }
             Err(_) => {
                 let output = self.masked_tail(&printed);
@@ -98,7 +107,7 @@ impl Run<'_> {
         }
     }
 
-    async fn run(&self, printed: &mut Vec<u8>) -> std::io::Result<ExitStatus> {
+    async fn run(&self, printed: &mut Vec<u8>, most: usize) -> std::io::Result<ExitStatus> {
         let mut child: Child = Command::new(self.program)
             .args(self.arguments)
             .envs(self.environment)
@@ -120,8 +129,13 @@ impl Run<'_> {
                     let _ = stdin.write_all(self.input.as_bytes()).await;
                 }
             };
-            let pipe_io =
-                async { tokio::join!(write, read_all(stdout, printed), read_all(stderr, &mut stderr_bytes)) };
+            let pipe_io = async {
+                tokio::join!(
+                    write,
+                    read_all(stdout, printed, most),
+                    read_all(stderr, &mut stderr_bytes, most)
+                )
+            };
             tokio::pin!(pipe_io);
             tokio::select! {
                 status = child.wait() => {
@@ -160,12 +174,12 @@ fn describe(status: ExitStatus) -> String {
 }
 
 /// Reads to the end, and keeps the last part.
-async fn read_all(stream: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
+async fn read_all(stream: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>, most: usize) {
     let Some(mut stream) = stream else { return };
     let mut buffer = [0; 1024];
     while let Ok(length @ 1..) = stream.read(&mut buffer).await {
         kept.extend_from_slice(&buffer[..length]);
-        let surplus = kept.len().saturating_sub(MAX_OUTPUT_BYTES);
+        let surplus = kept.len().saturating_sub(most);
         kept.drain(..surplus);
     }
 }
