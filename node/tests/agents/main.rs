@@ -5,6 +5,7 @@
 
 mod end_points;
 mod environment;
+mod lsb;
 mod ocf;
 mod script;
 
@@ -20,7 +21,7 @@ fn main() -> ExitCode {
         trampoline(arguments);
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let all = || ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS);
+    let all = || ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS).chain(lsb::TESTS);
     if args.iter().any(|arg| arg == "--list") {
         all().for_each(|(name, _)| println!("{name}: test"));
         return ExitCode::SUCCESS;
