@@ -1,8 +1,6 @@
 //! Queries the OCF agents installed on this server: reads their metadata, validates resources against it, and
 //! sets up their environment.
 
-mod metadata;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -13,21 +11,20 @@ use std::{
 
 use futures::future::join_all;
 use tasuki_app::{
-    ocf_parameters::{against, not_there},
+    ocf_parameters::{mismatches, missing},
     shim,
     types::AttributeView,
 };
 use tasuki_core::{
-    config::{ExecConfig, GroupConfig, ResourceKind, TypedConfig},
+    config::{AgentMetadata, AgentParameter, ExecConfig, GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName, TypeName},
-    types::{Call, OcfAgent, OcfCode, PARAMETER, REASON, parameters},
+    types::{Call, OcfAgent, OcfCode, PARAMETER, REASON},
 };
 use tasuki_system::{
+    agent_metadata,
     exec::{CheckOutput, CheckProgram, ExecError, read_all, run_check},
     layout::Layout,
 };
-
-use self::metadata::{Metadata, Parameter};
 
 /// Size limit of an agent's output, and the timeout of a query.
 pub(super) const MAX_OUTPUT: usize = 1 << 20;
@@ -137,8 +134,8 @@ pub(super) fn check_program<'a>(
 /// Why an agent returned no metadata.
 struct MetadataError {
     why: String,
-    /// It timed out.
-    timed_out: bool,
+    /// The agent may work nevertheless: it timed out, or printed malformed XML.
+    tolerable: bool,
 }
 
 /// Queries agents before they run any resource.
@@ -153,8 +150,8 @@ impl OcfAgents {
         Self { dirs: AgentDirs::of(layout), base: layout.data_dir().to_owned() }
     }
 
-    async fn metadata(&self, name: &TypeName) -> Result<Metadata, MetadataError> {
-        let silence = |why| MetadataError { why, timed_out: false };
+    async fn metadata(&self, name: &TypeName) -> Result<AgentMetadata, MetadataError> {
+        let silence = |why| MetadataError { why, tolerable: false };
         let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
         let typed = TypedConfig { name: name.clone(), values: BTreeMap::new(), per_server: BTreeMap::new() };
         let kind = ResourceKind::Typed(typed);
@@ -171,12 +168,13 @@ impl OcfAgents {
                      resource-agents",
                         path.display()
                     )),
-                    ExecError::Timeout { .. } => MetadataError { why: error.to_string(), timed_out: true },
+                    ExecError::Timeout { .. } => MetadataError { why: error.to_string(), tolerable: true },
                     other => silence(other.to_string()),
                 })?;
-        let program = agent.program();
-        let nothing = || silence(format!("{program} printed no valid metadata (exit code {code})"));
-        metadata::read(&output).ok_or_else(nothing)
+        agent_metadata::parse(&output).map_err(|error| MetadataError {
+            why: format!("{} printed no valid metadata (exit code {code}): {error}", agent.program()),
+            tolerable: code == 0,
+        })
     }
 
     /// The agent's objection to a resource, from `validate-all`.
@@ -201,7 +199,7 @@ impl OcfAgents {
         }
     }
 
-    /// Validates the groups' OCF resources against their agents and the agents' metadata.
+    /// Why these OCF resources cannot run here: a missing agent or required parameter, or a failed `validate-all`.
     pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
         let mut seen = BTreeSet::new();
         // Instances of one resource are identical, so check only one.
@@ -209,21 +207,29 @@ impl OcfAgents {
             groups.values().flat_map(ocf_resources).filter(|one| seen.insert(one.name)).collect();
         let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
         let metadata_by_type = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
-        let metadata_by_type: BTreeMap<&TypeName, Result<Metadata, MetadataError>> =
+        let metadata_by_type: BTreeMap<&TypeName, Result<AgentMetadata, MetadataError>> =
             join_all(metadata_by_type).await.into_iter().collect();
         let found = all.iter().map(|one| {
-            let found = match metadata_by_type.get(&one.typed.name) {
-                Some(Ok(metadata)) => parameter_problems(metadata, one.typed),
-                Some(Err(silence)) if !silence.timed_out => vec![silence.why.clone()],
-                _ => Vec::new(),
+            let (mut found, hints) = match metadata_by_type.get(&one.typed.name) {
+                Some(Ok(metadata)) => {
+                    let declared = to_views(&one.typed.name, metadata);
+                    (missing(&declared, one.typed), mismatches(&declared, one.typed))
+                }
+                Some(Err(silence)) if !silence.tolerable => (vec![silence.why.clone()], Vec::new()),
+                _ => (Vec::new(), Vec::new()),
             };
             async move {
                 // The agent may need files on a disk that is not mounted here now.
                 let asked = found.is_empty() && !one.group_has_storage;
                 let refused = if asked { self.validation_error(one).await } else { None };
+                found.extend(refused);
+                // A mismatch alone is only a warning, but it may explain a refusal.
+                if !found.is_empty() {
+                    found.extend(hints);
+                }
                 let format_problem =
                     |what: String| format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name);
-                found.into_iter().chain(refused).map(format_problem).collect::<Vec<_>>()
+                found.into_iter().map(format_problem).collect::<Vec<_>>()
             }
         });
         join_all(found).await.into_iter().flatten().collect()
@@ -240,18 +246,23 @@ impl OcfAgents {
     /// The agent's description and parameters.
     pub(super) async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
         let metadata = self.metadata(name).await.map_err(|silence| silence.why)?;
-        let view = |one: Parameter| AttributeView {
-            name: format!("{PARAMETER}{}", one.name),
-            kind: one.kind,
-            default: Some(one.default).filter(|default| !default.is_empty()),
-            required: one.required,
-            min: None,
-            max: None,
-            from: name.clone(),
-            comment: one.about,
-        };
-        Ok((metadata.about, metadata.parameters.into_iter().map(view).collect()))
+        let parameters = to_views(name, &metadata);
+        Ok((metadata.about, parameters))
     }
+}
+
+fn to_views(name: &TypeName, metadata: &AgentMetadata) -> Vec<AttributeView> {
+    let view = |one: &AgentParameter| AttributeView {
+        name: format!("{PARAMETER}{}", one.name),
+        kind: one.kind.clone(),
+        default: Some(one.default.clone()).filter(|default| !default.is_empty()),
+        required: one.required,
+        min: None,
+        max: None,
+        from: name.clone(),
+        comment: one.about.clone(),
+    };
+    metadata.parameters.iter().map(view).collect()
 }
 
 /// Extracts an agent's error message. Its log is preferred, because the exit reason often says less.
@@ -280,20 +291,6 @@ fn ocf_resources(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
     })
 }
 
-/// Checks a resource's parameters against the agent's metadata.
-fn parameter_problems(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
-    let given: BTreeMap<&str, String> = parameters(typed).collect();
-    let names = || metadata.parameters.iter().map(|one| one.name.as_str());
-    let mut found = Vec::new();
-    let unknown = given.keys().filter(|name| !names().any(|known| known == **name));
-    found.extend(unknown.map(|name| not_there(name, &names().collect::<Vec<_>>())));
-    found.extend(metadata.parameters.iter().filter_map(|one| {
-        let is_needed = one.required && one.default.is_empty();
-        against(&one.name, &one.kind, is_needed, &one.about, given.get(one.name.as_str()).map(String::as_str))
-    }));
-    found
-}
-
 /// The parameters of a locally installed agent, for callers without a node.
 pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
     // `meta-data` writes no state.
@@ -308,8 +305,6 @@ pub use self::AgentDirs as Notes;
 
 #[cfg(test)]
 mod tests {
-    use tasuki_core::config::Value;
-
     use super::*;
 
     #[test]
@@ -319,40 +314,5 @@ mod tests {
         assert_eq!(error_message("INFO: a\nocf-exit-reason:no such file\nmore"), "no such file");
         assert_eq!(error_message("\n it cannot\nmore"), "it cannot");
         assert_eq!(error_message(""), "no reason given");
-    }
-
-    #[test]
-    fn each_wrong_parameter_is_reported_with_the_alternatives() {
-        let one = |name: &str, required, kind: &str| Parameter {
-            name: name.into(),
-            required,
-            kind: kind.into(),
-            about: "what it is".into(),
-            ..Parameter::default()
-        };
-        let parameters =
-            vec![one("ip", true, "string"), one("size", false, "integer"), one("on", false, "boolean")];
-        let metadata = Metadata { parameters, ..Metadata::default() };
-        let of = |values: &[(&str, Value)]| {
-            let values = values.iter().map(|(name, value)| (format!("parameters.{name}"), value.clone()));
-            let typed =
-                TypedConfig { name: "ocf:x:y".into(), values: values.collect(), per_server: BTreeMap::new() };
-            parameter_problems(&metadata, &typed)
-        };
-        let text = |text: &str| Value::String(text.into());
-        assert_eq!(of(&[("ip", text("a")), ("size", text("3")), ("on", Value::Boolean(true))]), [""; 0]);
-        assert_eq!(
-            of(&[("ipp", text("a")), ("size", text("much")), ("on", text("maybe"))]),
-            [
-                "there is no parameter `ipp`; did you mean `ip`?",
-                "parameter `ip` is missing: what it is",
-                "parameter `size` is `much`; it has to be integer",
-                "parameter `on` is `maybe`; it has to be boolean",
-            ]
-        );
-        assert_eq!(
-            of(&[("ip", text("a")), ("colour", text("red"))]),
-            ["there is no parameter `colour`; it has ip, size, on"]
-        );
     }
 }
