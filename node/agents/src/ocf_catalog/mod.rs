@@ -91,22 +91,18 @@ impl AgentDirs {
         Ok(())
     }
 
-    /// Adds these directories to an OCF agent's environment, and leaves other programs' alone. Only
-    /// promotable agents get the shims.
+    /// Adds these directories to an OCF agent's environment, and leaves other programs' alone.
     pub fn add_to_environment(&self, environment: &mut BTreeMap<String, String>) {
         if !environment.contains_key("OCF_ROOT") {
             return;
         }
         environment.insert(STATE_DIR_VARIABLE.to_owned(), self.dir.display().to_string());
-        if environment.contains_key("OCF_RESKEY_CRM_meta_promotable") {
-            let (commands, path) =
-                (self.shim_dir.display(), environment.get("PATH").cloned().unwrap_or_default());
-            let path =
-                if path.starts_with(&commands.to_string()) { path } else { format!("{commands}:{path}") };
-            environment.insert("PATH".to_owned(), path);
-            environment.insert("HA_SBIN_DIR".to_owned(), self.shim_dir.display().to_string());
-            environment.insert("TASUKI_DATA".to_owned(), self.data.display().to_string());
-        }
+        let (commands, path) =
+            (self.shim_dir.display(), environment.get("PATH").cloned().unwrap_or_default());
+        let path = if path.starts_with(&commands.to_string()) { path } else { format!("{commands}:{path}") };
+        environment.insert("PATH".to_owned(), path);
+        environment.insert("HA_SBIN_DIR".to_owned(), self.shim_dir.display().to_string());
+        environment.insert("TASUKI_DATA".to_owned(), self.data.display().to_string());
     }
 }
 
@@ -293,9 +289,9 @@ fn ocf_resources(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
 
 /// The parameters of a locally installed agent, for callers without a node.
 pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
-    // `meta-data` writes no state.
+    // `meta-data` writes no state. The shims' directory is in its `PATH`, so no user may write to that one.
     let nowhere = std::env::temp_dir();
-    let notes = AgentDirs { dir: nowhere.clone(), shim_dir: nowhere.clone(), data: nowhere.clone() };
+    let notes = AgentDirs { dir: nowhere.clone(), shim_dir: "/nonexistent".into(), data: nowhere.clone() };
     Ok(OcfAgents { dirs: notes, base: nowhere }.describe(name).await?.1)
 }
 
