@@ -47,7 +47,8 @@ impl Board<'_> {
     }
 
     /// The units on the same server that are connected to this one by hard or stop dependencies, in either
-    /// direction, transitively.
+    /// direction, transitively. A dependency that has only this server, such as the instance under a promoted role,
+    /// is left out: it stays, and another member has to satisfy the dependency at the destination.
     fn related_units(&self, unit: UnitId) -> BTreeSet<UnitId> {
         let units = &self.snapshot.units;
         let mut all = BTreeSet::from([unit]);
@@ -57,6 +58,8 @@ impl Board<'_> {
             let needs = needs.chain(units[next].stop.iter().map(|(target, _)| *target));
             let needed =
                 needs.flat_map(|target| self.snapshot.targets[target].members.iter().map(|m| m.unit));
+            let needed =
+                needed.filter(|other| units[*other].config.is_none_or(|config| config.servers.len() > 1));
             let served = units[next].serves.iter().map(|target| &self.snapshot.targets[*target]);
             let need =
                 served.flat_map(|target| target.stop_dependents.iter().chain(&target.needed_by).copied());
@@ -81,6 +84,7 @@ impl Board<'_> {
             .release_of(unit)
             .is_none_or(|(to, _)| to.as_ref().is_some_and(|to| self.snapshot.server(to) == Some(server)));
         may_move
+            && !self.in_maintenance(unit)
             && self.snapshot.units[unit].config.is_some_and(|config| config.enabled)
             && self.check_listed(unit, server).is_ok()
             && self.check_eligible(unit, server).is_ok()
