@@ -24,6 +24,7 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         let by_leader = matches!(proposal.author, Author::Leader(_));
         let entry = self.group(group)?;
+        self.check_not_in_maintenance(group)?;
         if let Some(owner) = &entry.ownership.value.owner {
             let failed = entry.report.as_ref().is_some_and(|r| r.value.state == GroupState::Error);
             if entry.ownership.value.release.is_some() {
@@ -92,6 +93,7 @@ impl Change<'_> {
         if ownership.release.is_some() {
             return Err(Refusal::Busy(group.clone()));
         }
+        self.check_not_in_maintenance(group)?;
         let to = match to {
             Some(to) if *to == owner => {
                 return Err(Refusal::AlreadyRuns { group: group.clone(), server: owner });
@@ -138,7 +140,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn check_cluster_running(&self) -> Result<(), Refusal> {
+    pub(super) fn check_cluster_running(&self) -> Result<(), Refusal> {
         match self.state.cluster_mode() {
             ClusterMode::Running => Ok(()),
             mode => Err(Refusal::WrongMode(ClusterModeLabel(mode))),
@@ -147,7 +149,7 @@ impl Change<'_> {
 }
 
 /// Refuses a change that would stop dependants.
-fn check_no_dependants(group: &GroupName, dependents: Vec<GroupName>) -> Result<(), Refusal> {
+pub(super) fn check_no_dependants(group: &GroupName, dependents: Vec<GroupName>) -> Result<(), Refusal> {
     if dependents.is_empty() {
         Ok(())
     } else {
