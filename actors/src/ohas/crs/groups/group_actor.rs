@@ -4,9 +4,11 @@
 //! resources: the new actor probes and adopts them.
 
 mod isolation;
+mod maintenance;
 mod outcomes;
 mod reporting;
 pub(super) mod requests;
+mod restart;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,15 +29,17 @@ use tasuki_core::{
     reason::Reason,
     registry::{
         Author, Command, Item, Key,
-        state::{ClusterMode, Failures, ResourceState, StartEvent},
+        state::{Failures, ResourceState, StartEvent},
     },
 };
 
 pub(super) use self::reporting::clean_up;
 use self::{
     isolation::Interruptions,
+    maintenance::Management,
     reporting::{PrerequisiteReporting, Release, Reporting},
     requests::{PendingRequest, RequestKind},
+    restart::RestartProgress,
 };
 use super::{
     group_slot::{GroupSlot, GroupSlots},
@@ -119,7 +123,9 @@ pub struct State {
     reporting: Reporting,
     prerequisite_reporting: PrerequisiteReporting,
     release: Release,
-    /// Exits observed while the cluster was suspended.
+    management: Management,
+    restart: RestartProgress,
+    /// Exits observed while the group was left alone.
     suspended_exits: Vec<(ResourceName, String)>,
     interruptions: Interruptions,
     /// The failure counters as last seen.
@@ -201,6 +207,8 @@ impl Actor for GroupActor {
                 ..PrerequisiteReporting::default()
             },
             release: Release::NotYet,
+            management: Management::default(),
+            restart: RestartProgress::default(),
             suspended_exits: Vec::new(),
             counters,
             config_revision: configured,
@@ -235,9 +243,15 @@ impl Actor for GroupActor {
             }
             GroupMsg::Agent(ResourceNotice::Outcome(resource, epoch, outcome)) if epoch == state.epoch => {
                 state.on_outcome(resource, outcome);
+                if state.is_probing_after_pause() {
+                    state.reconcile();
+                }
             }
             GroupMsg::Agent(ResourceNotice::Outcome(..)) => {}
-            GroupMsg::Reported(outcome) => state.on_reported(outcome),
+            GroupMsg::Reported(outcome) => {
+                state.on_reported(outcome);
+                state.follow_restart(&state.context.state());
+            }
             GroupMsg::LackTold(reported) => state.on_prerequisite_reported(reported),
             GroupMsg::ReleaseDone(outcome) => {
                 // If the outcome is unknown, the registry will show whether this server still owns the group.
@@ -256,7 +270,7 @@ impl Actor for GroupActor {
             }
             GroupMsg::Mended { monitor } => state.on_event(Event::Mended { monitor }),
             GroupMsg::Tick => {
-                // No automatic retries while the cluster is suspended.
+                // No automatic retries while the group is left alone.
                 if !state.is_suspended() {
                     state.on_event(Event::Tick);
                 }
@@ -273,8 +287,8 @@ impl Actor for GroupActor {
 }
 
 impl State {
-    /// Reacts to a change of the registry or the lease: begins, reconfigures or releases the group, and
-    /// handles deferred exits.
+    /// Reacts to a change of the registry or the lease: begins, reconfigures, restarts or releases the
+    /// group.
     fn reconcile(&mut self) {
         let registry = self.context.state();
         let Some(entry) = registry.groups.get(&self.group) else { return };
@@ -282,6 +296,7 @@ impl State {
         if ownership.epoch != self.epoch || ownership.owner.as_ref() != Some(self.context.me()) {
             return; // the reconciler stops this actor
         }
+        self.follow_maintenance(&registry);
         // A group removed from the configuration is released, and stopped with its last configuration.
         if let Some(config) = &entry.config
             && config.modified != self.config_revision
@@ -296,6 +311,7 @@ impl State {
         }
         if let Some(release) = &ownership.release
             && self.releasing.is_none()
+            && !self.is_probing_after_pause()
             // Dependent groups stop first; this is re-evaluated when they have.
             && waits_for(&registry, &self.group).is_empty()
         {
@@ -312,11 +328,7 @@ impl State {
             }
         }
         self.begin();
-        if !self.is_suspended() {
-            for (resource, how) in std::mem::take(&mut self.suspended_exits) {
-                self.on_exit(resource, how);
-            }
-        }
+        self.follow_restart(&registry);
     }
 
     /// R6: running resources are adopted, and nothing starts until this node holds a lease.
@@ -325,6 +337,11 @@ impl State {
         let may_act = self.context.holds_lease() && self.shared.has_policy.load(Ordering::SeqCst);
         if self.begun || !complete || !(may_act || planted::is(Planted::NoLease)) || self.releasing.is_some()
         {
+            return;
+        }
+        // A restarted node must not start what an administrator has stopped meanwhile.
+        let would_start = self.probe_results.values().any(|runs| !runs);
+        if would_start && self.reporting.last.is_some() && self.is_suspended() {
             return;
         }
         self.begun = true;
@@ -345,10 +362,6 @@ impl State {
             self.emit_event("group-adopted", format!("found running: {}", names.join(", ")));
         }
         self.on_event(Event::Begin { running });
-    }
-
-    fn is_suspended(&self) -> bool {
-        self.context.state().cluster_mode() == ClusterMode::Suspended
     }
 
     fn on_event(&mut self, event: Event) {

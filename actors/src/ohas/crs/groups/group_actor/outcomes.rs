@@ -41,7 +41,12 @@ impl State {
             }
             Outcome::Probed(Ok(true)) if self.begun => {}
             Outcome::Probed(Ok(false)) if self.begun => {
-                self.on_exit(resource, "it is no longer running".into());
+                let how = "it is no longer running".to_owned();
+                if self.is_suspended() {
+                    self.suspended_exits.push((resource, how));
+                } else {
+                    self.on_exit(resource, how);
+                }
             }
             Outcome::Probed(Ok(runs)) => {
                 self.probe_results.insert(resource, runs);
@@ -84,8 +89,7 @@ impl State {
                 self.on_exit(resource, how);
             }
             Outcome::Missing(what) => self.on_event(Event::Missing(resource, what)),
-            // Checks are ignored before the group has begun, during its release, and while the cluster is
-            // suspended.
+            // Checks are ignored before the group has begun, during its release, and while it is left alone.
             Outcome::Checked(_) if !self.begun || self.releasing.is_some() || self.is_suspended() => {}
             Outcome::Checked(CheckResult::Is(state, detail)) => {
                 self.on_event(Event::Checked(resource, state, detail))

@@ -1,0 +1,96 @@
+//! Leaves a group alone during its maintenance or the cluster's suspension, and takes it over again afterwards.
+//!
+//! An administrator may have stopped or restarted anything meanwhile. So every resource is probed before the group is
+//! recovered or released again, and those that have stopped are started without counting a failure.
+
+use std::collections::BTreeSet;
+
+use tasuki_core::{
+    group::lifecycle::Event,
+    ids::ResourceName,
+    registry::{State as Registry, state::ResourceState},
+    time::Timestamp,
+};
+
+use super::{State, requests::RequestKind};
+
+/// Whether the group is being left alone, as far as this actor has noticed.
+#[derive(Default)]
+pub(super) enum Management {
+    #[default]
+    Managed,
+    Paused {
+        since: Timestamp,
+    },
+    /// The pause is over, and these resources have not answered their probe.
+    Probing {
+        since: Timestamp,
+        unanswered: BTreeSet<ResourceName>,
+    },
+}
+
+impl State {
+    /// Whether checks, monitors and exits are to have no effect now.
+    pub(super) fn is_suspended(&self) -> bool {
+        !matches!(self.management, Management::Managed) || self.context.state().is_unmanaged(&self.group)
+    }
+
+    pub(super) fn is_probing_after_pause(&self) -> bool {
+        matches!(self.management, Management::Probing { .. })
+    }
+
+    pub(super) fn follow_maintenance(&mut self, registry: &Registry) {
+        let now = self.context.ports.clock.now();
+        let is_unmanaged = registry.is_unmanaged(&self.group);
+        let was_paused = !matches!(self.management, Management::Managed);
+        let (since, mut unanswered) = match std::mem::take(&mut self.management) {
+            Management::Paused { since } if !is_unmanaged => (since, self.probe_after_pause()),
+            Management::Paused { since } => (since, BTreeSet::new()),
+            Management::Probing { since, unanswered } => (since, unanswered),
+            Management::Managed => (now, BTreeSet::new()),
+        };
+        // A probe that fails is repeated, but does not keep the rest of the group unprotected.
+        unanswered.retain(|resource| {
+            self.pending.get(resource).is_some_and(|asked| asked.ask == RequestKind::Probe && !asked.again)
+        });
+        if is_unmanaged {
+            self.management = Management::Paused { since };
+        } else if !unanswered.is_empty() {
+            self.management = Management::Probing { since, unanswered };
+        } else if was_paused || !self.suspended_exits.is_empty() {
+            let mut stopped = BTreeSet::new();
+            for (resource, how) in std::mem::take(&mut self.suspended_exits) {
+                if self.is_watched(&resource) {
+                    stopped.insert(resource);
+                } else {
+                    self.on_exit(resource, how);
+                }
+            }
+            // As after an isolation, a start that was waiting for its first check gets the time back.
+            self.on_event(Event::Resumed { stopped, isolated_for: now.since(since) });
+        }
+    }
+
+    /// Probes the resources that are believed to run, and returns them.
+    fn probe_after_pause(&mut self) -> BTreeSet<ResourceName> {
+        if self.releasing.is_some() {
+            return BTreeSet::new();
+        }
+        if !self.begun {
+            self.probe_results.clear();
+            self.suspended_exits.clear();
+        }
+        let may_run = |name: &ResourceName, state: ResourceState| {
+            let is_up =
+                matches!(state, ResourceState::Online | ResourceState::Intermediate | ResourceState::Unknown);
+            let has_exited = self.suspended_exits.iter().any(|(exited, _)| exited == name);
+            (is_up || self.lifecycle.settles(name)) && !has_exited && !self.pending.contains_key(name)
+        };
+        let resources = self.lifecycle.resources().filter(|(name, state, _)| may_run(name, *state));
+        let probed: BTreeSet<ResourceName> = resources.map(|(name, ..)| name.clone()).collect();
+        for resource in &probed {
+            self.send_request(resource, RequestKind::Probe);
+        }
+        probed
+    }
+}
