@@ -44,6 +44,7 @@ pub fn health(status: &ClusterStatus) -> Health {
     found.extend(
         status.servers.iter().filter(|server| server.name != status.seen_from).filter_map(server_problem),
     );
+    found.extend(open_ended(status).map(|why| (HealthLevel::Warning, why)));
     match status.mode {
         ModeName::Running => {}
         ModeName::Suspended => found.push((HealthLevel::Warning, "the cluster is suspended".to_owned())),
@@ -67,6 +68,14 @@ pub fn health(status: &ClusterStatus) -> Health {
         return Health::only(HealthLevel::Ok, healthy_summary(status));
     };
     Health { level: *level, because: found.iter().map(|(_, why)| why.clone()).collect() }
+}
+
+/// Every standby and maintenance that no timer ends, because it is easily forgotten.
+fn open_ended(status: &ClusterStatus) -> impl Iterator<Item = String> {
+    let servers = status.servers.iter().filter(|server| server.standby && server.standby_until.is_none());
+    let groups = status.groups.iter().filter(|group| group.maintenance && group.maintenance_until.is_none());
+    let servers = servers.map(|server| format!("{} is on standby without an end", server.name));
+    servers.chain(groups.map(|group| format!("{} is in maintenance without an end", group.name)))
 }
 
 fn healthy_summary(status: &ClusterStatus) -> String {
