@@ -1,5 +1,7 @@
 //! Operations on failover groups.
 
+use std::time::Duration;
+
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::instances::resource_of,
@@ -12,6 +14,7 @@ use super::{
     error::Kind,
     explain::{self, Explanation},
     status::{self, GroupStatus},
+    wall_after,
 };
 
 impl App {
@@ -91,6 +94,46 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         self.propose_with_reason(by, Command::MoveGroup { group, to, force }, because).await
+    }
+
+    /// Restarts a group on its server. `force` allows dependent groups to stop that would not return with it.
+    ///
+    /// # Errors
+    /// Not allowed, refused, no quorum.
+    pub async fn group_restart(
+        &self,
+        by: &Caller,
+        group: GroupName,
+        force: bool,
+        because: String,
+    ) -> Result<Accepted, AppError> {
+        by.must_be(Role::Operator)?;
+        self.propose_with_reason(by, Command::Restart { group, member: None, force }, because).await
+    }
+
+    /// Puts a group in maintenance, for `span` or until it is ended. With `end` it ends the maintenance.
+    ///
+    /// # Errors
+    /// Not allowed, both `span` and `end` are given, refused, no quorum.
+    pub async fn group_maintenance(
+        &self,
+        by: &Caller,
+        group: GroupName,
+        span: Option<Duration>,
+        end: bool,
+        because: String,
+    ) -> Result<Accepted, AppError> {
+        by.must_be(Role::Operator)?;
+        let command = match (end, span) {
+            (false, span) => Command::BeginMaintenance { group, until: span.map(wall_after) },
+            (true, None) => Command::EndMaintenance { group },
+            (true, Some(_)) => {
+                return Err(AppError::Invalid(
+                    "give either the length of a maintenance or its end".to_owned(),
+                ));
+            }
+        };
+        self.propose_with_reason(by, command, because).await
     }
 
     /// Sets a group's failure counters to zero.

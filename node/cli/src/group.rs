@@ -1,10 +1,11 @@
-//! `tasuki group start | stop | move | status | reset`
+//! `tasuki group start | stop | restart | move | maintenance | status | reset`
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::Subcommand;
 use tasuki_app::{AppError, wall_now};
 use tasuki_core::ids::{GroupName, ServerName};
+use tasuki_render::spans::span;
 use tasuki_rpc::client::{Client, Goal};
 
 use super::{Context, args::WaitOptions, cluster::show_accepted, wait};
@@ -39,6 +40,20 @@ pub enum GroupVerb {
         #[command(flatten)]
         wait: WaitOptions,
     },
+    /// Restart a group on its server, with the groups that depend on it
+    Restart {
+        /// The group
+        group: String,
+        /// Proceed even if this stops dependent groups or resources that cannot start again with it
+        #[arg(long)]
+        force: bool,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
     /// Move a group to another server (switchover)
     Move {
         /// The group
@@ -55,6 +70,20 @@ pub enum GroupVerb {
         /// How long to wait for it.
         #[command(flatten)]
         wait: WaitOptions,
+    },
+    /// Leave a group alone while you work on it: no checks, no recovery, no failover
+    Maintenance {
+        /// The group
+        group: String,
+        /// End automatically after this time, like 30m or 2h (default: until --end)
+        #[arg(long = "for", value_name = "SPAN", value_parser = span)]
+        lasts: Option<Duration>,
+        /// End the maintenance: probe the group, start what has stopped, and manage it again
+        #[arg(long, conflicts_with = "lasts")]
+        end: bool,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
     },
     /// Show where groups run and since when, with their resources
     #[command(visible_alias = "list")]
@@ -81,6 +110,24 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
             let group = GroupName::new(group);
             let stopped = client.group_stop(group.clone(), force, because.unwrap_or_default()).await?;
             (stopped, group, Goal::Offline, wait)
+        }
+        GroupVerb::Restart { group, force, because, wait } => {
+            let group = GroupName::new(group);
+            let on = client.group_status(group.clone()).await?.server;
+            let restarted = client.group_restart(group.clone(), force, because.unwrap_or_default()).await?;
+            (restarted, group, Goal::Online { on, not_on: None }, wait)
+        }
+        GroupVerb::Maintenance { group, lasts, end, because } => {
+            let group = GroupName::new(group);
+            let accepted =
+                client.group_maintenance(group.clone(), lasts, end, because.unwrap_or_default()).await?;
+            let text = match client.group_status(group.clone()).await?.maintenance_until {
+                _ if end => format!("the maintenance of {group} has ended"),
+                Some(until) => format!("{group} is in maintenance until {until}"),
+                None => format!("{group} is in maintenance until `tasuki group maintenance {group} --end`"),
+            };
+            show_accepted(context, accepted, &text)?;
+            return Ok(ExitCode::SUCCESS);
         }
         GroupVerb::Move { group, to, force, because, wait } => {
             let (group, on) = (GroupName::new(group), to.map(ServerName::new));

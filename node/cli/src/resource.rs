@@ -1,4 +1,4 @@
-//! `tasuki resource add | modify | delete | start | stop | relocate | enable | disable | status`
+//! `tasuki resource add | modify | delete | start | stop | restart | relocate | enable | disable | status`
 
 use std::{
     path::{Path, PathBuf},
@@ -101,6 +101,20 @@ pub enum ResourceVerb {
         #[command(flatten)]
         wait: WaitOptions,
     },
+    /// Restart a member of a group, or all running instances of a resource, with what depends on it
+    Restart {
+        /// The resource
+        name: String,
+        /// Only the instance on this server
+        #[arg(long, value_name = "SERVER")]
+        on: Option<String>,
+        /// Proceed even if this stops dependent groups or resources that may not start again with it
+        #[arg(long)]
+        force: bool,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
     /// Move one instance to another server
     Relocate {
         /// The resource
@@ -190,6 +204,12 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
             let name = ResourceName::new(name);
             let acted = client.resource_stop(name.clone(), on.map(ServerName::new), force).await?;
             return wait_and_show(context, &client, name, acted, |_| Goal::Offline, wait).await;
+        }
+        ResourceVerb::Restart { name, on, force, wait } => {
+            let name = ResourceName::new(name);
+            let acted = client.resource_restart(name.clone(), on.map(ServerName::new), force).await?;
+            let goal = |acted: &AffectedInstance| Goal::Online { on: acted.from.clone(), not_on: None };
+            return wait_and_show(context, &client, name, acted, goal, wait).await;
         }
         ResourceVerb::Relocate { name, from, to, force, wait } => {
             let (name, from, to) =

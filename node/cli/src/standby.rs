@@ -51,17 +51,23 @@ impl ServerDrain {
         waiting: WaitOptions,
     ) -> Result<ExitCode, AppError> {
         let Self { server, force, unmovable } = self;
-        for group in unmovable {
+        let client = context.connect().await?;
+        let now = client.cluster_status().await?;
+        for status in now.groups.iter().filter(|group| unmovable.contains(&group.name)) {
+            let group = &status.name;
+            let why = if status.maintenance {
+                "it is in maintenance"
+            } else {
+                "it, or a group that must run with it, can run nowhere else now"
+            };
             context.out.say(&if *force {
-                format!("{group} stops: it, or a group that must run with it, can run nowhere else now")
+                format!("{group} stops: {why}")
             } else {
                 format!(
-                    "{group} stays on {server}: it, or a group that must run with it, can run nowhere else now (`tasuki \
-                     explain {group}` says more, --force stops it)"
+                    "{group} stays on {server}: {why} (`tasuki explain {group}` says more, --force stops it)"
                 )
             });
         }
-        let client = context.connect().await?;
         let accepted = client.server_standby(server.clone(), lasts, *force, because).await?;
         let revision = accepted.revision;
         if waiting.no_wait {

@@ -1,5 +1,7 @@
 //! `tasuki.v1.Group`: status and control of groups.
 
+use std::time::Duration;
+
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
     explain::{Explanation, OtherServer},
@@ -25,6 +27,12 @@ calls! {
     /// Requests a switchover.
     fn group_move(group: GroupName, to: Option<ServerName>, force: bool, because: String) -> Accepted
         = MoveGroupRequest, |app, by| app.group_move(&by, group, to, force, because).await;
+    /// Restarts a group on its server.
+    fn group_restart(group: GroupName, force: bool, because: String) -> Accepted = RestartGroupRequest,
+        |app, by| app.group_restart(&by, group, force, because).await;
+    /// Begins or ends a group's maintenance.
+    fn group_maintenance(group: GroupName, seconds: Option<Duration>, end: bool, because: String) -> Accepted
+        = GroupMaintenanceRequest, |app, by| app.group_maintenance(&by, group, seconds, end, because).await;
     /// Explains a group's placement.
     fn explain(group: GroupName) -> Explanation = ExplainGroupRequest, |app, by| app.explain(&by, &group);
     /// Resets a group's fail counts.
@@ -34,8 +42,8 @@ calls! {
 messages! {
     GroupStatus = GroupStatus {
         name, state, server, epoch, home, releasing, next, reason, resources, monitors, failover_delay_ms, exempt,
-        waits_for_server, retained_on;
-        target = wanted_online, since = since_ms, failed_at = failed_at_ms
+        waits_for_server, retained_on, maintenance, restarting;
+        target = wanted_online, since = since_ms, failed_at = failed_at_ms, maintenance_until = maintenance_until_ms
     }
     ResourceStatus = ResourceStatus { name, state, detail, at_lease_end; kind = r#type, since = since_ms }
     Explanation = ExplainGroupResponse { group, because, not_there, failures, history }
