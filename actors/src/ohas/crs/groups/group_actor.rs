@@ -22,6 +22,7 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::{Automatic, GroupConfig, ResourceKind, Startup},
+    group::applied::is_in_transition,
     group::lifecycle::{Action, Event, Lifecycle},
     ids::{Epoch, GroupName, MonitorName, ResourceName, Revision},
     placement::dependency::waits_for,
@@ -282,11 +283,19 @@ impl Actor for GroupActor {
                 state.release_if_due();
             }
         }
+        state.publish_applied_config();
         Ok(())
     }
 }
 
 impl State {
+    /// Tells the monitors once a new configuration is in effect.
+    fn publish_applied_config(&self) {
+        let reloads = || self.pending.values().any(|pending| pending.ask == RequestKind::Reload);
+        let is_applying = || is_in_transition(&self.lifecycle) || reloads();
+        self.shared.live.applied.update(&self.context, &self.group, self.config_revision, is_applying);
+    }
+
     /// Reacts to a change of the registry or the lease: begins, reconfigures, restarts or releases the
     /// group.
     fn reconcile(&mut self) {
