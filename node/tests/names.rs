@@ -126,6 +126,9 @@ fn ask() {
         ("nobody.ha.example", &["status: NXDOMAIN", "ha.example. 10 IN SOA ns.ha.example."]),
         ("batch.ha.example", &["status: NXDOMAIN"]),
         ("kiki.other.example", &["status: REFUSED"]),
+        ("+edns=1 +noednsnegotiation kiki.ha.example", &["status: BADVERS", "ANSWER: 0"]),
+        ("+dnssec kiki.ha.example", &["status: NOERROR", "flags: do"]),
+        ("version.bind TXT CH", &["status: REFUSED", "QUERY: 1"]),
         ("ha.example SOA", &["status: NOERROR", "ANSWER: 1"]),
     ] {
         let answer = dig(question);

@@ -30,14 +30,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::settings::NameSettings;
-use self::{
-    wire::{ParsedQuery, read},
-    zone::Zone,
-};
+use self::zone::Zone;
 use crate::listen::{ServeError, bind_tcp};
 
-/// The TTL in seconds. It also applies to negative answers, so that a new group is found soon.
-const TTL_SECONDS: u32 = 10;
 /// The limit on concurrent TCP connections.
 const MAX_TCP_CONNECTIONS: usize = 64;
 /// The timeout for each query over TCP.
@@ -102,16 +97,11 @@ struct Names {
 impl Names {
     /// The response; `None` if there is to be none.
     fn answer(&self, message: &[u8], over_udp: bool) -> Option<Vec<u8>> {
-        match read(message) {
-            ParsedQuery::Nothing => None,
-            ParsedQuery::Wrong(answer) => Some(answer),
-            ParsedQuery::Question(question) => {
-                let registry = self.registry.borrow().clone();
-                let turn = self.rotation.fetch_add(1, Ordering::Relaxed);
-                let answer = self.zone.answer(&registry, &question, turn);
-                Some(question.answered(&answer, TTL_SECONDS, over_udp))
-            }
-        }
+        wire::respond(message, over_udp, |query, response| {
+            let registry = self.registry.borrow().clone();
+            let turn = self.rotation.fetch_add(1, Ordering::Relaxed);
+            self.zone.answer(&registry, query, turn, response);
+        })
     }
 }
 

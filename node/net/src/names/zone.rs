@@ -2,9 +2,17 @@
 
 use std::net::IpAddr;
 
+use hickory_proto::{
+    op::{Message, Query, ResponseCode},
+    rr::{
+        RData, Record, RecordType,
+        rdata::{NS, SOA},
+    },
+};
 use tasuki_core::{names::addresses, registry::State};
 
-use super::wire::{A, AAAA, ANY, Answer, Authority, Code, NS, Question, SOA, SoaRecord};
+/// The TTL in seconds. It also applies to negative answers, so that a new group is found soon.
+const TTL_SECONDS: u32 = 10;
 
 /// The cluster's DNS zone and its server's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,41 +25,45 @@ pub struct Zone {
 
 impl Zone {
     /// Answers a query. `turn` rotates the addresses (round robin), because many clients try only the first.
-    #[must_use]
-    pub fn answer(&self, registry: &State, question: &Question, turn: usize) -> Answer {
-        let nothing = |code, authority| Answer { code, addresses: Vec::new(), authority };
-        let Some(before) = question.labels.len().checked_sub(self.labels.len()) else {
-            return nothing(Code::Refused, Authority::Nobody);
+    pub fn answer(&self, registry: &State, query: &Query, turn: usize, response: &mut Message) {
+        let zone = query.name.trim_to(self.labels.len());
+        let is_ours = zone.to_lowercase().iter().eq(self.labels.iter().map(String::as_bytes));
+        let (true, Ok(server), Ok(mailbox)) =
+            (is_ours, zone.prepend_label(&b"ns"[..]), zone.prepend_label(&b"hostmaster"[..]))
+        else {
+            response.metadata.response_code = ResponseCode::Refused;
+            return;
         };
-        let (name, zone) = question.labels.split_at(before);
-        if !zone.iter().zip(&self.labels).all(|(asked, own)| asked.eq_ignore_ascii_case(own.as_bytes())) {
-            return nothing(Code::Refused, Authority::Nobody);
-        }
-        // Grows with the registry, and wraps around as serials do.
-        let start = SoaRecord { before, serial: registry.revision.0 as u32 };
-        let found = match name {
-            [] if question.kind == SOA => return nothing(Code::Done, Authority::Start(start)),
-            [] if question.kind == NS => return nothing(Code::Done, Authority::Server),
+        response.metadata.authoritative = true;
+        // The serial grows with the registry, and wraps around. No secondary uses refresh, retry and expire.
+        let serial = registry.revision.0 as u32;
+        let soa = RData::SOA(SOA::new(server.clone(), mailbox, serial, 3600, 600, 86_400, TTL_SECONDS));
+        let labels: Vec<&[u8]> = query.name.iter().collect();
+        let found: Option<Vec<RData>> = match &labels[..labels.len() - self.labels.len()] {
+            [] if query.query_type == RecordType::SOA => Some(vec![soa.clone()]),
+            [] if query.query_type == RecordType::NS => Some(vec![RData::NS(NS(server))]),
             [] => Some(Vec::new()),
-            [own] if own.eq_ignore_ascii_case(b"ns") => Some(self.at.clone()),
+            [own] if own.eq_ignore_ascii_case(b"ns") => {
+                Some(self.at.iter().copied().map(RData::from).collect())
+            }
             labels => String::from_utf8(labels.join(&b'.'))
                 .ok()
                 .and_then(|name| addresses(registry, &name))
-                .map(|found| found.into_iter().collect()),
+                .map(|found| found.into_iter().map(RData::from).collect()),
         };
-        // Negative answers have the same TTL as positive ones.
-        let Some(mut found) = found else { return nothing(Code::NoSuchName, Authority::Beside(start)) };
-        found.retain(|address| match question.kind {
-            A => address.is_ipv4(),
-            AAAA => address.is_ipv6(),
-            kind => kind == ANY,
-        });
+        // A name without this type gets NODATA: a client would apply NXDOMAIN to the other address family too.
+        if found.is_none() {
+            response.metadata.response_code = ResponseCode::NXDomain;
+        }
+        let mut found = found.unwrap_or_default();
+        found.retain(|data| [data.record_type(), RecordType::ANY].contains(&query.query_type));
         if found.is_empty() {
-            // NODATA, not NXDOMAIN, which a client would also apply to the other address family.
-            return nothing(Code::Done, Authority::Beside(start));
+            response.add_authority(Record::from_rdata(zone, TTL_SECONDS, soa));
+            return;
         }
         let first = turn % found.len();
         found.rotate_left(first);
-        Answer { code: Code::Done, addresses: found, authority: Authority::Unsaid }
+        let record = |data: RData| Record::from_rdata(query.name.clone(), TTL_SECONDS, data);
+        response.add_answers(found.into_iter().map(record));
     }
 }

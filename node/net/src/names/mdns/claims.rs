@@ -6,7 +6,12 @@ use std::{
     time::Duration,
 };
 
-use super::message::{MdnsMessage, Name, Question, Record, answer, encode_announcements, encode_probe};
+use hickory_proto::{
+    op::Query,
+    rr::{Name, Record, RecordType},
+};
+
+use super::message::{MdnsMessage, encode_announcements, encode_legacy_response, encode_probe, nothing_else};
 
 /// The TTL in seconds.
 const TTL_SECONDS: u32 = 120;
@@ -67,8 +72,9 @@ impl Claims {
         self.0.retain(|name, known| {
             let new_records = names.get(name);
             // A unique record needs no goodbye, since its replacement flushes caches.
-            let ends =
-                |record: &&Record| new_records.is_none_or(|new| !record.whole && !new.contains(record));
+            let ends = |record: &&Record| {
+                new_records.is_none_or(|new| !record.mdns_cache_flush && !new.contains(record))
+            };
             if matches!(known.claim, Claim::Ours(_)) {
                 gone.extend(known.records.iter().filter(ends).cloned());
             }
@@ -85,8 +91,8 @@ impl Claims {
                 }
                 None => {
                     // Shared records, such as a service type's, need no probing.
-                    let is_whole = records.iter().any(|record| record.whole);
-                    let claim = if is_whole { Claim::Asked(0) } else { Claim::Ours(0) };
+                    let is_unique = records.iter().any(|record| record.mdns_cache_flush);
+                    let claim = if is_unique { Claim::Asked(0) } else { Claim::Ours(0) };
                     self.0.insert(name, NameEntry { records, claim, due: Some(now), last_multicast: None });
                 }
             }
@@ -124,13 +130,9 @@ impl Claims {
                 }
             }
         }
-        let questions = ask.chunks(8).map(|names| {
+        let questions = ask.chunks(8).filter_map(|names| {
             let records = names.iter().filter_map(|name| self.0.get(name)).flat_map(|known| &known.records);
-            MdnsAction::All(encode_probe(
-                &names.iter().collect::<Vec<_>>(),
-                &records.collect::<Vec<_>>(),
-                TTL_SECONDS,
-            ))
+            encode_probe(names, records, TTL_SECONDS).map(MdnsAction::All)
         });
         questions
             .chain(encode_announcements(&to_announce, TTL_SECONDS).into_iter().map(MdnsAction::All))
@@ -139,7 +141,7 @@ impl Claims {
 
     /// Handles a received message. `legacy_unicast` marks a legacy unicast query, from a port other than 5353.
     pub fn on_heard(&mut self, heard: &MdnsMessage, legacy_unicast: bool, now: Duration) -> Vec<MdnsAction> {
-        if heard.tells {
+        if heard.is_response {
             return self.on_response(heard, now);
         }
         let mut found = BTreeSet::new();
@@ -148,24 +150,17 @@ impl Claims {
         }
         if legacy_unicast {
             let records: Vec<Record> = found.into_iter().collect();
-            let silent = records.is_empty();
-            return (!silent)
-                .then(|| MdnsAction::Back(answer(heard, &records, LEGACY_TTL_SECONDS)))
-                .into_iter()
-                .collect();
+            let response = encode_legacy_response(heard, &records, LEGACY_TTL_SECONDS);
+            return response.filter(|_| !records.is_empty()).map(MdnsAction::Back).into_iter().collect();
         }
-        // Known-answer suppression.
+        // Known-answer suppression. The equality of records ignores their TTLs.
         found.retain(|record| {
-            !heard.known.iter().any(|(known, ttl)| {
-                (&known.kind, &known.data) == (&record.kind, &record.data)
-                    && known.name.eq_ignore_ascii_case(&record.name)
-                    && *ttl >= TTL_SECONDS / 2
-            })
+            !heard.answers.iter().any(|known| known == record && known.ttl >= TTL_SECONDS / 2)
         });
         // Rate-limit multicasts, except to defend a name against a probe.
         let is_fresh =
             |known: &NameEntry| known.last_multicast.is_some_and(|sent_at| now < sent_at + ANNOUNCE_INTERVAL);
-        found.retain(|record| heard.claims || !self.0.get(&record.name).is_some_and(is_fresh));
+        found.retain(|record| heard.is_probe || !self.0.get(&record.name).is_some_and(is_fresh));
         for record in &found {
             if let Some(known) = self.0.get_mut(&record.name) {
                 known.last_multicast = Some(now);
@@ -182,14 +177,13 @@ impl Claims {
     fn on_response(&mut self, heard: &MdnsMessage, now: Duration) -> Vec<MdnsAction> {
         let mut taken = Vec::new();
         for (name, known) in &mut self.0 {
-            let is_other = |(received, ttl): &(Record, u32)| {
-                let has_it = |own: &Record| (own.kind, &own.data) == (received.kind, &received.data);
-                *ttl > 0
-                    && received.name.eq_ignore_ascii_case(name)
-                    && known.records.iter().any(|own| own.kind == received.kind)
-                    && !known.records.iter().any(has_it)
+            let is_other = |received: &Record| {
+                received.ttl > 0
+                    && received.name == *name
+                    && known.records.iter().any(|own| own.record_type() == received.record_type())
+                    && !known.records.iter().any(|own| own.data == received.data)
             };
-            if matches!(known.claim, Claim::Asked(1..)) && heard.known.iter().any(is_other) {
+            if matches!(known.claim, Claim::Asked(1..)) && heard.answers.iter().any(is_other) {
                 (known.claim, known.due) = (Claim::Taken, Some(now + CONFLICT_DELAY));
                 taken.push(MdnsAction::Taken(name.clone()));
             }
@@ -198,19 +192,15 @@ impl Claims {
     }
 
     /// The records for a question, or an NSEC record if an owned name has none of that type.
-    fn answers(&self, question: &Question) -> Vec<Record> {
-        let ours = self.0.values().filter(|known| matches!(known.claim, Claim::Ours(1..)));
-        let Some(known) =
-            ours.into_iter().find(|known| known.records.iter().any(|record| question.is_of(&record.name)))
-        else {
-            return Vec::new();
-        };
-        let found: Vec<Record> =
-            known.records.iter().filter(|record| record.answers(question)).cloned().collect();
+    fn answers(&self, question: &Query) -> Vec<Record> {
+        let ours = self.0.get(&question.name).filter(|known| matches!(known.claim, Claim::Ours(1..)));
+        let Some(known) = ours else { return Vec::new() };
+        let is_asked =
+            |record: &&Record| [record.record_type(), RecordType::ANY].contains(&question.query_type);
+        let found: Vec<Record> = known.records.iter().filter(is_asked).cloned().collect();
         match known.records.first() {
-            Some(first) if found.is_empty() && first.whole => {
-                let kinds = known.records.iter().map(|record| record.kind);
-                vec![Record::nothing_else(&first.name, kinds)]
+            Some(first) if found.is_empty() && first.mdns_cache_flush => {
+                vec![nothing_else(&first.name, known.records.iter().map(|record| record.record_type()))]
             }
             _ => found,
         }
@@ -220,18 +210,25 @@ impl Claims {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::net::IpAddr;
+
+    use hickory_proto::rr::{
+        RData,
+        RecordType::{A, AAAA},
+        rdata::PTR,
+    };
+
     use super::{
-        super::message::{PTR, name, read},
+        super::message::{name, read, shared, unique},
         *,
     };
-    use crate::names::wire::{A, AAAA};
 
     fn host() -> Name {
         name(&["orders", "local"]).unwrap()
     }
 
     fn records(last: u8) -> BTreeSet<Record> {
-        BTreeSet::from([Record::address(&host(), [10, 0, 0, last].into())])
+        BTreeSet::from([unique(&host(), IpAddr::from([10, 0, 0, last]).into())])
     }
 
     fn heard(actions: &[MdnsAction]) -> Vec<MdnsMessage> {
@@ -255,8 +252,8 @@ mod tests {
         sent
     }
 
-    fn question(kind: u16) -> MdnsMessage {
-        MdnsMessage { questions: vec![Question { name: host(), kind }], ..MdnsMessage::default() }
+    fn question(kind: RecordType) -> MdnsMessage {
+        MdnsMessage { questions: vec![Query::query(host(), kind)], ..MdnsMessage::default() }
     }
 
     fn ready() -> Claims {
@@ -271,9 +268,9 @@ mod tests {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
         let sent = until(&mut claims, ms(60_000));
-        let short: Vec<_> = sent.iter().map(|(at, heard)| (at.as_millis(), heard.tells)).collect();
+        let short: Vec<_> = sent.iter().map(|(at, heard)| (at.as_millis(), heard.is_response)).collect();
         assert_eq!(short, [(0, false), (250, false), (500, false), (750, true), (1750, true)]);
-        assert!(sent[0].1.claims && sent[3].1.known[0].0 == records(1).pop_first().unwrap());
+        assert!(sent[0].1.is_probe && sent[3].1.answers[0] == records(1).pop_first().unwrap());
     }
 
     #[test]
@@ -309,15 +306,16 @@ mod tests {
         let mut claims = ready();
         let now = ms(5000);
         let responses = heard(&claims.on_heard(&question(A), false, now));
-        assert_eq!(responses[0].known, [(records(1).pop_first().unwrap(), TTL_SECONDS)]);
+        assert_eq!(responses[0].answers, [records(1).pop_first().unwrap()]);
+        assert_eq!(responses[0].answers[0].ttl, TTL_SECONDS);
         assert_eq!(claims.on_heard(&question(A), false, now + ms(10)), [], "all have just heard it");
         let mut knows = question(A);
-        knows.known.push((records(1).pop_first().unwrap(), 100));
+        knows.answers.clone_from(&responses[0].answers);
         assert_eq!(claims.on_heard(&knows, false, now * 2), []);
-        knows.known[0].1 = 10;
+        knows.answers[0].ttl = 10;
         assert_eq!(claims.on_heard(&knows, false, now * 2).len(), 1, "he forgets it soon");
         let nothing = heard(&claims.on_heard(&question(AAAA), false, now * 3));
-        assert_eq!(nothing[0].known[0].0, Record::nothing_else(&host(), [A].into_iter()));
+        assert_eq!(nothing[0].answers[0], nothing_else(&host(), [A].into_iter()));
         assert!(matches!(claims.on_heard(&question(A), true, now * 3)[..], [MdnsAction::Back(_)]));
     }
 
@@ -332,19 +330,19 @@ mod tests {
             (ms(3000), read(&encode_announcements(&[records(2).pop_first().unwrap()], 120)[0]).unwrap())
         );
         let back = heard(&claims.set(BTreeSet::new(), ms(10_000)));
-        assert_eq!(back[0].known, [(records(2).pop_first().unwrap(), 0)]);
+        assert_eq!(back[0].answers, [records(2).pop_first().unwrap()]);
+        assert_eq!(back[0].answers[0].ttl, 0);
         assert_eq!(claims.due(), None);
     }
 
     #[test]
     fn other_hosts_may_announce_the_same_service_type() {
         let kind = name(&["_domain", "_udp", "local"]).unwrap();
-        let own = Record { name: kind.clone(), kind: PTR, data: host(), whole: false };
+        let own = shared(&kind, RData::PTR(PTR(host())));
         let mut claims = Claims::default();
         claims.set(BTreeSet::from([own]), ms(0));
-        assert!(heard(&claims.on_time(ms(0)))[0].tells);
-        let other =
-            MdnsMessage { questions: vec![Question { name: kind, kind: A }], ..MdnsMessage::default() };
+        assert!(heard(&claims.on_time(ms(0)))[0].is_response);
+        let other = MdnsMessage { questions: vec![Query::query(kind, A)], ..MdnsMessage::default() };
         assert_eq!(claims.on_heard(&other, false, ms(5000)), []);
     }
 }

@@ -15,6 +15,10 @@ use std::{
     time::Duration,
 };
 
+use hickory_proto::rr::{
+    RData, Record,
+    rdata::{PTR, SRV, TXT},
+};
 use nix::{
     ifaddrs::getifaddrs,
     net::if_::{InterfaceFlags, if_nametoindex},
@@ -30,7 +34,7 @@ use tokio::{
 
 use self::{
     claims::{Claims, MdnsAction},
-    message::{PTR, Record, SRV, TXT, name, read},
+    message::{name, read, shared, unique},
 };
 use super::{RETRY_DELAY, settings::NameSettings, zone::Zone};
 
@@ -191,8 +195,8 @@ async fn respond(
                 // Ignore a failure: the querier retries.
                 MdnsAction::Back(message) => socket.send_to(&message, from).await.or(Ok(0)),
                 MdnsAction::Taken(name) => {
-                    let labels = String::from_utf8_lossy(&name[1..name.len() - 1]).into_owned();
-                    let name = labels.replace(|letter: char| letter.is_control(), ".");
+                    let name = name.to_ascii();
+                    let name = name.trim_end_matches('.');
                     tracing::warn!("another host on this link uses {name}; retrying in a minute");
                     Ok(0)
                 }
@@ -217,22 +221,20 @@ fn records(registry: &State, zone: &Zone, port: u16) -> BTreeSet<Record> {
         let labels: Vec<&str> = host.split('.').chain(["local"]).collect();
         // Skip names that are invalid in DNS.
         let Some(host) = name(&labels) else { continue };
-        records.extend(addresses.into_iter().map(|address| Record::address(&host, address)));
+        records.extend(addresses.into_iter().map(|address| unique(&host, address.into())));
     }
     let service = [&[cluster.as_str()], &SERVICE_TYPE[..]].concat();
     let host: Vec<&str> = cluster.split('.').chain(["local"]).collect();
     let all = ["_services", "_dns-sd", "_udp", "local"];
-    if let (Some(service), Some(host), Some(kind), Some(all)) =
-        (name(&service), name(&host), name(&SERVICE_TYPE), name(&all))
+    let text = TXT::try_from(format!("zone={}", zone.labels.join(".")));
+    if let (Some(service), Some(host), Some(kind), Some(all), Ok(text)) =
+        (name(&service), name(&host), name(&SERVICE_TYPE), name(&all), text)
     {
-        let srv_data = [&[0; 4][..], &port.to_be_bytes(), &host].concat();
-        let zone = format!("zone={}", zone.labels.join("."));
-        let text = [&[zone.len() as u8], zone.as_bytes()].concat();
         records.extend([
-            Record::own(&service, SRV, srv_data),
-            Record::own(&service, TXT, text),
-            Record { name: kind.clone(), kind: PTR, data: service, whole: false },
-            Record { name: all, kind: PTR, data: kind, whole: false },
+            unique(&service, RData::SRV(SRV::new(0, 0, port, host))),
+            unique(&service, RData::TXT(text)),
+            shared(&kind, RData::PTR(PTR(service))),
+            shared(&all, RData::PTR(PTR(kind))),
         ]);
     }
     records
