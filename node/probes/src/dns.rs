@@ -7,6 +7,11 @@ use std::{
     time::Duration,
 };
 
+use hickory_proto::{
+    op::{Header, Message, MessageType, OpCode, Query},
+    rr::{DNSClass, Name, Record, RecordType},
+    serialize::binary::{BinDecodable as _, BinDecoder},
+};
 use tasuki_core::{
     config::TypedConfig,
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
@@ -49,38 +54,21 @@ const MAX_RESPONSE_BYTES: usize = 512;
 #[derive(Debug)]
 struct Question {
     server: Server,
-    /// In wire format.
-    name: Vec<u8>,
-    record: Record,
+    query: Query,
     contains: Option<IpAddr>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Record {
-    A = 1,
-    Aaaa = 28,
-}
-
-impl Record {
-    fn type_name(self) -> &'static str {
-        match self {
-            Self::A => "A",
-            Self::Aaaa => "AAAA",
-        }
-    }
 }
 
 impl Question {
     fn of(given: &TypedConfig) -> Result<Self, Fault> {
         let server = Server::remote(given, (53, 53))?;
-        let name = encode(given.text("ask")).ok_or_else(|| Fault {
+        let name = parse_name(given.text("ask")).ok_or_else(|| Fault {
             key: "ask",
             why: "is not a valid DNS name".to_owned(),
             expected: "a name such as `shop.example.com`; write non-ASCII names as `xn--…`",
         })?;
         let (record, kind) = match given.text("record") {
-            "AAAA" => (Record::Aaaa, "an IPv6 address, or `record = \"A\"`"),
-            _ => (Record::A, "an IPv4 address, or `record = \"AAAA\"`"),
+            "AAAA" => (RecordType::AAAA, "an IPv6 address, or `record = \"A\"`"),
+            _ => (RecordType::A, "an IPv4 address, or `record = \"AAAA\"`"),
         };
         let contains = Some(given.text("contains")).filter(|text| !text.is_empty());
         let wrong = || Fault {
@@ -88,17 +76,16 @@ impl Question {
             why: "is not an address of this record type".to_owned(),
             expected: kind,
         };
-        let fits = |address: &IpAddr| address.is_ipv6() == (record == Record::Aaaa);
+        let fits = |address: &IpAddr| address.is_ipv6() == (record == RecordType::AAAA);
         let contains = contains.map(|text| text.parse().ok().filter(fits).ok_or_else(wrong)).transpose()?;
-        Ok(Self { server, name, record, contains })
+        Ok(Self { server, query: Query::query(name, record), contains })
     }
 
-    fn packet(&self, id: u16) -> Vec<u8> {
-        let recursion_desired = 0x0100_u16;
-        let head = [id, recursion_desired, 1, 0, 0, 0];
-        let tail = [self.record as u16, CLASS_IN];
-        let bytes = |words: &[u16]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
-        [bytes(&head), self.name.clone(), bytes(&tail)].concat()
+    fn message(&self, id: u16) -> Message {
+        let mut message = Message::new(id, MessageType::Query, OpCode::Query);
+        message.metadata.recursion_desired = true;
+        message.add_query(self.query.clone());
+        message
     }
 
     /// Checks a response against the expected result.
@@ -106,7 +93,7 @@ impl Question {
         let found = &answer.addresses;
         match self.contains {
             _ if answer.code != 0 => Err(describe_rcode(answer.code)),
-            _ if found.is_empty() => Err(format!("the name has no {} record", self.record.type_name())),
+            _ if found.is_empty() => Err(format!("the name has no {} record", self.query.query_type)),
             Some(address) if !found.contains(&address) => {
                 let found: Vec<String> = found.iter().map(ToString::to_string).collect();
                 let cut = if answer.truncated { " (truncated)" } else { "" };
@@ -117,22 +104,11 @@ impl Question {
     }
 }
 
-const CLASS_IN: u16 = 1;
-
-/// `shop.example.com` as labels, each after its length.
-fn encode(name: &str) -> Option<Vec<u8>> {
-    let mut wire = Vec::new();
-    for label in name.strip_suffix('.').unwrap_or(name).split('.') {
-        let letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-        let length = u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length))?;
-        if !label.bytes().all(letter) {
-            return None;
-        }
-        wire.push(length);
-        wire.extend(label.bytes());
-    }
-    wire.push(0);
-    Some(wire).filter(|wire| wire.len() < 256)
+/// Accepts only host and service names, which the library does not check in raw labels.
+fn parse_name(name: &str) -> Option<Name> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let labels = name.strip_suffix('.').unwrap_or(name).split('.').map(str::as_bytes);
+    Name::from_labels(labels).ok().filter(|_| is_plain)
 }
 
 /// The name and meaning of a response code.
@@ -155,73 +131,32 @@ struct Answer {
     addresses: BTreeSet<IpAddr>,
 }
 
-/// A cursor over a response.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn read_u16(&mut self) -> Option<u16> {
-        self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
-    }
-
-    /// A name ends with an empty label or a compression pointer.
-    fn skip_name(&mut self) -> Option<()> {
-        loop {
-            match self.take(1)?[0] {
-                0 => return Some(()),
-                length @ 1..64 => {
-                    self.take(length.into())?;
-                }
-                192.. => return self.take(1).map(drop),
-                _ => return None,
-            }
-        }
-    }
-}
-
-/// Parses the response to the query `asked`; `None` for any other packet.
-fn parse_response(answer: &[u8], asked: &[u8]) -> Option<Answer> {
-    let mut reader = Reader(answer);
-    let (id, flags, questions) = (reader.take(2)?, reader.read_u16()?, reader.read_u16()?);
-    let (records, _of_others) = (reader.read_u16()?, reader.take(4)?);
-    let mut found = Answer { code: (flags & 15) as u8, truncated: flags & 0x0200 != 0, ..Answer::default() };
-    if id != &asked[..2] || flags & 0x8000 == 0 {
+/// Parses the response to the query `asked`; `None` for any other packet. It is read record by record, because a
+/// truncated response may end anywhere.
+fn parse_response(answer: &[u8], asked: &Message) -> Option<Answer> {
+    let mut decoder = BinDecoder::new(answer);
+    let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
+    if metadata.id != asked.metadata.id || metadata.message_type != MessageType::Response {
         return None;
     }
-    if questions == 0 && found.code != 0 {
+    let (code, truncated) = (metadata.response_code.low(), metadata.truncation);
+    let mut found = Answer { code, truncated, ..Answer::default() };
+    if counts.queries == 0 && code != 0 {
         return Some(found); // an error response need not repeat the question
     }
-    if questions != 1 || !reader.take(asked.len() - 12)?.eq_ignore_ascii_case(&asked[12..]) {
+    if Message::read_queries(&mut decoder, counts.queries.into()).ok()? != asked.queries {
         return None;
     }
-    for _ in 0..records {
-        let record = parse_record(&mut reader);
+    for _ in 0..counts.answers {
+        let record: Result<Record, _> = Record::read(&mut decoder);
         match record {
-            Some(address) => found.addresses.extend(address),
-            None if found.truncated => break,
-            None => return None,
+            Ok(record) if record.dns_class == DNSClass::IN => found.addresses.extend(record.data.ip_addr()),
+            Ok(_) => {}
+            Err(_) if truncated => break,
+            Err(_) => return None,
         }
     }
     Some(found)
-}
-
-/// Parses the next record: `None` if it is malformed, `Some(None)` if it is not an address.
-fn parse_record(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
-    reader.skip_name()?;
-    let (kind, class, _time_to_live) = (reader.read_u16()?, reader.read_u16()?, reader.take(4)?);
-    let length = reader.read_u16()?;
-    let data = reader.take(length.into())?;
-    let (v4_octets, v6_octets) = (<[u8; 4]>::try_from(data), <[u8; 16]>::try_from(data));
-    Some(match (kind, class) {
-        (1, CLASS_IN) => Some(Ipv4Addr::from(v4_octets.ok()?).into()),
-        (28, CLASS_IN) => Some(Ipv6Addr::from(v6_octets.ok()?).into()),
-        _ => None,
-    })
 }
 
 async fn run_probe(request: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
@@ -255,12 +190,13 @@ async fn send_query(
     heard: &ReceiveBuffer,
 ) -> Result<Answer, String> {
     let id = RandomState::new().hash_one(question.server.port) as u16; // unpredictable
-    let packet = question.packet(id);
+    let asked = question.message(id);
+    let packet = asked.to_vec().map_err(|error| error.to_string())?;
     let answered = async {
         let mut answer = [0; MAX_RESPONSE_BYTES];
         loop {
             let length = socket.recv(&mut answer).await.map_err(|error| error.to_string())?;
-            if let Some(answer) = parse_response(&answer[..length], &packet) {
+            if let Some(answer) = parse_response(&answer[..length], &asked) {
                 return Ok(answer);
             }
             *heard.lock_buffer() = answer[..length].to_vec();

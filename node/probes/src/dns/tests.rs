@@ -124,13 +124,14 @@ async fn only_the_answer_to_the_question_counts() {
 #[test]
 fn an_answer_that_is_damaged_anywhere_is_read_without_harm() {
     let what = probe_request("dns", ([127, 0, 0, 1], 53).into(), &ask(&[]), LIMIT).what;
-    let asked = Question::of(&what).unwrap().packet(7);
-    let whole = answer(&asked, 0, &[ALIAS, (1, &[10, 1, 0, 88]), (28, &[1; 16])]);
+    let asked = Question::of(&what).unwrap().message(7);
+    let packet = asked.to_vec().unwrap();
+    let whole = answer(&packet, 0, &[ALIAS, (1, &[10, 1, 0, 88]), (28, &[1; 16])]);
     assert_eq!(parse_response(&whole, &asked).unwrap().addresses.len(), 2);
     for end in 0..whole.len() {
         assert_eq!(parse_response(&whole[..end], &asked), None, "{end}");
         let mut cut = whole[..end].to_vec();
-        if end > HEAD + asked.len() {
+        if end > HEAD + packet.len() {
             cut[2] |= 2; // the TC (truncated) flag
             assert!(parse_response(&cut, &asked).unwrap().truncated);
         }
