@@ -4,7 +4,7 @@
 use std::{
     fs::{self, OpenOptions},
     io::Write as _,
-    net::IpAddr,
+    net::{IpAddr, UdpSocket},
 };
 
 use tasuki_tests::{
@@ -94,6 +94,55 @@ fn r36_a_failover_takes_no_address_from_a_foreign_host_while_no_server_is_lost()
     for (server, name) in SERVERS.iter().enumerate() {
         assert!(!has(&cluster, server, cluster.address()), "{name} has it");
     }
+}
+
+/// Gives the address to the client's machine, which then uses it in an ARP request.
+fn claim_by_a_foreign_host(cluster: &Cluster) {
+    let (machine, address) = (cluster.lab().client(), cluster.address());
+    machine.ip(&format!("addr add {address}/24 dev eth0\n")).unwrap();
+    let send = || UdpSocket::bind((address, 0))?.send_to(b"?", (floating_v4(60), 9));
+    machine.on_network(send).unwrap().unwrap();
+}
+
+fn release_by_the_foreign_host(cluster: &Cluster) {
+    cluster.lab().client().ip(&format!("addr del {}/24 dev eth0\n", cluster.address())).unwrap();
+}
+
+fn await_alert(cluster: &Cluster, part: &str) -> String {
+    let found = await_some(part, || {
+        let listed = String::from_utf8_lossy(&cluster.tasuki(0, &["alert", "list"])?.stdout).into_owned();
+        Ok(listed.contains(part).then_some(listed))
+    });
+    found.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(20)))
+}
+
+#[test]
+fn r39_a_foreign_claim_raises_an_alert_and_a_group_that_was_moved_meanwhile_returns() {
+    let _turn = turn::beside();
+    if !possible() {
+        return;
+    }
+    let cluster = Cluster::prepare(default()).unwrap().form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let (owner, _) = cluster.active_and_leader().unwrap();
+    claim_by_a_foreign_host(&cluster);
+    let alerts = await_alert(&cluster, "TSK-1540");
+    let link = cluster.lab().client().command("ip").args(["-o", "link", "show", "eth0"]).output().unwrap();
+    let link = String::from_utf8(link.stdout).unwrap();
+    let mac = link.split_whitespace().skip_while(|word| *word != "link/ether").nth(1).unwrap();
+    assert!(alerts.contains(&format!("{mac} also claims {}", cluster.address())), "{alerts}");
+    assert!(has(&cluster, owner, cluster.address()) && !alerts.contains("TSK-1904"), "{alerts}");
+    assert_eq!(cluster.active_and_leader().unwrap().0, owner);
+
+    // No server can start the address, so the group fails everywhere.
+    cluster.calls().move_group(&cluster.data(0), GROUP, SERVERS[(owner + 1) % 3]).unwrap();
+    await_alert(&cluster, "no longer holds");
+    await_alert(&cluster, "TSK-1903");
+    release_by_the_foreign_host(&cluster);
+    cluster.await_whole().unwrap();
+    let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
+    assert!(client.wait_for(LIMIT, |_| true).is_some());
 }
 
 #[test]

@@ -1,21 +1,29 @@
 //! The floating IP address agent: adds, watches and removes addresses through netlink.
 
+mod owner;
+
 use std::{
     collections::BTreeMap,
     io,
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
+use tasuki_actors::{
+    context::Context,
+    ports::{AgentError, ResourceRequest, RunStatus},
+};
 use tasuki_core::{
     config::{FloatingIpConfig, ResourceKind},
-    ids::{BootId, GroupName, ResourceName},
+    ids::{BootId, Epoch, GroupName, ResourceName},
 };
 use tasuki_system::{
-    address::{self, AddressError, AddressSpec, HeldAddress, Network, Watch, WatchOptions},
+    address::{
+        self, AddressError, AddressOwner as _, AddressSpec, Defence, HeldAddress, Network, Watch,
+        WatchOptions,
+    },
     isolation::IsolationLock,
     layout::Layout,
     records::Records,
@@ -25,17 +33,24 @@ use tokio::{
     time::timeout,
 };
 
+use self::owner::{NodeLink, Owner};
 use super::{Agent, Name, record_error, unsupported_type};
 
 /// Retry interval, in case a brief network change goes unnoticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+/// A watched address. Dropping it ends the watch.
+struct Watched {
+    _watch: Watch,
+    epoch: Epoch,
+    defence: Arc<Defence>,
+}
+
 pub(super) struct Addresses {
     /// The addresses that the guard removes at lease expiry; written before an address is added.
     records: Records<HeldAddress>,
-    /// Dropping a watch ends it.
-    watches: Mutex<BTreeMap<Name, Watch>>,
+    watches: Mutex<BTreeMap<Name, Watched>>,
+    node: NodeLink,
     network: Network,
     two_leases: Mutex<Duration>,
     isolation: IsolationLock,
@@ -47,10 +62,16 @@ impl Addresses {
         Self {
             records: Records::new(layout.address_records(), boot),
             watches: Mutex::default(),
+            node: NodeLink::default(),
             network,
             two_leases: Mutex::new(two_leases),
             isolation: IsolationLock::new(layout),
         }
+    }
+
+    /// Addresses are defended from now on.
+    pub(super) fn connect(&self, node: &Arc<Context>) {
+        self.node.get_or_init(|| Arc::downgrade(node));
     }
 
     pub(super) fn set_two_leases(&self, two_leases: Duration) {
@@ -116,7 +137,8 @@ impl Addresses {
         let (group, resource) = (&request.group, &request.resource);
         let _not_isolated = self.isolation.share().await;
         self.records.write(group, resource, request.epoch, held.clone())?;
-        if let Err(error) = address::acquire(&held) {
+        let stamp = Owner::new(&self.node, request, &held).stamp();
+        if let Err(error) = address::acquire_stamped(&held, stamp) {
             // Nothing was added, so the record must not make the guard remove a foreign address.
             self.records.remove(group, resource)?;
             return Err(error.into());
@@ -135,8 +157,16 @@ impl Addresses {
         held: &HeldAddress,
         options: WatchOptions,
     ) -> oneshot::Receiver<String> {
-        let (watch, lost) = address::watch_under(Some(self.isolation.clone()), &self.network, held, options);
-        self.watches().insert((request.group.clone(), request.resource.clone()), watch);
+        let (name, epoch) = ((request.group.clone(), request.resource.clone()), request.epoch);
+        let mut watches = self.watches();
+        let defence = match watches.get(&name).filter(|before| before.epoch == epoch) {
+            Some(before) => before.defence.clone(),
+            None => Arc::new(Defence::new(Owner::new(&self.node, request, held))),
+        };
+        let isolation = Some(self.isolation.clone());
+        let (watch, lost) =
+            address::watch_defended(Some(defence.clone()), isolation, &self.network, held, options);
+        watches.insert(name, Watched { _watch: watch, epoch, defence });
         let (tx, ended) = oneshot::channel();
         tokio::spawn(async move {
             // An error means that the watch was dropped: the address is being stopped.
@@ -165,7 +195,7 @@ impl Addresses {
         Ok(record.map(|record| record.content))
     }
 
-    fn watches(&self) -> MutexGuard<'_, BTreeMap<Name, Watch>> {
+    fn watches(&self) -> MutexGuard<'_, BTreeMap<Name, Watched>> {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// One floating address of each family, outside the hosts' own.
-const FLOATING: [&str; 2] = ["10.88.0.200/24", "fd88::200/64"];
+pub(crate) const FLOATING: [&str; 2] = ["10.88.0.200/24", "fd88::200/64"];
 const SOON: Duration = Duration::from_secs(5);
 
 fn spec(text: &str) -> AddressSpec {
@@ -35,7 +35,7 @@ fn spec(text: &str) -> AddressSpec {
 }
 
 /// Runs all steps of a start.
-async fn take(text: &str) -> Result<HeldAddress, AddressError> {
+pub(crate) async fn take(text: &str) -> Result<HeldAddress, AddressError> {
     let held = plan(&spec(text))?;
     probe_duplicate(&held).await?;
     acquire(&held)?;
@@ -78,7 +78,7 @@ fn watch_address(held: HeldAddress, options: WatchOptions) -> Held {
 }
 
 /// Waits for a conflict, and returns the other host's MAC address.
-async fn conflict(lost: oneshot::Receiver<Loss>) -> String {
+pub(crate) async fn conflict(lost: oneshot::Receiver<Loss>) -> String {
     match timeout(SOON, lost).await.unwrap().unwrap() {
         Loss::Conflict { mac, .. } => mac.to_string(),
         removed @ Loss::Removed { .. } => panic!("{removed}"),
@@ -91,12 +91,12 @@ async fn hold(text: &str, options: WatchOptions) -> Held {
 }
 
 /// Gives `host` a wrong neighbour entry for the address.
-fn mislead(host: &Namespace, address: IpAddr) {
+pub(crate) fn mislead(host: &Namespace, address: IpAddr) {
     host.ip(&format!("neigh replace {address} dev eth0 lladdr 02:00:00:00:00:99 nud stale"));
 }
 
 /// The MAC address to which `host` resolves `address`.
-fn believed(host: &Namespace, address: IpAddr) -> Option<String> {
+pub(crate) fn believed(host: &Namespace, address: IpAddr) -> Option<String> {
     let text = host.ip(&format!("neigh show {address} dev eth0"));
     let mut fields = text.split_whitespace();
     fields.find(|field| *field == "lladdr")?;

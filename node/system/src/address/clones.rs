@@ -132,6 +132,5 @@ fn is_own(mac: Mac) -> bool {
 }
 
 fn has_marker(frame: &[u8], marker: &[u8]) -> bool {
-    const ARP_FRAME_LEN: usize = 42;
-    frame.get(ARP_FRAME_LEN..).is_some_and(|padding| padding.starts_with(marker))
+    frame.get(frame::ARP_FRAME_LEN..).is_some_and(|padding| padding.starts_with(marker))
 }

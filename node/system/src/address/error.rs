@@ -125,7 +125,7 @@ impl AddressError {
 /// How a held address was lost. Transient conditions are not losses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
-    /// Another machine announces it. It has been removed here already (R39).
+    /// A later owner announces it, or another machine took it while it was absent. It is no longer here (R39).
     #[error("TSK-1410: {address} is announced by {mac} on {device}: dropped here at once")]
     Conflict {
         address: IpAddr,

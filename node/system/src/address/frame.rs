@@ -7,6 +7,9 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use tasuki_core::ids::Epoch;
+
+use super::conflict::Stamp;
 
 /// An Ethernet hardware address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -37,8 +40,11 @@ pub(super) const NEIGHBOUR_SOLICITATION: u8 = 135;
 pub(super) const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 const OPTION_SOURCE: u8 = 1;
 const OPTION_TARGET: u8 = 2;
+/// An experimental option type (RFC 4727). Neighbours ignore options that they do not know.
+const OPTION_STAMP: u8 = 253;
 
 const ETHERNET_HEADER_LEN: usize = 14;
+pub(super) const ARP_FRAME_LEN: usize = 42;
 const IPV6_HEADER_LEN: usize = 40;
 const ND_BODY_OFFSET: usize = ETHERNET_HEADER_LEN + IPV6_HEADER_LEN;
 const ND_OPTIONS_OFFSET: usize = ND_BODY_OFFSET + 24;
@@ -47,19 +53,30 @@ const ND_OPTIONS_OFFSET: usize = ND_BODY_OFFSET + 24;
 pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => arp(ARP_REQUEST, mac, Ipv4Addr::UNSPECIFIED, ZERO_MAC, address),
-        IpAddr::V6(address) => solicitation(mac, address),
+        IpAddr::V6(address) => solicitation(mac, Ipv6Addr::UNSPECIFIED, address),
     }
 }
 
+/// Like a probe, but only this machine gets the answer. The answer to an IPv6 probe goes to all neighbours, and would
+/// point them at the other host.
+pub(super) fn query(mac: Mac, address: IpAddr) -> Vec<u8> {
+    let IpAddr::V6(target) = address else { return probe(mac, address) };
+    let [a, b, c, d, e, f] = mac.0;
+    let link_local = Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]);
+    solicitation(mac, link_local, target)
+}
+
 /// Gratuitous ARP, or a neighbour advertisement. ARP is sent as both request and reply, because some
-/// neighbours update their cache on only one of them.
-pub(super) fn announcements(mac: Mac, address: IpAddr) -> Vec<Vec<u8>> {
+/// neighbours update their cache on only one of them. The stamp goes into the padding, or into an option.
+pub(super) fn announcements(mac: Mac, address: IpAddr, stamp: Option<Stamp>) -> Vec<Vec<u8>> {
+    let stamp = stamp.map(|stamp| [&stamp.group[..], &stamp.epoch.0.to_be_bytes()[..]].concat());
+    let stamp = stamp.unwrap_or_default();
     match address {
         IpAddr::V4(address) => vec![
-            arp(ARP_REQUEST, mac, address, ZERO_MAC, address),
-            arp(ARP_REPLY, mac, address, BROADCAST_MAC, address),
+            [arp(ARP_REQUEST, mac, address, ZERO_MAC, address), stamp.clone()].concat(),
+            [arp(ARP_REPLY, mac, address, BROADCAST_MAC, address), stamp].concat(),
         ],
-        IpAddr::V6(address) => vec![advertisement(mac, address)],
+        IpAddr::V6(address) => vec![advertisement(mac, address, &stamp)],
     }
 }
 
@@ -74,20 +91,28 @@ fn arp(operation: u16, sender: Mac, sender_ip: Ipv4Addr, target: Mac, target_ip:
     frame
 }
 
-fn solicitation(mac: Mac, target: Ipv6Addr) -> Vec<u8> {
+fn solicitation(mac: Mac, source: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     let [.., a, b, c] = target.octets();
     let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(a), u16::from_be_bytes([b, c]));
     let mut body = vec![NEIGHBOUR_SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
     body.extend_from_slice(&target.octets());
-    ipv6(mac, Mac([0x33, 0x33, 0xff, a, b, c]), Ipv6Addr::UNSPECIFIED, group, body)
+    if !source.is_unspecified() {
+        body.extend_from_slice(&[OPTION_SOURCE, 1]);
+        body.extend_from_slice(&mac.0);
+    }
+    ipv6(mac, Mac([0x33, 0x33, 0xff, a, b, c]), source, group, body)
 }
 
-fn advertisement(mac: Mac, address: Ipv6Addr) -> Vec<u8> {
+fn advertisement(mac: Mac, address: Ipv6Addr, stamp: &[u8]) -> Vec<u8> {
     const OVERRIDE_FLAG: u8 = 0x20;
     let mut body = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, OVERRIDE_FLAG, 0, 0, 0];
     body.extend_from_slice(&address.octets());
     body.extend_from_slice(&[OPTION_TARGET, 1]);
     body.extend_from_slice(&mac.0);
+    if !stamp.is_empty() {
+        body.extend_from_slice(&[OPTION_STAMP, 2]);
+        body.extend_from_slice(stamp);
+    }
     let all_nodes = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
     ipv6(mac, Mac([0x33, 0x33, 0, 0, 0, 1]), address, all_nodes, body)
 }
@@ -149,6 +174,12 @@ pub(super) fn sighting(frame: &[u8], address: IpAddr) -> Option<Sighting> {
     is_one_machine.then_some(seen)
 }
 
+/// The stamp of a claim of `address`. Ordinary padding reads as the stamp of some other group.
+pub(super) fn stamp(frame: &[u8], address: IpAddr) -> Option<Stamp> {
+    let at = if address.is_ipv4() { ARP_FRAME_LEN } else { nd_option(frame, OPTION_STAMP)? };
+    Some(Stamp { group: array_at(frame, at)?, epoch: Epoch(u64::from_be_bytes(array_at(frame, at + 6)?)) })
+}
+
 fn sighting_arp(frame: &[u8], address: Ipv4Addr) -> Option<Sighting> {
     if u16_at(frame, 12)? != ETHERTYPE_ARP || frame.get(14..20)? != [0, 1, 0x08, 0x00, 6, 4] {
         return None;
@@ -174,13 +205,12 @@ fn sighting_nd(frame: &[u8], address: Ipv6Addr) -> Option<Sighting> {
     let target = Ipv6Addr::from(array_at::<16>(frame, ND_BODY_OFFSET + 8)?);
     let sender = mac_at(frame, 6)?;
     let [kind] = array_at(frame, ND_BODY_OFFSET)?;
+    let claim = |option| {
+        Sighting::Claimed(nd_option(frame, option).and_then(|at| mac_at(frame, at)).unwrap_or(sender))
+    };
     match kind {
-        NEIGHBOUR_ADVERTISEMENT if target == address => {
-            Some(Sighting::Claimed(nd_option(frame, OPTION_TARGET).unwrap_or(sender)))
-        }
-        NEIGHBOUR_SOLICITATION if source == address => {
-            Some(Sighting::Claimed(nd_option(frame, OPTION_SOURCE).unwrap_or(sender)))
-        }
+        NEIGHBOUR_ADVERTISEMENT if target == address => Some(claim(OPTION_TARGET)),
+        NEIGHBOUR_SOLICITATION if source == address => Some(claim(OPTION_SOURCE)),
         NEIGHBOUR_SOLICITATION if source.is_unspecified() && target == address => {
             Some(Sighting::Probed(sender))
         }
@@ -188,8 +218,8 @@ fn sighting_nd(frame: &[u8], address: Ipv6Addr) -> Option<Sighting> {
     }
 }
 
-/// The hardware address in a neighbour discovery option.
-fn nd_option(frame: &[u8], wanted: u8) -> Option<Mac> {
+/// The offset of the data of a neighbour discovery option.
+fn nd_option(frame: &[u8], wanted: u8) -> Option<usize> {
     let mut at = ND_OPTIONS_OFFSET;
     loop {
         let [kind, length_units] = array_at(frame, at)?;
@@ -197,7 +227,7 @@ fn nd_option(frame: &[u8], wanted: u8) -> Option<Mac> {
             return None;
         }
         if kind == wanted {
-            return mac_at(frame, at + 2);
+            return Some(at + 2);
         }
         at += usize::from(length_units) * 8;
     }
@@ -230,7 +260,7 @@ mod tests {
     #[test]
     fn announcements_claim_and_probes_do_not() {
         for address in [ip("10.1.0.88"), ip("fd00::1:58")] {
-            for frame in announcements(ME, address) {
+            for frame in announcements(ME, address, None) {
                 assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
             }
             assert_eq!(sighting(&probe(ME, address), address), Some(Sighting::Probed(ME)));
@@ -238,9 +268,22 @@ mod tests {
     }
 
     #[test]
+    fn a_stamp_travels_with_an_announcement() {
+        let own = Stamp::new(&"cluster".into(), &"web".into(), Epoch(u64::MAX - 1));
+        for address in [ip("10.1.0.88"), ip("fd00::1:58")] {
+            for sent in [Some(own), None] {
+                for frame in announcements(ME, address, sent) {
+                    assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
+                    assert_eq!(stamp(&frame, address), sent);
+                }
+            }
+        }
+    }
+
+    #[test]
     fn frames_about_other_addresses_are_ignored() {
         for (one, other) in [(ip("10.1.0.88"), ip("10.1.0.89")), (ip("fd00::1"), ip("fd00::2"))] {
-            for frame in announcements(ME, one) {
+            for frame in announcements(ME, one, None) {
                 assert_eq!(sighting(&frame, other), None);
             }
             assert_eq!(sighting(&probe(ME, one), other), None);
@@ -250,7 +293,7 @@ mod tests {
     #[test]
     fn truncated_frames_are_ignored() {
         for address in [ip("10.1.0.88"), ip("fd00::1")] {
-            let frame = announcements(ME, address).remove(0);
+            let frame = announcements(ME, address, None).remove(0);
             let needed = if address.is_ipv4() { frame.len() } else { ND_OPTIONS_OFFSET };
             for length in 0..needed {
                 assert_eq!(sighting(&frame[..length], address), None, "{length} bytes");
@@ -261,7 +304,7 @@ mod tests {
     #[test]
     fn an_option_of_length_zero_ends_the_search() {
         let address = ip("fd00::1");
-        let mut frame = announcements(ME, address).remove(0);
+        let mut frame = announcements(ME, address, None).remove(0);
         frame[ND_OPTIONS_OFFSET] = 14;
         frame[ND_OPTIONS_OFFSET + 1] = 0;
         assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
@@ -270,14 +313,14 @@ mod tests {
     #[test]
     fn multicast_senders_are_ignored() {
         let address = ip("10.1.0.88");
-        let frame = announcements(Mac([0x33, 0x33, 0, 0, 0, 1]), address).remove(0);
+        let frame = announcements(Mac([0x33, 0x33, 0, 0, 0, 1]), address, None).remove(0);
         assert_eq!(sighting(&frame, address), None);
     }
 
     #[test]
     fn checksum_verifies_to_zero() {
         let IpAddr::V6(address) = ip("fd00::1:58") else { unreachable!() };
-        let frame = advertisement(ME, address);
+        let frame = advertisement(ME, address, &[]);
         let to = Ipv6Addr::from(array_at::<16>(&frame, 38).unwrap());
         assert_eq!(checksum(address, to, &frame[ND_BODY_OFFSET..]), 0);
     }

@@ -10,6 +10,7 @@
 //! 4. [`acquire`] adds and announces it. If the address is present already, it is not Tasuki's: the call
 //!    fails, and the caller removes the record.
 //! 5. [`watch`] repeats the announcement, and restores the address whatever happens to its interface.
+//!    [`watch_defended`] also defends it against foreign hosts.
 //!    [`Network::missing`] reports a missing link or interface, also before a start.
 //! 6. [`release`], or in the guard [`remove_now`], removes exactly what was recorded.
 //!
@@ -20,6 +21,7 @@
 //! another program holds the kernel's network configuration lock.
 
 mod clones;
+mod conflict;
 mod error;
 mod frame;
 mod netlink;
@@ -38,12 +40,13 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     clones::{AddressConflict, find_original, refuse_clones},
+    conflict::{AddressOwner, ConflictEvent, Defence, Stamp},
     error::{AddressError, DeviceState, Loss},
     frame::Mac,
     network::Network,
     probe::probe_duplicate,
     route::{Route, detach_routes},
-    watch::{Watch, WatchOptions, watch, watch_under},
+    watch::{Watch, WatchOptions, watch, watch_defended, watch_under},
 };
 use self::{
     netlink::{InterfaceAddress, Link, Netlink},
@@ -92,6 +95,14 @@ pub fn plan(spec: &AddressSpec) -> Result<HeldAddress, AddressError> {
 /// [`AddressError::AlreadyConfigured`] if it is present: either it is not Tasuki's, or the caller did not
 /// check [`is_present`]. After any error, nothing has been added.
 pub fn acquire(held: &HeldAddress) -> Result<(), AddressError> {
+    acquire_stamped(held, None)
+}
+
+/// Like [`acquire`], with a stamp in the announcement.
+///
+/// # Errors
+/// As for [`acquire`].
+pub fn acquire_stamped(held: &HeldAddress, stamp: Option<Stamp>) -> Result<(), AddressError> {
     if held.loopback {
         return Ok(());
     }
@@ -104,7 +115,7 @@ pub fn acquire(held: &HeldAddress) -> Result<(), AddressError> {
         .add(link.index, held.address, held.prefix, held.label.as_deref())
         .map_err(|error| add_error(held, error))?;
     if let Some(socket) = socket {
-        if let Err(error) = socket.announce() {
+        if let Err(error) = socket.announce(stamp) {
             // The watch repeats it.
             tracing::warn!(address = %held.address, device = held.device, %error, "first announcement failed");
         }
@@ -124,7 +135,7 @@ pub fn announce(held: &HeldAddress) -> Result<(), AddressError> {
     let link = find_link(&mut Netlink::open()?, &held.device)?;
     match PacketSocket::open(&link, held.address)? {
         Some(socket) => {
-            let sent = socket.announce();
+            let sent = socket.announce(None);
             packet::close_in_background(socket);
             sent.map_err(|error| AddressError::kernel("announce the address", error))
         }

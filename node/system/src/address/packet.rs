@@ -17,6 +17,7 @@ use tokio::io::unix::AsyncFd;
 use crate::readable::readable;
 
 use super::{
+    conflict::Stamp,
     error::AddressError,
     frame::{self, Mac, Sighting},
     netlink::Link,
@@ -54,9 +55,14 @@ impl PacketSocket {
         self.send(&[&frame::probe(self.mac, self.address), padding].concat())
     }
 
+    /// Asks whether another machine has the address, without changing any neighbour's cache.
+    pub(super) fn query(&self) -> io::Result<()> {
+        self.send(&frame::query(self.mac, self.address))
+    }
+
     /// Announces that this machine has the address.
-    pub(super) fn announce(&self) -> io::Result<()> {
-        frame::announcements(self.mac, self.address).iter().try_for_each(|frame| self.send(frame))
+    pub(super) fn announce(&self, stamp: Option<Stamp>) -> io::Result<()> {
+        frame::announcements(self.mac, self.address, stamp).iter().try_for_each(|frame| self.send(frame))
     }
 
     /// The next probe or claim of the address, including our own; `WouldBlock` if there is none.

@@ -1,10 +1,12 @@
 //! Watches a held address: repeats its announcement, restores it when it is removed or its interface is
-//! recreated, and drops it when another machine announces it.
+//! recreated, and answers the claims of other machines.
 //!
 //! Announcements are repeated because one may be lost or sent while the link is down, and a stale cache makes
 //! a service unreachable for minutes. After a takeover two servers may claim the address: the new owner, and
 //! an old one that was paused and has not yet noticed that its lease expired. The new owner defends the
-//! address, and the old one drops it at once (R39).
+//! address, and the old one drops it at once (R39). [`conflict`](super::conflict) tells them from a foreign host.
+
+mod claims;
 
 use std::{
     io,
@@ -18,16 +20,17 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
+use self::claims::next_claim;
 use super::{
     HeldAddress, add_error,
+    conflict::Defence,
     error::{AddressError, Loss},
     find_link,
-    frame::{Mac, Sighting},
+    frame::Mac,
     netlink::{Link, Netlink},
     network::Network,
     packet::{Listener, PacketSocket, close_in_background},
     probe::{own_macs, probe_duplicate},
-    remove_now,
     restore::{RestoreState, Step},
 };
 use crate::isolation::{HeldLock, IsolationLock};
@@ -36,7 +39,7 @@ use crate::isolation::{HeldLock, IsolationLock};
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Announcement interval after the settling period, for neighbours that missed the earlier ones.
 const STEADY_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
-/// Minimum interval between announcements that answer a conflict.
+/// Minimum interval between announcements that answer a previous owner, or any claim in the settling period.
 const MIN_DEFEND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settling period for an address that a lost server still answers for.
@@ -45,8 +48,8 @@ const CONTESTED_SETTLE_PERIOD: Duration = Duration::from_secs(600);
 /// How an address is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// The settling period, during which the owner announces often, and defends the address in a conflict
-    /// instead of dropping it. Two leases for a new address, zero for an adopted one.
+    /// The settling period, during which the owner announces often, and answers every claim at
+    /// once. Two leases for a new address, zero for an adopted one.
     pub settle: Duration,
     /// Probe whether a lost server's kernel still answers for the address.
     pub asks: bool,
@@ -115,6 +118,18 @@ pub fn watch_under(
     held: &HeldAddress,
     options: WatchOptions,
 ) -> (Watch, oneshot::Receiver<Loss>) {
+    watch_defended(None, isolation, network, held, options)
+}
+
+/// Like [`watch_under`]. With a [`Defence`], the claim of a foreign host is no loss: it is reported and answered.
+#[must_use]
+pub fn watch_defended(
+    defence: Option<Arc<Defence>>,
+    isolation: Option<IsolationLock>,
+    network: &Network,
+    held: &HeldAddress,
+    options: WatchOptions,
+) -> (Watch, oneshot::Receiver<Loss>) {
     let (report, lost) = oneshot::channel();
     let ours = RestorePermit::new(Mutex::new(true));
     if held.loopback {
@@ -123,6 +138,7 @@ pub fn watch_under(
     let mut watcher = Watcher {
         held: held.clone(),
         options,
+        defence,
         isolation,
         was_isolated: false,
         restore_permit: ours.clone(),
@@ -150,6 +166,7 @@ pub fn watch_under(
 struct Watcher {
     held: HeldAddress,
     options: WatchOptions,
+    defence: Option<Arc<Defence>>,
     isolation: Option<IsolationLock>,
     /// The address is absent because of an isolation, so its return needs no warning.
     was_isolated: bool,
@@ -179,6 +196,8 @@ impl Watcher {
         let mut step = self.check(&mut network).await;
         if self.options.asks && step.is_ok() {
             self.probe_previous_owner().await;
+        } else if !self.is_settling() && self.stamp().is_some() {
+            self.query(); // an adopted address may be in a conflict that the previous node knew of
         }
         loop {
             if let Err(loss) = step {
@@ -189,10 +208,11 @@ impl Watcher {
             let next_announcement =
                 Instant::now() + until_next_announcement(self.last_announced, self.burst_start, settle);
             let in_place = self.restore_state.is_in_place();
+            let next_query = self.defence.as_ref().and_then(|defence| defence.conflict().next_query());
             step = tokio::select! {
                 biased;
-                seen = wait_for_sighting(self.listener.as_ref()) => match seen {
-                    Ok(seen) => self.on_sighting(seen),
+                claim = next_claim(self.listener.as_ref(), self.held.address) => match claim {
+                    Ok((mac, stamp)) => self.on_claim(mac, stamp),
                     Err(error) => {
                         // "Network is down" is reported once. The next snapshot shows the cause.
                         tracing::debug!(address = %self.held.address, %error, "listening was interrupted");
@@ -204,6 +224,10 @@ impl Watcher {
                 () = sleep(RETRY_INTERVAL), if !in_place || self.link.is_none() => self.check(&mut network).await,
                 () = sleep_until(next_announcement), if in_place => {
                     self.announce();
+                    Ok(())
+                }
+                () = sleep_until(next_query.unwrap_or(next_announcement)), if next_query.is_some() => {
+                    self.on_query_due();
                     Ok(())
                 }
             };
@@ -224,34 +248,6 @@ impl Watcher {
     /// Whether the previous owner may still claim the address.
     fn is_settling(&self) -> bool {
         self.started.elapsed() < self.options.settle
-    }
-
-    fn on_sighting(&mut self, seen: Sighting) -> Result<(), Loss> {
-        let Sighting::Claimed(mac) = seen else { return Ok(()) };
-        if self.own_macs.contains(&mac) {
-            return Ok(());
-        }
-        // Our hardware addresses may have changed since the last snapshot (bonding).
-        if let Ok(links) = Netlink::open().and_then(|mut netlink| netlink.links()) {
-            self.own_macs = own_macs(&links);
-            if self.own_macs.contains(&mac) {
-                return Ok(());
-            }
-        }
-        let (address, device) = (self.held.address, self.held.device.clone());
-        if self.is_settling() {
-            tracing::warn!(%address, %mac, device, "another host announces a newly acquired address; announcing it again");
-            if self.last_announced.is_none_or(|last| last.elapsed() >= MIN_DEFEND_INTERVAL) {
-                self.announce();
-            }
-            self.burst_start = Instant::now();
-            return Ok(());
-        }
-        // Here and not by the caller: nothing may delay it.
-        if let Err(error) = remove_now(std::slice::from_ref(&self.held)) {
-            tracing::error!(%address, device, %error, "cannot remove an address that another host announces");
-        }
-        Err(Loss::Conflict { address, mac, device })
     }
 
     /// Acts on the latest snapshot.
@@ -307,8 +303,11 @@ impl Watcher {
     /// Restores the address after it was removed or its interface was recreated.
     async fn restore(&mut self, ask: bool) -> Result<(), Loss> {
         let HeldAddress { address, device, .. } = self.held.clone();
+        // A known foreign host would answer the probe.
+        let is_defended = self.foreign_host().is_some() && self.holds_lease();
         if ask
             && !self.is_settling()
+            && !is_defended
             && let Err(AddressError::Duplicate { address, mac, device }) = probe_duplicate(&self.held).await
         {
             return Err(Loss::Conflict { address, mac, device });
@@ -352,7 +351,7 @@ impl Watcher {
             return;
         }
         if let Some(listener) = &self.listener
-            && let Err(error) = listener.socket.announce()
+            && let Err(error) = listener.socket.announce(self.stamp())
         {
             tracing::debug!(address = %self.held.address, %error, "announcement failed");
         }
@@ -382,14 +381,6 @@ fn until_next_announcement(announced: Option<Instant>, burst: Instant, settle: D
         _ => last + STEADY_ANNOUNCE_INTERVAL,
     };
     at.saturating_duration_since(Instant::now())
-}
-
-/// The next probe or claim of the address. Never resolves on a link without neighbours.
-async fn wait_for_sighting(listener: Option<&Listener>) -> io::Result<Sighting> {
-    match listener {
-        Some(listener) => listener.next_sighting().await,
-        None => std::future::pending().await,
-    }
 }
 
 #[cfg(test)]
