@@ -49,7 +49,7 @@ impl Board<'_> {
     /// The units on the same server that are connected to this one by hard or stop dependencies, in either
     /// direction, transitively. A dependency that has only this server, such as the instance under a promoted role,
     /// is left out: it stays, and another member has to satisfy the dependency at the destination.
-    fn related_units(&self, unit: UnitId) -> BTreeSet<UnitId> {
+    pub(super) fn related_units(&self, unit: UnitId) -> BTreeSet<UnitId> {
         let units = &self.snapshot.units;
         let mut all = BTreeSet::from([unit]);
         let mut left = vec![unit];

@@ -37,6 +37,9 @@ impl Change<'_> {
         self.check_enabled(group)?;
         if let Some(server) = on {
             self.check_may_run(group, server)?;
+            if !by_leader {
+                self.state.check_rules(group, server)?;
+            }
         }
         self.check_cluster_running()?;
         let reason = if by_leader {
@@ -101,6 +104,7 @@ impl Change<'_> {
             Some(to) => {
                 self.check_may_run(group, to)?;
                 self.check_promotable(group, to)?;
+                self.state.check_rules(group, to)?;
                 to.clone()
             }
             None => self.next_server(group, &owner, force)?,
@@ -124,6 +128,7 @@ impl Change<'_> {
             .into_iter()
             .filter(|server| server != owner && self.check_may_run(group, server).is_ok())
             .filter(|server| self.check_promotable(group, server).is_ok())
+            .filter(|server| self.state.check_rules(group, server).is_ok())
             .collect();
         let follow = |server: &&ServerName| force || stopped_by_move(self.state, group, server).is_empty();
         let chosen = able.iter().find(follow).or_else(|| able.first());
