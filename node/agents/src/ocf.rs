@@ -97,9 +97,7 @@ impl Agents {
     fn record(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let mut programs = self.programs(request, Call::Stop)?;
         // The guard runs this command without access to the cluster.
-        if request.kind.is_promotable() {
-            programs.environment.insert(ALONE.to_owned(), "1".to_owned());
-        }
+        programs.environment.insert(ALONE.to_owned(), "1".to_owned());
         let undo = Undo {
             command: programs.stop.unwrap_or_default(),
             environment: programs.environment,

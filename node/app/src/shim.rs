@@ -133,8 +133,11 @@ const ATTRD_UPDATER_OPTIONS: OptionSpec = (
         ("private", 'p'),
         ("lifetime", 'l'),
         ("all", 'A'),
+        ("quiet", 'q'),
+        ("section", 'S'),
+        ("set", 's'),
     ],
-    "nUvBdNl",
+    "nUvBdNlSs",
 );
 const CRM_RESOURCE_OPTIONS: OptionSpec = (
     &[("meta", 'm'), ("get-parameter", 'g'), ("ban", 'B'), ("node", 'N'), ("quiet", 'Q'), ("resource", 'r')],
@@ -163,6 +166,10 @@ pub fn ask(command: &str, args: &[String], by: &Caller) -> Result<ShimRequest, S
             );
         }
         "attrd_updater" => return parse_attrd_updater(&parse_options(args, &ATTRD_UPDATER_OPTIONS)?, by),
+        // Placement does not use a resource's utilization, so `VirtualDomain` and `Xen` need not store theirs.
+        "crm_resource" if args.iter().any(|arg| arg == "-z" || arg == "--utilization") => {
+            ShimRequest::Say(String::new())
+        }
         "crm_resource" => {
             let given = parse_options(args, &CRM_RESOURCE_OPTIONS)?;
             match given.get(&'g').map(String::as_str) {
@@ -187,7 +194,8 @@ pub fn ask(command: &str, args: &[String], by: &Caller) -> Result<ShimRequest, S
             }
         }
         "crm_mon" => ShimRequest::Cluster,
-        "cibadmin" if args.first().is_some_and(|arg| arg == "-Q" || arg == "--query") => {
+        // An empty answer to a search would be wrong, so only the query for the whole document is accepted.
+        "cibadmin" if matches!(args, [only] if only == "-Q" || only == "--query") => {
             ShimRequest::Say("<cib/>".to_owned())
         }
         // Agents infer from the version that `crm_node` exists.
@@ -398,6 +406,14 @@ mod tests {
                 "attrd_updater --private --lifetime reboot --name cache-status --query --node lala",
                 read(status(), QueryFormat::Line),
             ),
+            ("attrd_updater -n ethmonitor-eth0 -v 1", note(at("ethmonitor-eth0", "kiki"), "1", true)),
+            ("attrd_updater -n pingd -B 1000 -d 5s", note(at("pingd", "kiki"), "1000", true)),
+            ("attrd_updater -n #health-sda -U red -d 5s", note(at("#health-sda", "kiki"), "red", true)),
+            ("attrd_updater -d 0s -S status -n cpu_load -v 0.5", note(at("cpu_load", "kiki"), "0.5", true)),
+            ("attrd_updater -D -S state -n machines", note(at("machines", "kiki"), "", true)),
+            ("crm_attribute -n runs_ers_HA1 -v 1 -l reboot", note(at("runs_ers_HA1", "kiki"), "1", true)),
+            ("crm_attribute -t nodes --node kiki -z -n cpu -v 8", note(at("cpu", "kiki"), "8", false)),
+            ("crm_resource -r vm -z -p cpu -v 2", Ok(ShimRequest::Say(String::new()))),
             ("crm_node -n", Ok(ShimRequest::Say("kiki".into()))),
             ("crm_node -l", Ok(ShimRequest::Servers(Servers::Lines))),
             ("crm_mon -1 --output-as=xml", Ok(ShimRequest::Cluster)),
@@ -411,8 +427,13 @@ mod tests {
 
     #[test]
     fn unsupported_calls_are_refused_with_their_arguments() {
-        for line in ["cibadmin --replace", "crm_resource --cleanup", "crm_attribute -v 1", "crm_attribute x"]
-        {
+        for line in [
+            "cibadmin --replace",
+            "cibadmin -Q --xpath //nvpair",
+            "crm_resource --cleanup",
+            "crm_attribute -v 1",
+            "crm_attribute x",
+        ] {
             assert!(asked(line).is_err(), "{line}");
         }
         assert!(asked("crm_node -R").is_err_and(|why| why.contains("`crm_node -R`")));

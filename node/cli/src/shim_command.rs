@@ -4,6 +4,7 @@ use std::{env, path::Path, process::ExitCode};
 
 use tasuki_app::{
     AppError,
+    error::Exit,
     shim::{self, ALONE, AttributeKey, Caller, Instance, Server, ShimRequest},
     status::{ClusterStatus, GroupStatus, MemberKind, ServerState},
 };
@@ -39,8 +40,16 @@ pub(super) async fn perform(context: &Context, command: &str, args: &[String]) -
         ShimRequest::Note(..) if alone => return Ok(ExitCode::SUCCESS),
         ShimRequest::Note(AttributeKey { name, server }, value, until_reboot) => {
             let server = server.map(|server| server.as_str().into());
-            context.connect().await?.agent_note(name, server, value, until_reboot).await?;
-            return Ok(ExitCode::SUCCESS);
+            let stored =
+                async { context.connect().await?.agent_note(name, server, value, until_reboot).await };
+            return match stored.await {
+                // The resource has not failed because the cluster is unreachable, and its next check reports again.
+                Err(error) if error.exit() == Exit::Unreachable && is_plain_check(env_var) => {
+                    eprintln!("the attribute was not stored: {error}");
+                    Ok(ExitCode::SUCCESS)
+                }
+                stored => stored.map(|_| ExitCode::SUCCESS),
+            };
         }
         ShimRequest::Read(_, _, default) if alone => default,
         ShimRequest::Read(key, form, default) => {
@@ -64,7 +73,13 @@ pub(super) async fn perform(context: &Context, command: &str, args: &[String]) -
     Ok(ExitCode::SUCCESS)
 }
 
-/// This server's name from its identity, for an agent that is called without a resource's environment.
+/// Whether the caller is the recurring check of an agent that is not promotable.
+fn is_plain_check(env_var: impl Fn(&str) -> String) -> bool {
+    !["", "0"].contains(&env_var("OCF_RESKEY_CRM_meta_interval").as_str())
+        && env_var("OCF_RESKEY_CRM_meta_promotable").is_empty()
+}
+
+/// This server's name from its identity. Only promotable agents have it in their environment.
 fn own_name() -> Option<String> {
     let identity = Identity::load(Path::new(&env::var_os("TASUKI_DATA")?)).ok()?;
     Some(identity.server().to_string())
@@ -72,13 +87,21 @@ fn own_name() -> Option<String> {
 
 async fn read_attribute(client: &Client, key: &AttributeKey) -> Result<Option<String>, AppError> {
     let (items, _) = client.registry_list(format!("notes/{}", key.name)).await?;
-    let Some(item) = items.into_iter().next() else { return Ok(None) };
+    let Some(item) = items.into_iter().next() else { return configured_attribute(client, key).await };
     let noted: AgentAttribute = serde_json::from_value(item.value)
         .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
     Ok(match &key.server {
         Some(server) => noted.servers.get(&server.as_str().into()).map(|of| of.value.clone()),
         None => noted.cluster,
     })
+}
+
+/// A value from the `attributes` of a `[[server]]`.
+async fn configured_attribute(client: &Client, key: &AttributeKey) -> Result<Option<String>, AppError> {
+    let Some(server) = &key.server else { return Ok(None) };
+    let (items, _) = client.registry_list(format!("servers/{server}/config")).await?;
+    let value = items.first().and_then(|item| item.value.get("attributes")?.get(&key.name)?.as_str());
+    Ok(value.map(str::to_owned))
 }
 
 fn servers(status: &ClusterStatus) -> Vec<Server> {
