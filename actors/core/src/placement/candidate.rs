@@ -21,12 +21,16 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
+    /// It meets `require_attributes`. A server that does not is eligible only as a last resort.
+    Required,
     /// The operator's command or the release named this server.
     Chosen,
     /// The unit would not share the server with another exclusive group.
     Exclusive,
     /// No external prerequisite, such as a link, is known to be missing there.
     Outside,
+    /// Its required attributes are confirmed.
+    Confirmed,
     /// The unit has failed over from this server less often.
     HandedOn,
     /// The agent there gave a higher score for the promoted role.
@@ -35,6 +39,8 @@ pub enum Rule {
     Siblings,
     /// More units can run in total, counting its dependants and the units that it would exclude.
     Others,
+    /// It meets an earlier condition of `prefer_attributes`.
+    Preferred,
     /// More of its weak dependencies are there.
     Weak,
     /// Fewer of its dispersion targets are there.
@@ -54,6 +60,9 @@ pub enum Rule {
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Required => "it has the required attributes",
+            Self::Confirmed => "its required attributes are confirmed",
+            Self::Preferred => "it has the preferred attributes",
             Self::Chosen => "it was chosen explicitly",
             Self::Exclusive => "no other exclusive group is there",
             Self::Outside => "its external prerequisites are available",
@@ -75,14 +84,17 @@ impl fmt::Display for Rule {
 /// A server's rank for a unit. Lower is better, and the first field that differs decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
+    violates_rules: bool,
     not_chosen: bool,
     shares_exclusive: bool,
     lacks_prerequisite: bool,
+    unconfirmed: bool,
     pub(super) failovers: u32,
     /// The sum of the promotion scores, negated.
     negated_score: i64,
     siblings: u32,
     pub(super) stranded: usize,
+    unmet_preferences: u32,
     missing_weak: usize,
     dispersion_conflicts: usize,
     missing_attractions: usize,
@@ -102,13 +114,16 @@ impl Rank {
     /// The rule by which this one is better than another.
     pub(super) fn better_by(&self, other: &Self) -> Option<Rule> {
         let rules = [
+            (Rule::Required, self.violates_rules.cmp(&other.violates_rules)),
             (Rule::Chosen, self.not_chosen.cmp(&other.not_chosen)),
             (Rule::Exclusive, self.shares_exclusive.cmp(&other.shares_exclusive)),
             (Rule::Outside, self.lacks_prerequisite.cmp(&other.lacks_prerequisite)),
+            (Rule::Confirmed, self.unconfirmed.cmp(&other.unconfirmed)),
             (Rule::HandedOn, self.failovers.cmp(&other.failovers)),
             (Rule::Score, self.negated_score.cmp(&other.negated_score)),
             (Rule::Siblings, self.siblings.cmp(&other.siblings)),
             (Rule::Others, self.stranded.cmp(&other.stranded)),
+            (Rule::Preferred, self.unmet_preferences.cmp(&other.unmet_preferences)),
             (Rule::Weak, self.missing_weak.cmp(&other.missing_weak)),
             (Rule::Dispersion, self.dispersion_conflicts.cmp(&other.dispersion_conflicts)),
             (Rule::Attraction, self.missing_attractions.cmp(&other.missing_attractions)),
@@ -174,6 +189,9 @@ impl Board<'_> {
         let at = &self.snapshot.servers[server];
         let balanced = of.config.is_some_and(|config| config.placement == Placement::Balanced);
         let mut rank = Rank {
+            violates_rules: self.violates_rules(unit, server),
+            unconfirmed: !self.is_confirmed_fit(unit, server),
+            unmet_preferences: self.unmet_preferences(unit, server),
             not_chosen: chosen != Some(at.name),
             shares_exclusive: self.would_share(unit, server).is_some(),
             lacks_prerequisite: self.lacks_prerequisite(unit, server),
@@ -267,13 +285,16 @@ mod tests {
     fn worse() -> Vec<(Rule, Rank)> {
         let best = Rank::default;
         vec![
+            (Rule::Required, Rank { violates_rules: true, ..best() }),
             (Rule::Chosen, Rank { not_chosen: true, ..best() }),
             (Rule::Exclusive, Rank { shares_exclusive: true, ..best() }),
             (Rule::Outside, Rank { lacks_prerequisite: true, ..best() }),
+            (Rule::Confirmed, Rank { unconfirmed: true, ..best() }),
             (Rule::HandedOn, Rank { failovers: 1, ..best() }),
             (Rule::Score, Rank { negated_score: 1, ..best() }),
             (Rule::Siblings, Rank { siblings: 1, ..best() }),
             (Rule::Others, Rank { stranded: 1, ..best() }),
+            (Rule::Preferred, Rank { unmet_preferences: 1, ..best() }),
             (Rule::Weak, Rank { missing_weak: 1, ..best() }),
             (Rule::Dispersion, Rank { dispersion_conflicts: 1, ..best() }),
             (Rule::Attraction, Rank { missing_attractions: 1, ..best() }),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     board::Board,
+    rules::meets_requirements,
     snapshot::{ServerId, TargetId, UnitId},
 };
 use crate::{
@@ -55,6 +56,13 @@ pub enum Rejection {
     NotPulledUp,
     /// The agent's promotion score for this server is negative, or not reported yet.
     NotFit { resource: String, score: Option<i64> },
+    /// It does not meet `require_attributes`.
+    RuleUnmet {
+        /// The condition, and the server's value.
+        unmet: String,
+        /// An agent may still report the attribute.
+        unreported: bool,
+    },
     /// Its replica of one of the group's mirrored volumes is not up to date.
     NotGood {
         volume: VolumeName,
@@ -94,6 +102,7 @@ impl fmt::Display for Rejection {
             }
             Self::NotUp { named } => write!(f, "its dependency {named} is not up on any server"),
             Self::Stopping { named } => write!(f, "its stop dependency {named} is stopping"),
+            Self::RuleUnmet { unmet, .. } => write!(f, "the group requires {unmet}"),
             Self::NotPulledUp => f.write_str("no pullup dependency has started there"),
             Self::NotFit { resource, score: None } => {
                 write!(f, "the agent of {resource} has not reported a promotion score there yet")
@@ -124,7 +133,7 @@ pub(super) fn join_names(servers: &BTreeSet<ServerName>) -> String {
 type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const ELIGIBILITY_CONSTRAINTS: [Constraint; 12] = [
+const ELIGIBILITY_CONSTRAINTS: [Constraint; 13] = [
     joined,
     up,
     not_leaving,
@@ -137,6 +146,7 @@ const ELIGIBILITY_CONSTRAINTS: [Constraint; 12] = [
     not_held_by_others,
     good_copies,
     can_be_promoted,
+    meets_requirements,
 ];
 
 impl Board<'_> {
@@ -181,7 +191,15 @@ impl Board<'_> {
     /// Whether a server is ineligible only because it may still be starting.
     pub(super) fn may_come_up(&self, unit: UnitId, server: ServerId) -> bool {
         let refused = self.check_eligible(unit, server).err();
-        matches!(refused, Some(Rejection::NotJoined | Rejection::Down { .. } | Rejection::NoLease))
+        matches!(
+            refused,
+            Some(
+                Rejection::NotJoined
+                    | Rejection::Down { .. }
+                    | Rejection::NoLease
+                    | Rejection::RuleUnmet { unreported: true, .. }
+            )
+        )
     }
 
     /// The resources of which a unit promotes an instance.

@@ -1,4 +1,4 @@
-//! Support for promotable agents: the attributes that they share, each server's promotion score, and the
+//! The attributes that agents set, and support for promotable agents: each server's promotion score, and the
 //! current roles.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +34,10 @@ pub struct ServerAttribute {
     pub value: String,
     /// It is deleted when the server reboots.
     pub until_reboot: bool,
+    /// The value before, until this one is confirmed ([`super::attributes`]). Kept only for an attribute that
+    /// a placement rule requires. Needs level 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<String>,
 }
 
 impl AgentAttribute {

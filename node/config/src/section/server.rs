@@ -7,6 +7,7 @@
 //! | `addresses` | The server's address on each network: `{ NETWORK = "ADDRESS" }` | required |
 //! | `number` | 1 to 999; the lower number wins if all else is equal | the previous server's number plus 1 |
 //! | `domain` | The failure domain, such as a rack or a site. Votes are spread across domains | its own |
+//! | `attributes` | Values for [placement rules](placement.md#server-attributes-and-rules) to test: `{ NAME = "VALUE" }`. Needs feature level 14 | none |
 //! | `fence` | The server's fencing devices; see `[[fence]]` | `fence` of `[cluster]` |
 
 use std::net::IpAddr;
@@ -33,6 +34,7 @@ pub(crate) fn read(section: Section<'_>) -> ServerDraft {
         number: section.integer("number", 1..=MAX_SERVER_NUMBER),
         domain: section.string("domain"),
         addresses: addresses(&section, "addresses", "a table { NETWORK = \"ADDRESS\", … }"),
+        attributes: super::rules::attributes(&section),
         fencing: super::fence::levels(&section),
         fence_span: section.get("fence").map(Spanned::span),
     };

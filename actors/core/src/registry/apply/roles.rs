@@ -24,7 +24,12 @@ impl Change<'_> {
         match (server, value) {
             (None, _) => noted.cluster = value.cloned(),
             (Some(server), Some(value)) => {
-                noted.servers.insert(server.clone(), ServerAttribute { value: value.clone(), until_reboot });
+                // Setting the same value again confirms it.
+                let before = noted.servers.remove(server).map(|before| before.value);
+                let previous = before.filter(|before| before != value && self.state.is_required(name));
+                noted
+                    .servers
+                    .insert(server.clone(), ServerAttribute { value: value.clone(), until_reboot, previous });
             }
             (Some(server), None) => drop(noted.servers.remove(server)),
         }

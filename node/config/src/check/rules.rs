@@ -1,0 +1,97 @@
+//! Checks placement rules against the attributes of the servers.
+
+use std::collections::BTreeSet;
+
+use tasuki_core::{
+    config::{
+        PlacementPolicy,
+        rules::{self, Condition},
+    },
+    types::OcfAgent,
+};
+
+use crate::{
+    draft::{Draft, KindDraft, Name, ServerDraft, label},
+    problem::Code,
+    section::rules::RulesDraft,
+    source::{Reading, Span},
+    spell::{did_you_mean, nearest},
+};
+
+pub(super) fn check(reading: &Reading, draft: &Draft) {
+    let checker = Checker {
+        reading,
+        servers: &draft.servers,
+        configured: draft.servers.iter().flat_map(|server| server.attributes.keys()).map(String::as_str).collect(),
+        has_agents: draft.resources().any(|(_, resource)| {
+            matches!(&resource.kind, Some(KindDraft::Typed(typed)) if OcfAgent::of(typed.config.name.as_str()).is_some())
+        }),
+    };
+    for group in &draft.groups {
+        checker.check(group.label(), &group.rules, Some(&group.servers));
+    }
+    for alone in &draft.definitions {
+        let listed = (alone.placement == PlacementPolicy::Restricted).then_some(&alone.hosting_members);
+        checker.check(label(alone.resource.name.as_ref()), &alone.rules, listed);
+    }
+}
+
+struct Checker<'a> {
+    reading: &'a Reading,
+    servers: &'a [ServerDraft],
+    /// The names of the attributes that any server has.
+    configured: BTreeSet<&'a str>,
+    has_agents: bool,
+}
+
+impl Checker<'_> {
+    /// `listed`: the servers that may run it, unless all may.
+    fn check(&self, owner: &str, draft: &RulesDraft, listed: Option<&Vec<Name>>) {
+        self.check_names(owner, &draft.rules.require, &draft.require_span);
+        self.check_names(owner, &draft.rules.prefer, &draft.prefer_span);
+        let is_configured = |one: &&Condition| self.configured.contains(one.attribute.as_str());
+        let fixed: Vec<Condition> = draft.rules.require.iter().filter(is_configured).cloned().collect();
+        if fixed.is_empty() {
+            return;
+        }
+        let is_listed = |server: &&ServerDraft| {
+            listed
+                .is_none_or(|listed| listed.iter().any(|name| name.get_ref() == label(server.name.as_ref())))
+        };
+        let mut found = Vec::new();
+        for server in self.servers.iter().filter(is_listed) {
+            let value = |one: &Condition| server.attributes.get(&one.attribute).map(String::as_str);
+            let Some(unmet) = fixed.iter().find(|one| !one.holds(value(one))) else { return };
+            let name = label(server.name.as_ref());
+            found.push(format!("{} is {} on {name}", unmet.attribute, value(unmet).unwrap_or("not set")));
+        }
+        // A list without a known server is reported elsewhere.
+        if !found.is_empty() {
+            let message =
+                format!("{owner} could never start: none of its servers has the attributes that it requires");
+            let problem = self
+                .reading
+                .problem(Code::RuleNeverMet, &draft.require_span, message)
+                .found(found.join(", "))
+                .expected(format!("a server with `{}`", rules::format(&fixed)))
+                .remedy("correct the rule, or the `attributes` of a [[server]]");
+            self.reading.add(problem);
+        }
+    }
+
+    /// Only an agent knows which attributes it sets, so any name is possible if there is one.
+    fn check_names(&self, owner: &str, conditions: &[Condition], span: &Span) {
+        let names: BTreeSet<&str> = conditions.iter().map(|one| one.attribute.as_str()).collect();
+        for name in names.into_iter().filter(|name| !self.has_agents && !self.configured.contains(name)) {
+            let message = format!("a rule of {owner} tests the attribute `{name}`, which nothing sets");
+            let near = nearest(name, self.configured.iter().copied());
+            let problem = self
+                .reading
+                .problem(Code::UnsetAttribute, span, message)
+                .found(format!("`{name}`"))
+                .expected("a name from the `attributes` of a [[server]], or an OCF agent that sets it")
+                .remedy(did_you_mean(near, "add it to the `attributes` of a [[server]], or add the agent"));
+            self.reading.add(problem);
+        }
+    }
+}
