@@ -57,7 +57,10 @@ pub fn health(status: &ClusterStatus) -> Health {
     found.extend(
         bad.map(|monitor| (HealthLevel::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
     );
-    found.extend(status.warnings.iter().map(|warning| (HealthLevel::Warning, warning.clone())));
+    // The stranded groups play no part here.
+    let warnings =
+        status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
+    found.extend(warnings.map(|warning| (HealthLevel::Warning, warning.clone())));
     // Two servers without a tie-break never survive a loss, so do not warn about that.
     let less = status.survival.voters_up < status.survival.voters;
     if status.confirmed && less && !status.survival.survives {
