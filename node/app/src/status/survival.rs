@@ -2,8 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
-    time::Duration,
+    sync::{
+        Mutex, PoisonError,
+        mpsc::{self, Receiver, RecvTimeoutError},
+    },
+    thread,
+    time::{Duration, Instant},
 };
 
 use serde::{Deserialize, Serialize};
@@ -41,10 +45,25 @@ pub struct Survival {
 
 /// The lifetime of a cached result, which also depends on the age of past failures.
 const CACHE_LIFETIME: Duration = Duration::from_secs(10);
+/// With more groups, the simulation runs on its own thread, and the status waits at most [`MAX_WAIT`] for it.
+const BACKGROUND_ABOVE_GROUPS: usize = 200;
+const MAX_WAIT: Duration = Duration::from_millis(200);
+/// The code of the warning that [`Survival::stranded`] is outdated.
+pub(crate) const OUTDATED_FORECAST: &str = "TSK-1545";
 
 /// Caches the stranded groups. Computing them simulates the loss of each server, and status is polled often.
 #[derive(Debug, Default)]
-pub struct StrandedCache(Mutex<Option<CachedStranded>>);
+pub struct StrandedCache {
+    simulations: Mutex<Simulations>,
+    always_waits: bool,
+}
+
+#[derive(Debug, Default)]
+struct Simulations {
+    last: Option<CachedStranded>,
+    /// At most one runs in the background.
+    running: Option<Receiver<CachedStranded>>,
+}
 
 #[derive(Debug)]
 struct CachedStranded {
@@ -54,7 +73,7 @@ struct CachedStranded {
 }
 
 /// The cache key: every input of the result.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct StrandedCacheKey {
     registry: (Option<Lineage>, Revision),
     peers: BTreeMap<ServerName, (GossipState, BTreeMap<NetworkName, PathState>)>,
@@ -79,29 +98,93 @@ impl StrandedCacheKey {
 }
 
 impl StrandedCache {
-    /// Runs the simulation of `plan --matrix`, unless the cached result is valid.
-    fn get_or_compute(&self, state: &State, view: &View, node: &NodeStatus) -> Vec<GroupName> {
-        let from = StrandedCacheKey::of(state, view, node);
-        let last = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(found) = &*last()
-            && found.key == from
-            && node.now.since(found.computed_at) < CACHE_LIFETIME
-        {
-            return found.groups.clone();
-        }
-        let groups = matrix::stranded(&plan::picture(state, view, node), &plan::broken(&node.server, view));
-        *last() = Some(CachedStranded { key: from, computed_at: node.now, groups: groups.clone() });
-        groups
+    /// A cache whose results are never outdated.
+    pub(super) fn always_waiting() -> Self {
+        Self { always_waits: true, ..Self::default() }
+    }
+
+    /// Runs the simulation of `plan --matrix`, unless the cached result is valid. Also returns a warning if the
+    /// result is outdated.
+    fn get_or_compute(
+        &self,
+        state: &State,
+        view: &View,
+        node: &NodeStatus,
+    ) -> (Vec<GroupName>, Option<String>) {
+        let is_bounded = !self.always_waits && state.groups.len() > BACKGROUND_ABOVE_GROUPS;
+        let deadline = is_bounded.then(|| Instant::now() + MAX_WAIT);
+        let key = StrandedCacheKey::of(state, view, node);
+        let mut simulations = self.simulations.lock().unwrap_or_else(PoisonError::into_inner);
+        simulations.refresh(&key, node.now, deadline, || {
+            let (snapshot, broken) = (plan::picture(state, view, node), plan::broken(&node.server, view));
+            move || matrix::stranded(&snapshot, &broken)
+        });
+        simulations.answer(&key, node.now)
     }
 }
 
+impl Simulations {
+    /// Brings `last` up to date, if that is possible before `deadline`. `prepare` returns the simulation.
+    fn refresh<F: FnOnce() -> Vec<GroupName> + Send + 'static>(
+        &mut self,
+        key: &StrandedCacheKey,
+        now: Timestamp,
+        deadline: Option<Instant>,
+        prepare: impl FnOnce() -> F,
+    ) {
+        let is_valid =
+            |last: &CachedStranded| last.key == *key && now.since(last.computed_at) < CACHE_LIFETIME;
+        if let Some(deadline) = deadline
+            && !self.last.as_ref().is_some_and(is_valid)
+        {
+            self.wait(deadline);
+        }
+        if self.last.as_ref().is_some_and(is_valid) || deadline.is_some() && self.running.is_some() {
+            return;
+        }
+        let (key, simulate) = (key.clone(), prepare());
+        let run = move || CachedStranded { key, computed_at: now, groups: simulate() };
+        let Some(deadline) = deadline else {
+            *self = Self { last: Some(run()), running: None };
+            return;
+        };
+        let (done, running) = mpsc::channel();
+        // If the thread does not start, the channel closes and the next status tries again.
+        drop(thread::Builder::new().name("forecast".to_owned()).spawn(move || drop(done.send(run()))));
+        self.running = Some(running);
+        self.wait(deadline);
+    }
+
+    fn wait(&mut self, deadline: Instant) {
+        let Some(running) = self.running.take() else { return };
+        match running.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            Ok(found) => self.last = Some(found),
+            Err(RecvTimeoutError::Timeout) => self.running = Some(running),
+            Err(RecvTimeoutError::Disconnected) => {}
+        }
+    }
+
+    fn answer(&self, key: &StrandedCacheKey, now: Timestamp) -> (Vec<GroupName>, Option<String>) {
+        let (groups, age) = match &self.last {
+            Some(last) if last.key == *key => return (last.groups.clone(), None),
+            Some(last) => {
+                (last.groups.clone(), format!("up to {} s old", now.since(last.computed_at).as_secs() + 1))
+            }
+            None => (Vec::new(), "not known yet".to_owned()),
+        };
+        let what = "the list of groups that no other server could take";
+        (groups, Some(format!("{OUTDATED_FORECAST}: {what} is {age}; ask again in a moment")))
+    }
+}
+
+/// Also returns a warning if the stranded groups are outdated.
 pub(super) fn survival(
     state: &State,
     view: &View,
     node: &NodeStatus,
     servers: &[ServerStatus],
     last: Option<&StrandedCache>,
-) -> Survival {
+) -> (Survival, Option<String>) {
     let confirmed = last.is_some();
     let up = |server: &&ServerStatus| is_responsive(server);
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
@@ -109,10 +192,10 @@ pub(super) fn survival(
     let voters_up = count(servers.iter().filter(|s| s.voter).filter(up).count());
     let needed = voters / 2 + 1;
     // Without quorum, no group can be placed.
-    let stranded = last.map_or_else(Vec::new, |last| last.get_or_compute(state, view, node));
+    let (stranded, warning) = last.map(|last| last.get_or_compute(state, view, node)).unwrap_or_default();
     let tie_break = tie_break(state, node).filter(|_| voters == 2 && voters_up == 2);
     let survives = confirmed && (voters_up > needed || tie_break.is_some());
-    Survival { survives, voters, voters_up, needed, stranded, tie_break }
+    (Survival { survives, voters, voters_up, needed, stranded, tie_break }, warning)
 }
 
 /// The location of the tie-break record, if it is reachable and would let either of two voters continue alone
@@ -158,6 +241,43 @@ impl Survival {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_simulation_runs_once_and_the_status_says_that_it_is_outdated() {
+        let (mut simulations, mut begun, mut gates) = (Simulations::default(), 0, Vec::new());
+        // Each simulation takes until the test lets it finish.
+        let mut ask = |revision: u64, finish: bool| {
+            let key =
+                StrandedCacheKey { registry: (None, Revision(revision)), ..StrandedCacheKey::default() };
+            let now = Timestamp(revision * 1_000_000_000);
+            if finish {
+                gates.clear();
+            }
+            let wait = if finish { Duration::from_secs(3600) } else { Duration::ZERO };
+            simulations.refresh(&key, now, Some(Instant::now() + wait), || {
+                let (gate, opened) = mpsc::channel::<()>();
+                gates.extend((!finish).then_some(gate));
+                begun += 1;
+                move || {
+                    let _closed = opened.recv_timeout(Duration::from_secs(10));
+                    vec![GroupName::new(format!("at {revision}"))]
+                }
+            });
+            let (groups, warning) = simulations.answer(&key, now);
+            (groups.iter().map(GroupName::as_str).collect::<String>(), warning.unwrap_or_default(), begun)
+        };
+        let warning = |age: &str| {
+            format!(
+                "TSK-1545: the list of groups that no other server could take is {age}; ask again in a moment"
+            )
+        };
+        assert_eq!(ask(1, false), (String::new(), warning("not known yet"), 1));
+        assert_eq!(ask(2, false), (String::new(), warning("not known yet"), 1));
+        assert_eq!(ask(3, true), ("at 3".to_owned(), String::new(), 2), "the first result is of no use");
+        assert_eq!(ask(3, false), ("at 3".to_owned(), String::new(), 2));
+        assert_eq!(ask(7, false), ("at 3".to_owned(), warning("up to 5 s old"), 3));
+        assert_eq!(ask(7, true), ("at 7".to_owned(), String::new(), 3));
+    }
 
     #[test]
     fn the_sentence_counts_what_runs_and_not_voters_alone() {
