@@ -92,6 +92,11 @@ impl Actor for PlacementActor {
             if !(state.superseded.remove(&what) || failed) {
                 return Ok(());
             }
+            // A change since the last round brings its own `Look`, which serves all answers until then.
+            let registry = state.context.state();
+            if state.last_input.as_ref().is_some_and(|seen| !Arc::ptr_eq(&seen.registry, &registry)) {
+                return Ok(());
+            }
             state.last_input = None;
         }
         let Some(leading) = state.context.leading.borrow().clone() else { return Ok(()) };
@@ -215,6 +220,29 @@ mod tests {
         assert_eq!(first.owner, Some("lala".into()), "the lease of its home server is not renewed");
         mock::lead(&context, &["kiki", "lala"]);
         assert_eq!(ownership().await, first, "what runs well stays where it is");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_causes_a_round_only_if_no_change_will() {
+        let context = mock::node(mock::with_a_group(), &Machine::new());
+        mock::found(&context).await;
+        mock::lead(&context, &[]);
+        // The test delivers the messages, and the mailbox belongs to an actor that does not lead.
+        let me = mock::start(PlacementActor, mock::node(mock::with_a_group(), &Machine::new())).await;
+        let mut state = PlacementActor.pre_start(me.clone(), context.clone()).await.expect("it starts");
+        let mut last_round = None;
+        let mut causes_round = async |message| {
+            mock::settle().await;
+            PlacementActor.handle(me.clone(), message, &mut state).await.expect("it is handled");
+            let round = state.last_input.as_ref().map(|input| input.until);
+            std::mem::replace(&mut last_round, round) != round
+        };
+        let refused = || PlacementMsg::Done { what: "web".to_owned(), failed: true };
+        assert!(causes_round(PlacementMsg::Look).await);
+        assert!(causes_round(refused()).await);
+        mock::up(&context, "kiki").await;
+        assert!(!causes_round(refused()).await);
+        assert!(causes_round(PlacementMsg::Look).await);
     }
 
     #[tokio::test(start_paused = true)]
