@@ -7,12 +7,14 @@
 //! - `TASUKI_BUSY_SECONDS`: how long each setting is watched for false alarms (60).
 //! - `TASUKI_FAULTS`: the faults, by fragments of their names.
 //! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default`, `tight` and `ride-through`, and the
-//!   optional `least` (an automatic `detect` down to 200 ms), `joins` and `sizes`.
+//!   optional `least` (an automatic `detect` down to 200 ms), `joins`, `sizes` and `groups`.
 //! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
+//! - `TASUKI_GROUPS`: the numbers of groups for `groups` (100,1000).
 //!
 //! Arguments after `--` replace `TASUKI_PARTS`: first the parts, then the rows and columns of `ride-through`, as in
 //! `-- ride-through switches lost tasuki keepalived`.
 
+mod groups;
 mod peers;
 mod postgres;
 mod ride_through;
@@ -77,6 +79,7 @@ fn run() -> io::Result<()> {
             "ride-through" => ride_through::print(&selection)?,
             "monitors" => monitors()?,
             "sizes" => by_size(rounds)?,
+            "groups" => groups::print()?,
             "joins" => joins(rounds)?,
             "default" => by_itself(ClusterOptions::automatic()?, rounds, busy, Duration::from_secs(1))?,
             "least" => {
