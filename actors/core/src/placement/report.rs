@@ -102,6 +102,8 @@ pub enum UnplacedReason {
     GivesWay,
     /// Server pools are filled first.
     PoolsFirst,
+    /// It is in maintenance.
+    Maintenance,
     /// The cluster is suspended: nothing starts automatically.
     Suspended,
     /// The cluster is being shut down.
@@ -168,6 +170,7 @@ fn unowned_location(
     let because = match (mode, verdict) {
         (_, Some(Verdict::Closed(closed))) => match closed {
             StartBlocker::Disabled => UnplacedReason::Disabled,
+            StartBlocker::Maintenance => UnplacedReason::Maintenance,
             StartBlocker::Offline => UnplacedReason::NotWanted,
             StartBlocker::Manual => UnplacedReason::OperatorStarts,
             StartBlocker::Stopped { on } => UnplacedReason::StoppedWith { on },
@@ -339,6 +342,7 @@ impl fmt::Display for UnplacedReason {
             }
             Self::GivesWay => f.write_str("more related groups can run without it"),
             Self::PoolsFirst => f.write_str("it waits for the server pools to be filled"),
+            Self::Maintenance => f.write_str("it starts only when its maintenance has ended"),
             Self::Suspended => f.write_str("the cluster is suspended, so nothing starts automatically"),
             Self::Stopping => f.write_str("the cluster is being shut down"),
         }
