@@ -14,7 +14,7 @@ use tasuki_core::{
     placement::{
         final_action::WithheldFinalAction,
         plan::{Decision, Input, decide_damped},
-        standby, suspension,
+        rules, standby, suspension,
     },
     registry::{Author, Command, State as Registry},
     time::Timestamp,
@@ -123,7 +123,10 @@ impl Actor for PlacementActor {
             );
         }
         let wall = state.context.ports.clock.wall();
-        let over = standby::over(&registry, wall).into_iter().chain(suspension::over(&registry, wall));
+        let over = standby::over(&registry, wall)
+            .into_iter()
+            .chain(rules::confirmations(&registry, wall))
+            .chain(suspension::over(&registry, wall));
         for decision in over.chain(decisions) {
             state.perform(&me, decision);
         }
