@@ -87,6 +87,10 @@ pub enum Reason {
     SuspensionOver,
     /// The instance that it promotes does not run there any more. Needs level 6 of the registry.
     InstanceStopped { on: GroupName },
+    /// An operator asked for a restart of the group, or of one that it depends on. Needs level 14.
+    OperatorRestarted { by: String },
+    /// The time for which a group was put in maintenance is over. Needs level 14.
+    MaintenanceOver,
     /// An operator's free-text reason. Needs level 2.
     #[cfg(not(feature = "level-1"))]
     Said { text: String },
@@ -158,6 +162,8 @@ impl fmt::Display for Reason {
             }
             Self::InstanceStopped { on } => write!(f, "{on}, which it promotes, does not run there any more"),
             Self::ServerOnStandby { server } => write!(f, "its server {server} is on standby"),
+            Self::OperatorRestarted { by } => write!(f, "{by} restarted it"),
+            Self::MaintenanceOver => f.write_str("the maintenance period ended"),
             Self::StandbyOver => f.write_str("its time on standby is over"),
             Self::SuspensionOver => f.write_str("the time for which it was suspended is over"),
             #[cfg(not(feature = "level-1"))]

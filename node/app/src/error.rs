@@ -270,6 +270,9 @@ fn refusal_code(refusal: &Refusal) -> &'static str {
         Refusal::OnStandby(_) => "TSK-1628",
         Refusal::NotFit { .. } => "TSK-1638",
         Refusal::NotOnStandby(_) => "TSK-1629",
+        Refusal::InMaintenance(_) => "TSK-1530",
+        Refusal::NotInMaintenance(_) => "TSK-1531",
+        Refusal::CannotRestart(_) => "TSK-1532",
         Refusal::MonitorSuspended(_) => "TSK-1635",
         Refusal::MonitorNotSuspended(_) => "TSK-1636",
         Refusal::DoesNotLook { .. } => "TSK-1637",
@@ -351,6 +354,13 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
             "`tasuki explain GROUP` shows each server's promotion score; wait until that server has caught up"
         }
         Refusal::NotOnStandby(_) => "nothing to do; `tasuki server list` shows the servers on standby",
+        Refusal::InMaintenance(_) => "`tasuki group maintenance GROUP --end` ends it",
+        Refusal::NotInMaintenance(_) => {
+            "nothing to do; `tasuki group status` shows the groups in maintenance"
+        }
+        Refusal::CannotRestart(_) => {
+            "start its dependencies, or move the exclusive group beside it; `tasuki resource restart` restarts a member"
+        }
         Refusal::MonitorSuspended(_) => "`tasuki monitor resume MONITOR` resumes it",
         Refusal::MonitorNotSuspended(_) => "nothing to do; `tasuki monitor status` shows what is suspended",
         Refusal::DoesNotLook { .. } => {

@@ -122,6 +122,7 @@ fn is_about(key: &Key, group: &GroupName) -> bool {
         Key::GroupConfig(g) | Key::Target(g) | Key::Ownership(g) | Key::Report(g) | Key::Failures(g) => {
             g == group
         }
+        Key::Maintenance(g) | Key::Restart(g) => g == group,
         Key::Definition(resource) => instances::resource_of(group).as_ref() == Some(resource),
         _ => false,
     }
@@ -198,6 +199,9 @@ fn placement_reasons(
     reasons.extend(report.and_then(|report| report.withheld.as_ref()).map(ToString::to_string));
     if let Some((resource, what)) = status::unmet_requirement(state, name, entry) {
         reasons.push(format!("{resource} waits: {what}; it moves once another server is known to have it"));
+    }
+    if state.in_maintenance(name) {
+        reasons.push("it is in maintenance: it is not checked, recovered, started or moved".to_owned());
     }
     match state.cluster_mode() {
         ClusterMode::Running => {}

@@ -223,6 +223,8 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
         Key::Ownership(name) => view(key, &group(name)?.ownership),
         Key::Report(name) => view(key, group(name)?.report.as_ref()?),
         Key::Failures(name) => view(key, &group(name)?.failures),
+        Key::Maintenance(name) => view(key, state.maintenance.get(name)?),
+        Key::Restart(name) => view(key, state.restarts.get(name)?),
         Key::Note(name) => view(key, state.notes.get(name)?),
         Key::Token(id) => view(key, state.tokens.get(id)?),
         Key::Type(name) => view(key, state.types.get(name)?),

@@ -4,6 +4,7 @@
 pub mod choice;
 pub mod error;
 pub mod log;
+mod restart;
 pub mod view;
 
 use serde::{Deserialize, Serialize};

@@ -237,6 +237,15 @@ pub struct GroupStatus {
     /// The server that is down, and on which it may still be running (R44).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained_on: Option<ServerName>,
+    /// It is in maintenance, so its state is the one last seen.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub maintenance: bool,
+    /// The end of its maintenance; `None` means until it is ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance_until: Option<WallTime>,
+    /// The member whose requested restart is not finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarting: Option<ResourceName>,
 }
 
 /// One resource.
@@ -521,6 +530,9 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
         exempt: false,
         waits_for_server: false,
         retained_on: ownership.retained_on().cloned(),
+        maintenance: false,
+        maintenance_until: None,
+        restarting: None,
     }
 }
 
@@ -535,6 +547,9 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
     }
     let waits =
         unmet_requirement(state, name, entry).map(|(resource, what)| format!("{resource} waits: {what}"));
+    let maintenance = state.maintenance_of(name);
+    (plain.maintenance, plain.maintenance_until) = (maintenance.is_some(), maintenance.and_then(|m| m.until));
+    plain.restarting = state.member_restart(name).map(|request| request.value.resource.clone());
     let operator_note = operator_reason(state, name, entry);
     let reason = plain.reason.map(|reason| match operator_note {
         Some(operator_note) => format!("{reason}: {operator_note}"),
@@ -548,8 +563,10 @@ fn operator_reason<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -
     let ownership = &entry.ownership.value;
     let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref()).map(|vacate| &vacate.reason);
     let reason = vacate.or(ownership.assigned.as_ref().map(|assigned| &assigned.reason))?;
-    let (Reason::OperatorStarted { by } | Reason::OperatorStopped { by } | Reason::OperatorMoved { by }) =
-        reason
+    let (Reason::OperatorStarted { by }
+    | Reason::OperatorStopped { by }
+    | Reason::OperatorMoved { by }
+    | Reason::OperatorRestarted { by }) = reason
     else {
         return None;
     };

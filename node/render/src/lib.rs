@@ -216,11 +216,14 @@ pub fn group_because(group: &GroupStatus) -> String {
     } else {
         stored_text::reword_reason(reason, group.server.is_some())
     };
-    match silent_server_note(group) {
-        Some(note) if reason.is_empty() => note,
-        Some(note) => format!("{note}; {reason}"),
-        None => reason.into_owned(),
-    }
+    let maintenance = group.maintenance.then(|| match group.maintenance_until {
+        Some(until) => format!("in maintenance until {until}"),
+        None => "in maintenance".to_owned(),
+    });
+    let restart = group.restarting.as_ref().map(|member| format!("restarting {member}"));
+    let reason = Some(reason.into_owned()).filter(|reason| !reason.is_empty());
+    let notes = [maintenance, restart, silent_server_note(group), reason];
+    notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
 /// Why a group has not left a server that is silent or down.

@@ -9,6 +9,7 @@ mod engine;
 mod failover;
 mod fencing;
 mod latency;
+mod maintenance;
 mod mirror;
 mod prerequisites;
 mod recovery;

@@ -137,6 +137,7 @@ pub(super) fn attribute(name: &str) -> String {
 fn clp_factor(why: &Reason) -> &'static str {
     match why {
         Reason::ClusterStopping => "CLUSTERSHUTDOWN",
+        Reason::OperatorRestarted { .. } => "GROUPRESTART",
         Reason::ServerLeaving { .. } => "SERVERSHUTDOWN",
         Reason::OperatorMoved { .. }
         | Reason::HomeIsBack { .. }
@@ -164,6 +165,7 @@ fn clp_factor(why: &Reason) -> &'static str {
         | Reason::SaidSo
         | Reason::StandbyOver
         | Reason::SuspensionOver
+        | Reason::MaintenanceOver
         | Reason::Fenced { .. } => "GROUPSTOP",
         #[cfg(not(feature = "level-1"))]
         Reason::Said { .. } => "GROUPSTOP",

@@ -323,6 +323,13 @@ impl Lifecycle {
             Event::Resumed { stopped, isolated_for } if self.phase == Phase::Up => {
                 self.on_resumed(&stopped, isolated_for, now);
             }
+            Event::Restart(name) if self.phase == Phase::Up && self.resources.contains_key(&name) => {
+                // A failure would block the start.
+                if self.failed.is_some() {
+                    self.retry_failed(now);
+                }
+                self.restart.extend(self.order.with_dependents(&[name]));
+            }
             Event::Reset => {
                 self.reset_counters();
                 // An operator's reset retries a failed group at once.

@@ -19,7 +19,7 @@ use crate::{
         escalation::{Escalation, escalate},
     },
     registry::{
-        Command, Key,
+        Command, Key, Level,
         command::Charge,
         roles::score_name,
         state::{
@@ -76,7 +76,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         self.release_lost_dependents(owned.clone());
         if self.mode != ClusterMode::Suspended {
             for unit in owned {
-                if !self.board.is_leaving(unit) {
+                if !self.board.is_leaving(unit) && !self.board.in_maintenance(unit) {
                     self.consider_release(unit);
                 }
             }
@@ -99,6 +99,12 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
         if of.entry.target.value == Target::Offline {
             return Some(Release::because(Reason::NotConfigured));
+        }
+        // Only its server's shutdown or a forced standby stops a unit in maintenance.
+        let is_evicted = owner.presence.is_some_and(|presence| presence.mode != ServerMode::Active)
+            || owner.standby.is_some_and(|standby| standby.force);
+        if !is_evicted && self.board.in_maintenance(unit) {
+            return None;
         }
         if !config.servers.contains(owner.name) {
             let to = self.next_server(unit, StartEvent::Start);
@@ -200,7 +206,7 @@ impl<'b, 'a> Releases<'b, 'a> {
             self.escalate_failure(unit, failed);
         } else if report.state == GroupState::Online && self.pools_settled | config.pools.is_empty() {
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
-            if let Some(release) = better {
+            if let Some(release) = better.filter(|_| !self.board.stops_unit_in_maintenance(unit)) {
                 self.release(unit, 0, release);
             }
         }
@@ -411,7 +417,11 @@ impl Board<'_> {
             Key::Ownership(name()),
             Key::Failures(name()),
         ];
-        Decision { command, reason, read: read_set(self.snapshot.state, keys.into_iter().chain(also)) }
+        // Older members cannot read this key.
+        let maintenance =
+            (self.snapshot.state.level() >= Level::MAINTENANCE).then(|| Key::Maintenance(name()));
+        let keys = keys.into_iter().chain(maintenance).chain(also);
+        Decision { command, reason, read: read_set(self.snapshot.state, keys) }
     }
 
     /// The keys that must not change for a unit's hard dependencies to hold on a server.

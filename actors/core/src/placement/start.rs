@@ -186,6 +186,14 @@ pub(super) fn verdict(
         return Verdict::NoServer;
     }
     let chosen = vacated.and_then(|vacated| vacated.to.as_ref());
+    // A restart waits for its dependencies on its own server, unless they cannot return there.
+    let restarts = vacated.is_some_and(|vacated| matches!(vacated.reason, Reason::OperatorRestarted { .. }));
+    let own = chosen.filter(|_| restarts).and_then(|chosen| board.snapshot.server(chosen));
+    if let Some(own) = servers.iter().copied().find(|(server, _)| Some(*server) == own)
+        && reach.dependencies_may_hold(board, unit, own.0)
+    {
+        servers = vec![own];
+    }
     let holds = |server: ServerId| board.dependencies_hold(unit, server).is_ok();
     if !servers.iter().any(|(server, _)| holds(*server)) {
         let is_chosen = |server: &ServerId| chosen == Some(board.snapshot.servers[*server].name);

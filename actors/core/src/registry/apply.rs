@@ -29,6 +29,7 @@ mod keys;
 mod lease_bounds;
 mod leftovers;
 mod levels;
+mod maintenance;
 mod mirror;
 mod monitors;
 mod operators;
@@ -201,6 +202,15 @@ impl Change<'_> {
             Command::MoveGroup { group, to, force } => self.move_group(group, to.as_ref(), *force, proposal),
             Command::Volume { volume, command } => self.volume(volume, command, &proposal.read),
             Command::Claim { command } => self.claim(command, &proposal.author),
+            Command::Restart { group, member, force } => {
+                self.restart(group, member.as_ref(), *force, &proposal.author)
+            }
+            Command::Restarted { group, request } => {
+                self.member_restarted(group, *request);
+                Ok(())
+            }
+            Command::BeginMaintenance { group, until } => self.begin_maintenance(group, *until),
+            Command::EndMaintenance { group } => self.end_maintenance(group),
             Command::ResetFailures { group } => self.reset_failures(group),
             Command::FillPools { members } => self.fill_pools(members),
             Command::Assign { group, server, epoch, event } => {

@@ -214,6 +214,27 @@ pub enum Command {
         #[serde(default)]
         force: bool,
     },
+    /// An operator wants a group, or one member of it, restarted where it runs. Needs level 14.
+    Restart {
+        group: GroupName,
+        member: Option<ResourceName>,
+        /// Even if that stops dependants that may not start again with it.
+        force: bool,
+    },
+    /// The owner has finished the restart of a member, successfully or not. Needs level 14.
+    Restarted {
+        group: GroupName,
+        /// The revision that requested it.
+        request: Revision,
+    },
+    /// Puts a group in maintenance. Repeating the command replaces the setting. Needs level 14.
+    BeginMaintenance {
+        group: GroupName,
+        /// The end, by the leader's clock; `None` for indefinitely.
+        until: Option<WallTime>,
+    },
+    /// A group in maintenance is managed again. Needs level 14.
+    EndMaintenance { group: GroupName },
     /// Placement assigns an unowned group to a server.
     Assign {
         group: GroupName,
@@ -519,6 +540,14 @@ impl fmt::Display for Command {
             Self::MonitorReport { monitor, server, report } => {
                 write!(f, "monitor {monitor} is {} on {server}", report.state)
             }
+            Self::Restart { group, member: None, .. } => write!(f, "restart {group}"),
+            Self::Restart { group, member: Some(member), .. } => write!(f, "restart {member} of {group}"),
+            Self::Restarted { group, .. } => write!(f, "the restart in {group} has ended"),
+            Self::BeginMaintenance { group, until } => {
+                write!(f, "group {group} is in maintenance")?;
+                until.map_or(Ok(()), |until| write!(f, " until {until}"))
+            }
+            Self::EndMaintenance { group } => write!(f, "group {group} leaves maintenance"),
             Self::StopGroup { group, .. } => write!(f, "stop {group}"),
             Self::MoveGroup { group, to: Some(server), .. } => write!(f, "move {group} to {server}"),
             Self::MoveGroup { group, to: None, .. } => write!(f, "move {group}"),

@@ -220,8 +220,8 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
     Ok(RecoveredRegistry { state, raft_id, generations })
 }
 
-/// Keeps the groups' desired state, monitor suspensions, alerts, and the agents' attributes for the cluster
-/// and this server.
+/// Keeps the groups' desired state and maintenance, monitor suspensions, alerts, and the agents' attributes for the
+/// cluster and this server.
 fn keep_desired_state(state: &mut State, old: &State, me: &ServerName) {
     for (name, entry) in &mut state.groups {
         if let Some(before) = old.groups.get(name).filter(|before| before.config.is_some()) {
@@ -231,6 +231,8 @@ fn keep_desired_state(state: &mut State, old: &State, me: &ServerName) {
     for (name, entry) in &mut state.monitors {
         entry.suspended = old.monitors.get(name).and_then(|before| before.suspended.clone());
     }
+    state.maintenance.clone_from(&old.maintenance);
+    state.maintenance.retain(|group, _| state.groups.contains_key(group));
     state.alerts.clone_from(&old.alerts);
     state.notes.clone_from(&old.notes);
     state.notes.retain(|_, item| {

@@ -45,6 +45,10 @@ pub enum Key {
     Failures(GroupName),
     /// `groups/NAME/facts`: the start and stop history of its resources.
     Facts(GroupName),
+    /// `groups/NAME/maintenance`: whether it is in maintenance, and until when. Needs level 14.
+    Maintenance(GroupName),
+    /// `groups/NAME/restart`: the member that its owner should restart. Needs level 14.
+    Restart(GroupName),
     /// `types/NAME`: a resource type that a user added.
     Type(TypeName),
     /// `pools/NAME`: a server pool.
@@ -90,6 +94,8 @@ impl fmt::Display for Key {
             Self::Report(group) => write!(f, "groups/{group}/report"),
             Self::Failures(group) => write!(f, "groups/{group}/failures"),
             Self::Facts(group) => write!(f, "groups/{group}/facts"),
+            Self::Maintenance(group) => write!(f, "groups/{group}/maintenance"),
+            Self::Restart(group) => write!(f, "groups/{group}/restart"),
             Self::Type(name) => write!(f, "types/{name}"),
             Self::Pool(pool) => write!(f, "pools/{pool}"),
             Self::PoolMembers => f.write_str("cluster/pools"),
@@ -112,7 +118,7 @@ impl fmt::Display for Key {
      cluster/config, cluster/level, cluster/pools, cluster/tie_break, cluster/access, cluster/alerts, \
      cluster/detect, \
      servers/NAME/{{config,presence,fencing,standby}}, \
-     groups/NAME/{{config,target,ownership,report,failures,facts}}, types/NAME, pools/NAME, \
+     groups/NAME/{{config,target,ownership,report,failures,facts,maintenance,restart}}, types/NAME, pools/NAME, \
      resources/NAME, monitors/NAME/{{config,reports,suspended,failed}}, volumes/NAME, notes/NAME or tokens/ID"
 )]
 pub struct UnknownKey(pub String);
@@ -141,6 +147,8 @@ impl FromStr for Key {
             ["groups", name, "report"] => Self::Report(name.into()),
             ["groups", name, "failures"] => Self::Failures(name.into()),
             ["groups", name, "facts"] => Self::Facts(name.into()),
+            ["groups", name, "maintenance"] => Self::Maintenance(name.into()),
+            ["groups", name, "restart"] => Self::Restart(name.into()),
             ["types", name] => Self::Type(name.into()),
             ["pools", name] => Self::Pool(name.into()),
             ["cluster", "pools"] => Self::PoolMembers,
@@ -180,6 +188,8 @@ mod tests {
             Key::Report(group()),
             Key::Failures(group()),
             Key::Facts(group()),
+            Key::Maintenance(group()),
+            Key::Restart(group()),
             Key::Type("webapp".into()),
             Key::Pool("front".into()),
             Key::PoolMembers,

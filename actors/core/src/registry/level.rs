@@ -58,7 +58,7 @@ impl Level {
     pub const ISOLATION: Self = Self(12);
     /// The results of verifying a mirrored volume, its `verify_every` and its `disk_timeout`.
     pub const INTEGRITY: Self = Self(13);
-    /// Maintenance, restarts and renames of groups, degraded health checks, and server attributes.
+    /// Maintenance and restarts of groups, degraded health checks, and server attributes.
     pub const MAINTENANCE: Self = Self(14);
 }
 
@@ -173,6 +173,10 @@ fn of_command(command: &Command) -> Level {
         | Command::EndExemption { .. } => Level::ISOLATION,
         Command::Claim { command: super::claims::ClaimCommand::Pin { .. } } => Level::INCARNATIONS,
         Command::Claim { .. } => Level::SHARED,
+        Command::Restart { .. }
+        | Command::Restarted { .. }
+        | Command::BeginMaintenance { .. }
+        | Command::EndMaintenance { .. } => Level::MAINTENANCE,
         Command::Volume { command, .. } => of_volume(command),
     }
 }
@@ -256,6 +260,7 @@ fn of_reason(reason: &Reason) -> Level {
         #[cfg(not(feature = "level-1"))]
         Reason::Said { .. } => Level::OWN_WORDS,
         Reason::Lacks { .. } => Level::PATIENCE,
+        Reason::OperatorRestarted { .. } | Reason::MaintenanceOver => Level::MAINTENANCE,
         Reason::InstanceStopped { .. } => Level::ROLES,
         Reason::ServerOnStandby { .. } | Reason::StandbyOver | Reason::SuspensionOver => Level::SET_ASIDE,
     }

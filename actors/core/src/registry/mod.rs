@@ -19,6 +19,7 @@ pub mod keys;
 pub mod lease_bounds;
 pub mod leftovers;
 pub mod level;
+pub mod maintenance;
 pub mod member_certificates;
 pub mod mirror;
 pub mod parts;

@@ -38,6 +38,8 @@ impl State {
                 keys.push(Key::Facts(name.clone()));
             }
         }
+        keys.extend(self.maintenance.keys().cloned().map(Key::Maintenance));
+        keys.extend(self.restarts.keys().cloned().map(Key::Restart));
         keys.extend(self.types.keys().cloned().map(Key::Type));
         keys.extend(self.pools.keys().cloned().map(Key::Pool));
         keys.extend(self.pool_members.as_ref().map(|_| Key::PoolMembers));

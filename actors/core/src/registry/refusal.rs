@@ -172,6 +172,15 @@ pub enum Refusal {
     OnStandby(ServerName),
     #[error("server {0} is not on standby")]
     NotOnStandby(ServerName),
+    /// Needs level 14.
+    #[error("group {0} is in maintenance")]
+    InMaintenance(GroupName),
+    /// Needs level 14.
+    #[error("group {0} has no maintenance to end")]
+    NotInMaintenance(GroupName),
+    /// Needs level 14.
+    #[error("group {0} could not start again on its server, so it is not stopped")]
+    CannotRestart(GroupName),
     #[error("monitor {0} is suspended")]
     MonitorSuspended(MonitorName),
     #[error("monitor {0} is not suspended")]

@@ -17,6 +17,7 @@ use super::{
     fencing::TieBreakNote,
     lease_bounds::EarlierBound,
     level::Level,
+    maintenance::{Maintenance, MemberRestart},
     mirror::Volume,
     parts::Parts,
     reply_cache::ReplyCache,
@@ -127,6 +128,12 @@ pub struct State {
     /// it. Needs level 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lease_bounds: BTreeMap<ServerName, EarlierBound>,
+    /// The groups in maintenance. Needs level 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub maintenance: BTreeMap<GroupName, Item<Maintenance>>,
+    /// Requested restarts of members; see [`State::member_restart`]. Needs level 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: BTreeMap<GroupName, Item<MemberRestart>>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.
@@ -195,6 +202,8 @@ impl State {
                 let facts = facts.and_then(Iterator::max).unwrap_or_default();
                 facts.max(modified(self.lacking.get(name)))
             }
+            Key::Maintenance(name) => modified(self.maintenance.get(name)),
+            Key::Restart(name) => modified(self.restarts.get(name)),
             Key::Type(name) => modified(self.types.get(name)),
             Key::Pool(name) => modified(self.pools.get(name)),
             Key::PoolMembers => modified(self.pool_members.as_ref()),

@@ -13,7 +13,7 @@ use tasuki_core::{
         plan::{Decision, Input, decide_damped},
         record::{RecordedDecision, RecordedInput},
         report::report,
-        standby,
+        standby, suspension,
     },
     registry::{
         Author, Command, Key, Proposal, Reply, State, apply,
@@ -107,6 +107,18 @@ impl World {
                 let until = minutes.map(|minutes| WallTime(self.now + minutes * 60_000));
                 let force = how.contains(&"force");
                 self.operator(Command::ServerStandby { server: server.into(), until, force });
+            }
+            ["maintenance", unit, "end"] => self.operator(Command::EndMaintenance { group: unit.into() }),
+            ["maintenance", unit, ref span @ ..] => {
+                self.raise_level();
+                let minutes = span.first().map(|span| span.trim_end_matches("min").parse::<u64>().unwrap());
+                let until = minutes.map(|minutes| WallTime(self.now + minutes * 60_000));
+                self.operator(Command::BeginMaintenance { group: unit.into(), until });
+            }
+            ["restart", unit, ref how @ ..] => {
+                self.raise_level();
+                let member = how.iter().find(|word| **word != "force").map(|name| ResourceName::from(*name));
+                self.operator(Command::Restart { group: unit.into(), member, force: how.contains(&"force") });
             }
             ["damp", server] => drop(self.damped.insert(server.into())),
             ["undamp", server] => drop(self.damped.remove(&server.into())),
@@ -272,6 +284,7 @@ impl World {
         let decided: Vec<RecordedDecision> = decisions.iter().cloned().map(RecordedDecision::from).collect();
         assert_eq!(recorded.decide(), decided, "a replay gives the same decisions");
         decisions.extend(standby::over(&self.state, WallTime(self.now)));
+        decisions.extend(suspension::over(&self.state, WallTime(self.now)));
         let mut applied = decisions.is_empty();
         for decision in &decisions {
             let description = self.describe(decision);

@@ -268,6 +268,8 @@ pub fn objects(state: &State) -> BTreeMap<Key, (Revision, String)> {
         Key::Note(name) => format!("{:?}", state.notes[name].value),
         Key::Token(id) => format!("{:?}", state.tokens[id].value),
         Key::Facts(name) => format!("{:?}", state.groups[name].facts),
+        Key::Maintenance(name) => format!("{:?}", state.maintenance[name].value),
+        Key::Restart(name) => format!("{:?}", state.restarts[name].value),
         Key::Type(name) => format!("{:?}", state.types[name].value),
         Key::Pool(name) => format!("{:?}", state.pools[name].value),
         Key::PoolMembers => format!("{:?}", state.pool_members.as_ref().map(|i| &i.value)),

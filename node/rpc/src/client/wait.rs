@@ -73,6 +73,11 @@ impl Goal {
             Self::Online { .. } if group.target == Target::Offline => {
                 Progress::Failed(format!("group {} was stopped by another request", group.name))
             }
+            Self::Online { .. } if group.maintenance && group.server.is_none() => {
+                Progress::Failed(format!("group {} was put in maintenance by another request", group.name))
+            }
+            // The report may still be the one from before the restart.
+            Self::Online { .. } if group.restarting.is_some() => Progress::Underway,
             Self::Online { on, not_on } if group.state == GroupState::Online && !group.releasing => {
                 let elsewhere = on.is_some() && *on != group.server;
                 match &group.server {
@@ -191,6 +196,9 @@ mod tests {
             exempt: false,
             waits_for_server: false,
             retained_on: None,
+            maintenance: false,
+            maintenance_until: None,
+            restarting: None,
         }
     }
 

@@ -37,6 +37,9 @@ calls! {
     /// Stops instances of a resource.
     fn resource_stop(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<AffectedInstance> = StopResourceRequest,
         |app, by| app.resource_stop(&by, &name, on.as_ref(), force).await;
+    /// Restarts a member of a group, or instances of a resource.
+    fn resource_restart(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<AffectedInstance>
+        = RestartResourceRequest, |app, by| app.resource_restart(&by, &name, on.as_ref(), force).await;
     /// Relocates an instance of a resource.
     fn resource_relocate(name: ResourceName, from: Option<ServerName>, to: Option<ServerName>, force: bool)
         -> Vec<AffectedInstance> = RelocateResourceRequest,

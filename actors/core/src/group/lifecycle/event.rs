@@ -57,12 +57,14 @@ pub enum Event {
     Mended {
         monitor: MonitorName,
     },
-    /// An isolation has ended (R43). It counts as no failure.
+    /// An isolation (R43) or a maintenance has ended. It counts as no failure.
     Resumed {
         /// The resources that did not survive it.
         stopped: BTreeSet<ResourceName>,
         isolated_for: Duration,
     },
+    /// An operator restarts this resource, with its dependants. It counts as no failure.
+    Restart(ResourceName),
     /// An operator has reset the failure counters.
     Reset,
     /// Runs the timers: retries, deadlines and the reset of counters.

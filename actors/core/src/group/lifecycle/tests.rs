@@ -506,5 +506,6 @@ fn exit_or_timeout_before_the_first_success_is_a_failed_start() {
 
 mod configured;
 mod monitor_failures;
+mod restart;
 mod resumed;
 mod thresholds;

@@ -17,6 +17,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::placement) enum StartBlocker {
     Disabled,
+    Maintenance,
     /// Its desired state is offline.
     Offline,
     /// It failed or lost its server, and only an operator starts it again.
@@ -177,6 +178,9 @@ impl Board<'_> {
         if !config.enabled {
             return Some(StartBlocker::Disabled);
         }
+        if self.in_maintenance(unit) {
+            return Some(StartBlocker::Maintenance);
+        }
         if entry.target.value == Target::Offline {
             return Some(StartBlocker::Offline);
         }
@@ -195,7 +199,7 @@ impl Board<'_> {
     /// Whether a unit needs a server, now or after its release.
     pub(in crate::placement) fn needs_server(&self, unit: UnitId) -> bool {
         let of = &self.snapshot.units[unit];
-        let enabled = of.config.is_some_and(|config| config.enabled);
+        let enabled = of.config.is_some_and(|config| config.enabled) && !self.in_maintenance(unit);
         enabled && of.entry.target.value == Target::Online && (self.is_vacant(unit) || self.is_leaving(unit))
     }
 
@@ -267,7 +271,7 @@ impl Board<'_> {
         match self.start_blocker(unit, config) {
             Some(StartBlocker::Offline) => of.entry.target.modified <= asked,
             Some(StartBlocker::Manual | StartBlocker::Stopped { .. }) => of.entry.ownership.modified <= asked,
-            Some(StartBlocker::Disabled) | None => false,
+            Some(StartBlocker::Disabled | StartBlocker::Maintenance) | None => false,
         }
     }
 

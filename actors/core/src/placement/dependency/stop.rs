@@ -26,8 +26,8 @@ pub(in crate::placement) struct LostDependency {
 }
 
 impl Board<'_> {
-    /// The stop dependency that a running unit has lost, if any. With `only_leaving`, only units that are
-    /// being released count.
+    /// The stop dependency that a running unit has lost, if any. With `only_leaving`, or if it is in
+    /// maintenance, only units that are being released count.
     pub(in crate::placement) fn lost_dependency(
         &self,
         unit: UnitId,
@@ -35,6 +35,7 @@ impl Board<'_> {
     ) -> Option<LostDependency> {
         let of = &self.snapshot.units[unit];
         let owner = of.owner?;
+        let only_leaving = only_leaving || self.in_maintenance(unit);
         let on = of.stop.iter().find_map(|(target, dependency)| {
             let scope = (!dependency.global).then_some(owner);
             if self.is_up(*target, unit, scope, dependency.intermediate) {
@@ -48,7 +49,7 @@ impl Board<'_> {
             let last_down = self.snapshot.targets[*target].last_down_at(unit, scope, dependency.intermediate);
             last_down.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
         })?;
-        let follows = self.destination(on).filter(|(to, reason)| self.can_follow(unit, on, to, reason));
+        let follows = self.follows(unit, on);
         Some(LostDependency { on, follows: follows.or_else(|| self.failover_destination(unit, on)) })
     }
 
@@ -168,12 +169,28 @@ impl Board<'_> {
         let moved = matches!(
             reason,
             Reason::OperatorMoved { .. }
+                | Reason::OperatorRestarted { .. }
                 | Reason::HomeIsBack { .. }
                 | Reason::ServerJoined { .. }
                 | Reason::ServerOnStandby { .. }
                 | Reason::DependencyStopped { .. }
         );
         Some((to.filter(|_| moved)?, reason))
+    }
+
+    /// Where a unit starts again after `on` was moved or restarted, and why. A restart leaves it on its own server.
+    fn follows(&self, unit: UnitId, on: UnitId) -> Option<(ServerName, Reason)> {
+        let (to, reason) = self.destination(on).filter(|_| !self.in_maintenance(unit))?;
+        if matches!(reason, Reason::OperatorRestarted { .. }) {
+            return Some((self.snapshot.servers[self.eligible_owner(unit)?].name.clone(), reason));
+        }
+        self.can_follow(unit, on, &to, &reason).then_some((to, reason))
+    }
+
+    /// A unit's owner, if the unit could be started there again.
+    fn eligible_owner(&self, unit: UnitId) -> Option<ServerId> {
+        let candidates = self.candidates(unit, StartEvent::Start);
+        self.snapshot.units[unit].owner.filter(|owner| candidates.iter().any(|(server, _)| server == owner))
     }
 
     /// Whether a unit follows `on` to another server and is eligible there. It follows if it must share a
@@ -264,6 +281,17 @@ pub fn stopped_by_move(state: &State, unit: &GroupName, to: &ServerName) -> Vec<
     stopped_by_release(state, unit, &(Some(to.clone()), reason))
 }
 
+/// The running units that restarting `unit` would stop, and that could not start again with it. `None` if `unit`
+/// itself could not start again on its server.
+#[must_use]
+pub fn stopped_by_restart(state: &State, unit: &GroupName) -> Option<Vec<GroupName>> {
+    let board = Board::new(state, None);
+    let id = board.snapshot.unit(unit)?;
+    let owner = board.eligible_owner(id).filter(|owner| board.dependencies_hold(id, *owner).is_ok())?;
+    let to = board.snapshot.servers[owner].name.clone();
+    Some(stopped_by_release(state, unit, &(Some(to), Reason::OperatorRestarted { by: String::new() })))
+}
+
 fn stopped_by_release(
     state: &State,
     unit: &GroupName,
@@ -282,9 +310,7 @@ fn stopped_by_release(
         let dependents: BTreeSet<UnitId> =
             board.stop_dependents(next).filter(|id| !board.is_leaving(*id)).collect();
         for dependent in dependents {
-            let follows = board.destination(next);
-            let follows = follows.filter(|(to, reason)| board.can_follow(dependent, next, to, reason));
-            let (to, reason) = match follows {
+            let (to, reason) = match board.follows(dependent, next) {
                 Some((to, reason)) => (Some(to), reason),
                 None => {
                     stopped.insert(dependent);
