@@ -1,5 +1,6 @@
 //! The logic of a group on its owner: start and stop order, recovery, configuration changes and cleanup.
 
+pub mod applied;
 pub mod changes;
 pub mod cleanup;
 pub mod end_points;

@@ -155,3 +155,29 @@ async fn an_agent_is_reloaded_once_and_its_resource_stays_monitored() {
     sleep(SECOND * 15).await;
     assert_eq!(machine.done(), ["start service"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_monitor_counts_no_failure_while_its_group_applies_a_push() {
+    let machine = Machine::new();
+    let context = running(&machine).await;
+    let mut changed = watched();
+    let monitor = changed.monitors.get_mut(&"watch".into()).expect("a monitor");
+    monitor.recovery.target = RecoveryTarget::Resource("service".into());
+    let mut extended = changed.clone();
+    let resources = &mut extended.groups.get_mut(&"web".into()).expect("a group").resources;
+    let slow = resources[&"service".into()].clone();
+    resources.insert("slow".into(), slow);
+
+    machine.inner().starts_hang = true;
+    machine.inner().exit_codes.extend([1; 100]);
+    mock::tell(&context, Command::SetConfig { config: extended }).await.expect("a push");
+    sleep(SECOND * 30).await;
+    assert_eq!(machine.done(), ["start slow"]);
+    assert_ne!(found(&context), Some(MonitorState::Error));
+
+    // The failure outlasts the change, and counts.
+    machine.inner().starts_hang = false;
+    mock::tell(&context, Command::SetConfig { config: changed }).await.expect("a push");
+    sleep(SECOND * 5).await;
+    assert_eq!(machine.done(), ["stop slow", "stop service", "start service"]);
+}

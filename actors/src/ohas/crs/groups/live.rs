@@ -8,6 +8,7 @@ use std::{
 use tasuki_core::ids::{GroupName, ResourceName};
 use tokio::sync::watch;
 
+use super::applied::AppliedConfigs;
 use crate::ohas::crs::agents::ResourceKey;
 
 /// A running resource.
@@ -27,6 +28,7 @@ pub struct LiveResources {
     all: watch::Sender<LiveMap>,
     /// The last run number issued.
     last_run: AtomicU64,
+    pub(super) applied: AppliedConfigs,
 }
 
 impl LiveResources {
@@ -65,6 +67,7 @@ impl LiveResources {
 
     /// Removes a group that this server no longer owns.
     pub(super) fn forget(&self, group: &GroupName) {
+        self.applied.forget(group);
         self.set(group, std::iter::empty());
     }
 }

@@ -1,5 +1,6 @@
 //! Runs one actor for each group that the registry assigns to this server.
 
+mod applied;
 mod availability;
 pub mod group_actor;
 mod group_slot;
