@@ -216,7 +216,7 @@ impl NodeHandle {
         self.inner.abandon().await;
     }
 
-    /// For tests that bypass the handle.
+    /// For tests that bypass the handle, and for ports, which must refer to their node weakly.
     #[doc(hidden)]
     #[must_use]
     pub fn context(&self) -> &Arc<Context> {

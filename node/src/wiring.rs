@@ -223,6 +223,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let (node, mut ended) =
         tasuki_actors::start_on(options, ports, threads).await.map_err(NodeError::Tree)?;
     node.set_jobs(Arc::new(jobs));
+    agent.connect(&node);
     agent.disks().connect(identity.server().clone(), node.mirrors());
     in_runtime(&handles.work, || volumes.follow(&node));
     identity.follow(node.watch());

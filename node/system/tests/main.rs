@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod address_conflicts;
 mod address_hosts;
 mod echo_hosts;
 mod netns;

@@ -93,6 +93,7 @@ pub const KINDS: &[Kind] = &[
     server_condition("backup-failed", "backup-made", AlertReporter::Each, Warning, "TSK-1787"),
     server_condition("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),
     server_condition("store-stalled", "store-back", AlertReporter::Each, Error, "TSK-1513"),
+    server_condition("address-conflict", "address-conflict-over", AlertReporter::Each, Error, "TSK-1540"),
     server_event("rode-through", Warning, "TSK-1512", true),
     server_event("not-moving", Error, "TSK-1509", true),
     server_event("program-too-old", Error, "TSK-1841", true),
