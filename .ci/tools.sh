@@ -50,6 +50,7 @@ zsh zsh
 fish fish
 chromium chromium
 shellcheck shellcheck
+fence_ipmilan fence-agents
 END
   [ "$mode" = whole ] || return 0
   cat <<'END'

@@ -391,6 +391,8 @@ pub struct FenceAttempt {
     pub device: FenceName,
     pub config: FenceConfig,
     pub action: FenceAction,
+    /// Tells which other servers the device, or a copy of it, fences.
+    pub cluster: tasuki_core::config::ClusterConfig,
     pub target: ServerName,
 }
 

@@ -49,7 +49,7 @@ async fn served(app: App) -> (tempfile::TempDir, CancellationToken) {
 }
 
 fn willing() -> Result<LocalCheck, String> {
-    Ok(LocalCheck { revision: Revision(1_000_000), problems: Vec::new() })
+    Ok(LocalCheck { revision: Revision(1_000_000), ..LocalCheck::default() })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,7 +276,7 @@ async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
     let node = FakeNode::new(Registry::running(), true);
     let before = tasuki_app::Node::watch(&*node).borrow().revision;
     let refusing =
-        Ok(LocalCheck { revision: Revision(0), problems: vec!["/srv/start.sh is missing".into()] });
+        Ok(LocalCheck { problems: vec!["/srv/start.sh is missing".into()], ..LocalCheck::default() });
     let (data, _stop) = served(app(node.clone(), refusing)).await;
     let refused = run(data.path(), &["config", "push", file]).await;
     assert_eq!(

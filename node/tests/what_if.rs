@@ -197,7 +197,7 @@ async fn served(registry: Registry) -> Served {
     let data = tempfile::tempdir().unwrap();
     let node = FakeNode::new(registry, false);
     let with = Arc::new(WithJournal(node.clone(), data.path().join("journal")));
-    let willing = Ok(LocalCheck { revision: Revision(1_000_000), problems: Vec::new() });
+    let willing = Ok(LocalCheck { revision: Revision(1_000_000), ..LocalCheck::default() });
     let fleet = Arc::new(support::FakeFleet(willing));
     let app = App::new(with, fleet, Arc::new(support::NoAuthority), PathBuf::from("/"));
     let stop = CancellationToken::new();

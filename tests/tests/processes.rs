@@ -10,6 +10,7 @@ mod proc_build;
 mod proc_compat;
 mod proc_engine;
 mod proc_fence;
+mod proc_fence_agents;
 mod proc_grpc_examples;
 mod proc_grpcurl;
 mod proc_guard;

@@ -18,6 +18,7 @@ use tasuki_core::{
 
 use super::{
     App, AppError, Caller, Role,
+    agent_check::{fence_problems, ocf_warnings},
     consequences::{Consequence, consequences},
     error::Problem,
     joins::addresses_of,
@@ -51,7 +52,7 @@ pub struct Push {
     pub revision: Option<Revision>,
     /// Each server's answer, by number.
     pub servers: Vec<ServerPush>,
-    /// Warnings about the configuration itself.
+    /// Warnings about the configuration itself, and those of the servers' agents.
     pub warnings: Vec<Problem>,
     /// The effect on running resources.
     #[serde(default)]
@@ -146,7 +147,7 @@ impl App {
         by: &Caller,
         state: &State,
         config: ClusterConfig,
-        warnings: Vec<Problem>,
+        mut warnings: Vec<Problem>,
         dry_run: bool,
         read: Vec<(Key, Revision)>,
         wanted: text::ConfigSource<'_>,
@@ -180,7 +181,7 @@ impl App {
         would_accept(state, by, command.clone())?;
         let consequences = consequences(state, &config, self.resources.as_deref()).await;
         let text = tasuki_config::to_toml(&config);
-        let checked = self.check_on_all_servers(state, &config, &text, Revision(0)).await;
+        let checked = self.check_on_all_servers(state, &config, &text, Revision(0), &mut warnings).await;
         if let Some(why) = refusal_reasons(&checked) {
             return Err(AppError::ConfigElsewhere(why));
         }
@@ -190,7 +191,7 @@ impl App {
         let accepted = self.propose_if_unchanged(by, command, read).await?;
         // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
         // old one only at its next start.
-        let servers = self.check_on_all_servers(state, &config, "", accepted.revision).await;
+        let servers = self.check_on_all_servers(state, &config, "", accepted.revision, &mut warnings).await;
         Ok(Push { revision: Some(accepted.revision), servers, warnings, consequences })
     }
 
@@ -230,17 +231,17 @@ impl App {
         if !by.is_server() && !text.is_empty() {
             by.must_be(Role::Admin)?;
         }
-        let problems =
-            if text.is_empty() { Vec::new() } else { self.local_problems(&parse(text, "")?.0).await };
+        let (problems, warnings) =
+            if text.is_empty() { Default::default() } else { self.local_problems(&parse(text, "")?.0).await };
         let mut states = self.node.watch();
         // A timeout is not an error: the reply carries this server's revision.
         let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
-        Ok(LocalCheck { revision, problems })
+        Ok(LocalCheck { revision, problems, warnings })
     }
 
-    /// The requirements of this server's groups and resources that it does not meet.
-    async fn local_problems(&self, config: &ClusterConfig) -> Vec<String> {
+    /// The requirements of this server's groups, resources and fencing devices that it does not meet, and warnings.
+    async fn local_problems(&self, config: &ClusterConfig) -> (Vec<String>, Vec<Problem>) {
         let here = self.node.status().server;
         let mut mine = config.clone();
         mine.groups = units(config);
@@ -253,19 +254,31 @@ impl App {
             resource.kind = resource.kind.on(&here);
         }
         let mut problems = missing_scripts(&mine, &self.scripts);
+        let stored = self.applied().config();
+        let (mut warnings, refused): (Vec<_>, Vec<_>) =
+            fence_problems(config, stored.as_ref()).await.into_iter().partition(|found| found.warning);
+        problems.extend(
+            refused.iter().map(|found| format!("{} ({}); {}", found.message, found.code, found.remedy)),
+        );
         if let Some(check) = &self.resources {
-            problems.extend(check.unfit(&mine.groups).await);
-            problems.extend(check.lacks(new_requirements(&self.applied(), mine, &here)).await);
+            let new = new_requirements(&self.applied(), mine.clone(), &here);
+            let (unfit, mismatches) =
+                futures::future::join(check.unfit(&mine.groups), ocf_warnings(&**check, &new.groups)).await;
+            problems.extend(unfit);
+            warnings.extend(mismatches);
+            problems.extend(check.lacks(new).await);
         }
-        problems
+        (problems, warnings)
     }
 
+    /// Adds the servers' warnings to `warnings`, each once.
     async fn check_on_all_servers(
         &self,
         state: &State,
         config: &ClusterConfig,
         text: &str,
         wait_for: Revision,
+        warnings: &mut Vec<Problem>,
     ) -> Vec<ServerPush> {
         let here = self.node.status().server;
         let questions = config.runners().into_iter().map(|(server, _)| {
@@ -280,10 +293,16 @@ impl App {
                     let addresses = addresses_of(state, server);
                     Some(self.fleet.check_there(server, &addresses, port, text, wait_for).await)
                 };
-                to_server_push(server, answer, wait_for)
+                (server, answer)
             }
         });
-        futures::future::join_all(questions).await
+        let answers = futures::future::join_all(questions).await;
+        let checks = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.as_ref().ok());
+        let mut seen = BTreeSet::new();
+        warnings.extend(
+            checks.flat_map(|check| &check.warnings).filter(|one| seen.insert(one.message.clone())).cloned(),
+        );
+        answers.into_iter().map(|(server, answer)| to_server_push(server, answer, wait_for)).collect()
     }
 
     async fn check_locally(
@@ -292,11 +311,12 @@ impl App {
         text: &str,
         wait_for: Revision,
     ) -> Result<LocalCheck, String> {
-        let problems = if text.is_empty() { Vec::new() } else { self.local_problems(config).await };
+        let (problems, warnings) =
+            if text.is_empty() { Default::default() } else { self.local_problems(config).await };
         let mut states = self.node.watch();
         let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
-        Ok(LocalCheck { revision, problems })
+        Ok(LocalCheck { revision, problems, warnings })
     }
 }
 

@@ -9,6 +9,7 @@
 //! member's own data directory, such as its profile and backups.
 
 pub mod access;
+pub mod agent_check;
 pub mod alerts;
 mod backups;
 pub mod bootstrap;

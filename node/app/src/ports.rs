@@ -220,6 +220,8 @@ pub struct LocalCheck {
     pub revision: Revision,
     /// The problems found, one sentence each.
     pub problems: Vec<String>,
+    /// Findings that do not prevent the push.
+    pub warnings: Vec<crate::error::Problem>,
 }
 
 /// The requirements that a configuration adds on one server.

@@ -117,7 +117,7 @@ pub struct PowerOptions {
 
 pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<ExitCode, AppError> {
     match verb {
-        ClusterVerb::Init { config, server } => init(context, &config, ServerName::new(server))?,
+        ClusterVerb::Init { config, server } => init(context, &config, ServerName::new(server)).await?,
         ClusterVerb::Join { member, others, token, server } => {
             join(context, &[vec![member], others].concat(), &token, ServerName::new(server)).await?;
         }
@@ -216,8 +216,9 @@ pub(super) fn show_token(
     })
 }
 
-fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppError> {
+async fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppError> {
     let loaded = super::config::load(context, file)?;
+    super::config::refuse_errors(tasuki_app::agent_check::fence_problems(&loaded.config, None).await)?;
     bootstrap_cluster(context, &loaded, file, server, Vec::new())
 }
 

@@ -10,6 +10,7 @@ use clap::Subcommand;
 use serde_json::json;
 use tasuki_app::{
     AppError,
+    agent_check::{fence_problems, fence_problems_without_agents, is_about_agent},
     config::{Push, PushResult, problem},
     consequences::Consequence,
     error::{Exit, Problem},
@@ -75,7 +76,7 @@ pub enum ConfigVerb {
 
 pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), AppError> {
     match verb {
-        ConfigVerb::Check { file, no_scripts } => check(context, &file, no_scripts),
+        ConfigVerb::Check { file, no_scripts } => check(context, &file, no_scripts).await,
         ConfigVerb::Build { file, port } => (context.builder)(context.out, file, port).await,
         ConfigVerb::Push { file, dry_run, yes } => push(context, &file, dry_run, yes).await,
         ConfigVerb::Diff { from, to } => versions::diff(context, from, to).await,
@@ -111,10 +112,20 @@ fn rendered_problem(context: &Context, one: &tasuki_config::Problem) -> Problem 
     Problem { rendered: one.render(context.out.color), ..problem(one) }
 }
 
-fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), AppError> {
+/// Returns the warnings among these problems, or fails with the errors.
+pub(super) fn refuse_errors(problems: Vec<Problem>) -> Result<Vec<Problem>, AppError> {
+    let (warnings, errors): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.warning);
+    if errors.is_empty() { Ok(warnings) } else { Err(AppError::Config([warnings, errors].concat())) }
+}
+
+async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), AppError> {
     let loaded = load(context, file)?;
     let mut warnings: Vec<Problem> =
         loaded.warnings.iter().map(|one| rendered_problem(context, one)).collect();
+    warnings.extend(refuse_errors(match no_scripts {
+        true => fence_problems_without_agents(&loaded.config),
+        false => fence_problems(&loaded.config, None).await,
+    })?);
     if !no_scripts {
         let base = file.parent().unwrap_or(Path::new("."));
         if let Err(errors) = loaded.check_scripts(base) {
@@ -258,7 +269,10 @@ pub(super) fn render_push(push: &Push, color: bool) -> String {
             vec![server.server.as_str().into(), Cell::new(label, style), server.detail.as_str().into()]
         })
         .collect();
-    let mut text = table(&["SERVER", "RESULT", "DETAIL"], &rows, color);
+    // The parser's warnings were shown when the file was loaded.
+    let warnings: Vec<Problem> = push.warnings.iter().filter(|one| is_about_agent(one)).cloned().collect();
+    let mut text = problems_text(&warnings);
+    text.push_str(&table(&["SERVER", "RESULT", "DETAIL"], &rows, color));
     if !push.consequences.is_empty() {
         let rows: Vec<Vec<Cell>> = push.consequences.iter().map(consequence_row).collect();
         text.push_str(&format!("\n{}", table(&["GROUP", "RESOURCE", "EFFECT"], &rows, color)));

@@ -101,9 +101,8 @@ async fn test(context: &Context, client: &Client, device: String) -> Result<(), 
     };
     Err(AppError::Coded {
         code: "TSK-1736".to_owned(),
-        message: format!("fencing device {device} does not answer: {error}"),
-        remedy: "correct its address, user or password in its [[fence]], or its program on this server"
-            .into(),
+        message: format!("fencing device {device} failed its test: {error}"),
+        remedy: "correct its [[fence]], or its program on this server".into(),
         exit: Exit::Failed,
     })
 }

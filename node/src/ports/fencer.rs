@@ -3,11 +3,12 @@
 use async_trait::async_trait;
 use tasuki_actors::ports::{FenceAction, FenceAttempt, Fencer};
 use tasuki_core::{
-    config::FenceKind,
+    config::{AgentDevice, FenceKind},
     ids::{Lineage, ServerName},
 };
 use tasuki_system::fence::{
     agent::Agent,
+    checked,
     reservation::{cut_off, keep, key_of, monitor, register},
     script::Script,
     switch::Switch,
@@ -39,7 +40,7 @@ impl SystemFencer {
         let (target, port) = (attempt.target.as_str(), attempt.config.port_of(&attempt.target));
         let limit = attempt.config.timeout;
         let device = match &attempt.config.kind {
-            FenceKind::Agent { program, parameters } => {
+            FenceKind::Agent { program, parameters, .. } => {
                 Switch::Agent(Agent { program, parameters, target, port })
             }
             FenceKind::Script { program } => {
@@ -51,11 +52,13 @@ impl SystemFencer {
                 return Err("a watchdog accepts no commands: its timeout has to expire".to_owned());
             }
         };
-        let done = match attempt.action {
-            FenceAction::Off => device.off(limit).await,
-            FenceAction::On => device.on(limit).await,
-            FenceAction::Monitor => device.monitor(limit).await,
-            FenceAction::Keep => Ok(()), // it stays on by itself
+        let done = match (attempt.action, AgentDevice::named(&attempt.cluster, &attempt.device)) {
+            (FenceAction::Off, Some(agent)) => checked::off(agent, &attempt.target).await,
+            (FenceAction::Off, None) => device.off(limit).await,
+            (FenceAction::On, _) => device.on(limit).await,
+            (FenceAction::Monitor, Some(agent)) => checked::test(agent, &attempt.target, &self.me).await,
+            (FenceAction::Monitor, None) => device.monitor(limit).await,
+            (FenceAction::Keep, _) => Ok(()), // it stays on by itself
         };
         done.map_err(|error| error.to_string())
     }

@@ -16,6 +16,7 @@
 //! | [`tethered`] | a command that dies with its parent |
 //! | [`job`] | the process tree of `tasuki lock` |
 //! | [`fence`] | fencing devices |
+//! | [`agent_metadata`] | the XML metadata of OCF and fence agents |
 //! | [`records`] | records of running resources, for a restarted node |
 //! | [`scsi`] | SCSI commands |
 //! | [`address`] | floating IP addresses |
@@ -25,6 +26,7 @@
 //! | [`log`] | logging for the long-running processes |
 
 pub mod address;
+pub mod agent_metadata;
 pub mod clock;
 pub mod confinement;
 pub mod echo;

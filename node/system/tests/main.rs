@@ -1,8 +1,9 @@
-//! Network tests between hosts in network namespaces. They need root.
+//! Network tests between hosts in network namespaces, which need root, and tests of the installed agents.
 
 #![allow(clippy::unwrap_used)]
 
 mod address_conflicts;
 mod address_hosts;
+mod agent_metadata;
 mod echo_hosts;
 mod netns;

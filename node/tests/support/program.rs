@@ -50,5 +50,5 @@ pub async fn served(app: App) -> (tempfile::TempDir, CancellationToken) {
 
 /// A successful validation by the other servers.
 pub fn willing() -> Result<LocalCheck, String> {
-    Ok(LocalCheck { revision: Revision(1_000_000), problems: Vec::new() })
+    Ok(LocalCheck { revision: Revision(1_000_000), ..LocalCheck::default() })
 }

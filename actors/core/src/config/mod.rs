@@ -10,11 +10,13 @@ use crate::ids::{
     FenceName, GroupName, MonitorName, NetworkName, PoolName, ResourceName, ServerName, TypeName,
 };
 
+mod agent_metadata;
 mod command_line;
 mod definition;
 mod dependency;
 pub mod dependency_syntax;
 mod exec;
+mod fence_agent;
 mod fencing;
 pub mod graph;
 mod group;
@@ -35,10 +37,12 @@ mod typed;
 mod votes;
 mod web;
 
+pub use agent_metadata::{AgentMetadata, AgentParameter};
 pub use command_line::{hide_passwords, lacks_passwords, without_secrets};
 pub use definition::{Cardinality, InstanceOf, PlacementPolicy, ResourceDefinition};
 pub use dependency::{DependencyTarget, StartDependency, StartKind, StopDependency};
 pub use exec::{CheckConfig, ENVIRONMENT_FILE, ExecConfig, ProgramLimits};
+pub use fence_agent::{AgentDevice, FenceFinding, FenceSeverity, RESERVED_FENCE_PARAMETERS};
 pub use fencing::{FenceConfig, FenceKind, HIDDEN, is_secret};
 pub use group::{Automatic, Exclusive, GroupConfig, Placement, Startup};
 pub use mirror::{

@@ -189,6 +189,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     // Older members support only one promoted instance, in a group.
     let promoters = config.resources.values().filter(|alone| alone.resource.kind.promotes().is_some());
     let promoters = promoters.map(|_| Level::ACCESS);
+    let fences = config.settings.fences.values().map(|fence| fence.kind.level());
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
     let least =
         config.settings.least_detect.map(|least| match adaptive_detect::values().any(|step| step == least) {
@@ -198,7 +199,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let groups = config.groups.values();
     let isolates =
         groups.filter(|group| group.on_quorum_loss == QuorumLoss::Isolate || group.failover_delay.is_some());
-    let all = monitors.chain(resources).chain(promoters).chain(notices).chain(least);
+    let all = monitors.chain(resources).chain(promoters).chain(fences).chain(notices).chain(least);
     all.chain(isolates.map(|_| Level::ISOLATION)).fold(Level::BASE, Level::max)
 }
 

@@ -374,7 +374,8 @@ async fn run_action(
     action: FenceAction,
     target: &ServerName,
 ) -> Result<(), String> {
-    let config = context.config().settings.fences.remove(device);
+    let cluster = context.config();
+    let config = cluster.settings.fences.get(device).cloned();
     let Some(config) = config else { return Err(format!("no fencing device is called {device}")) };
     let began = context.ports.clock.now();
     let outcome = match (&config.kind, action) {
@@ -384,7 +385,8 @@ async fn run_action(
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
         _ => {
             let limit = config.timeout + DEVICE_TIMEOUT_GRACE;
-            let attempt = FenceAttempt { device: device.clone(), config, action, target: target.clone() };
+            let attempt =
+                FenceAttempt { device: device.clone(), config, action, cluster, target: target.clone() };
             let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&attempt)).await;
             outcome.unwrap_or_else(|_| Err(format!("{device} did not answer within {limit:?}")))
         }

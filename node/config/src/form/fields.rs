@@ -124,6 +124,7 @@ impl FormDocument<'_> {
                     ("kind", one_of(&fence::FENCE_KINDS)),
                     ("program", Input::Text),
                     ("parameters", Input::Pairs),
+                    ("fabric", Input::Flag),
                     ("devices", Input::Names(Vec::new())),
                     ("ports", Input::Pairs),
                     ("timeout", Input::Time),

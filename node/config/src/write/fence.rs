@@ -15,7 +15,7 @@ pub(super) fn to_section(name: &FenceName, fence: &FenceConfig) -> TomlSection {
     let mut section = TomlSection::named("[[fence]]", name.as_str());
     section.optional_text("comment", &fence.comment);
     match &fence.kind {
-        FenceKind::Agent { program, parameters } => {
+        FenceKind::Agent { program, parameters, fabric } => {
             section.text("kind", "agent");
             section.text("program", &program.display().to_string());
             let entries = parameters.iter();
@@ -23,6 +23,7 @@ pub(super) fn to_section(name: &FenceName, fence: &FenceConfig) -> TomlSection {
             if !entries.is_empty() {
                 section.table("parameters", entries);
             }
+            section.pair_unless_default("false", "fabric", fabric.to_string());
         }
         FenceKind::Script { program } => {
             section.text("kind", "script");

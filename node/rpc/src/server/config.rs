@@ -36,7 +36,7 @@ messages! {
     Problem = ConfigProblem { code, file, line, column, message, remedy, warning, rendered }
     ShownConfig = ShowConfigResponse { text, revision, config_json }
     Rollback = RollbackConfigResponse { diff, plan, push }
-    LocalCheck = CheckHereResponse { revision, problems }
+    LocalCheck = CheckHereResponse { revision, problems, warnings }
 }
 wrapped! {
     Vec<Problem> = CheckConfigResponse { problems }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use tasuki_app::{
-    ocf_parameters::{against, installed, not_there},
+    ocf_parameters::{TRACE_PARAMETERS, against, installed, not_there},
     types::AttributeView,
 };
 use tasuki_config::form::{Choice, Field, FieldGroup, FormDocument, Input, SectionKind, SectionRef};
@@ -126,7 +126,7 @@ impl Agents {
             line: 0,
             warning,
             text,
-            code: "TSK-1080".to_owned(),
+            code: if warning { "TSK-1034" } else { "TSK-1080" }.to_owned(),
         };
         let metadata = match self.metadata_for(written, section) {
             None => return Vec::new(),
@@ -135,14 +135,16 @@ impl Agents {
         };
         let names: Vec<&str> = metadata.iter().map(|one| one.name.trim_start_matches(PARAMETER)).collect();
         let given = written.entries(section, "parameters");
-        let unknown = given.iter().filter(|name| !names.contains(&name.as_str()));
-        let unknown = unknown.map(|name| note(format!("{PARAMETER}{name}"), false, not_there(name, &names)));
+        let unknown = given
+            .iter()
+            .filter(|name| !names.contains(&name.as_str()) && !TRACE_PARAMETERS.contains(&name.as_str()));
+        let unknown = unknown.map(|name| note(format!("{PARAMETER}{name}"), true, not_there(name, &names)));
         let wrong = metadata.iter().zip(&names).filter_map(|(one, name)| {
             let value = written.value(section, &Field::told(name));
             let value = given.iter().any(|given| given == name).then_some(value.as_str());
             let needed = one.required && one.default.is_none();
             let text = against(name, &one.kind, needed, &one.comment, value)?;
-            Some(note(one.name.clone(), false, text))
+            Some(note(one.name.clone(), value.is_some(), text))
         });
         unknown.chain(wrong).collect()
     }
@@ -184,6 +186,7 @@ mod tests {
             fields.iter().all(|field| field.key != "parameters") && parameters[0].about.contains("<here>")
         );
         let notes = agents.notes(&written);
+        assert_eq!(notes.iter().map(|note| note.warning).collect::<Vec<_>>(), [true, false, true]);
         let messages: Vec<_> =
             notes.iter().map(|note| (note.about.as_ref().unwrap().1.as_str(), &*note.text)).collect();
         assert_eq!(
@@ -191,7 +194,7 @@ mod tests {
             [
                 ("parameters.colour", "there is no parameter `colour`; it has ip, size"),
                 ("parameters.ip", "parameter `ip` is missing: the ip <here>"),
-                ("parameters.size", "parameter `size` is `much`; it has to be integer"),
+                ("parameters.size", "parameter `size` is `much`; the agent declares it as integer"),
             ]
         );
     }
