@@ -11,7 +11,7 @@ use std::{
 use tasuki_core::{
     config::{ClusterConfig, ExecConfig, FenceKind, MonitorKind, ResourceKind},
     ids::ResourceName,
-    types::SCRIPT,
+    types::{SCRIPT, init_script},
 };
 
 use crate::{
@@ -129,7 +129,7 @@ fn action_scripts(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &'stat
         ResourceKind::Typed(typed) if typed.name.as_str() == SCRIPT => {
             Some((owner, "action_script", typed.text("action_script").to_owned()))
         }
-        _ => None,
+        _ => init_script(kind.type_name()).map(|script| (owner, "type", script)),
     })
 }
 

@@ -10,6 +10,7 @@ mod form;
 mod golden;
 mod isolation;
 mod limits;
+mod lsb;
 mod mirror_level;
 mod properties;
 mod reference;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ids::TypeName,
-    types::{self, AttributeKind, BuiltIn, CLUSTER, LOCAL, OCF, OcfAgent, ResourceType, STATE_WORDS, TYPES},
+    types::{self, AttributeKind, BuiltIn, CLUSTER, LOCAL, ResourceType, STATE_WORDS, TYPES},
 };
 
 mod fault;
@@ -241,7 +241,7 @@ impl TypeTree {
 
     #[must_use]
     pub fn contains(&self, name: &TypeName) -> bool {
-        self.types.contains_key(name) || OcfAgent::of(name.as_str()).is_some()
+        self.types.contains_key(name) || types::class_of(name.as_str()).is_some()
     }
 
     #[must_use]
@@ -285,12 +285,13 @@ impl TypeTree {
         }
     }
 
-    /// The type itself first, the root last; empty for an unknown type. For an OCF agent it begins with
-    /// `ocf`.
+    /// The type itself first, the root last; empty for an unknown type. For an OCF agent or an init script
+    /// it begins with its class.
     fn ancestry(&self, name: &TypeName) -> Vec<&str> {
         let mut path: Vec<&str> = Vec::new();
-        let agents =
-            || OcfAgent::of(name.as_str()).and_then(|_| self.types.get_key_value(&TypeName::from(OCF)));
+        let agents = || {
+            types::class_of(name.as_str()).and_then(|class| self.types.get_key_value(&TypeName::from(class)))
+        };
         let mut next = self.types.get_key_value(name).or_else(agents);
         while let Some((name, node)) = next {
             if path.contains(&name.as_str()) {

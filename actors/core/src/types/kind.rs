@@ -184,6 +184,7 @@ impl ResourceKind {
             Self::MirrorDisk(disk) if disk.has_integrity_keys() => Level::INTEGRITY,
             Self::MirrorDisk(disk) if disk.mount_users != MountUsers::default() => Level::PATIENCE,
             Self::Exec(_) | Self::FloatingIp(_) | Self::MirrorDisk(_) => Level::BASE,
+            Self::Typed(typed) if super::init_script(typed.name.as_str()).is_some() => Level::MAINTENANCE,
             Self::Typed(_) if self.configured_isolation().is_some() => Level::ISOLATION,
             Self::Typed(_) if self.is_promotable() || self.promotes().is_some() => Level::ROLES,
             Self::Typed(_) => Level::TYPES,

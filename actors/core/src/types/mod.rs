@@ -18,6 +18,7 @@
 //!   ├ disk              a shared disk
 //!   ├ systemd           a systemd service
 //!   ├ script            an Oracle Clusterware action script
+//!   ├ lsb               an init script
 //!   ├ ocf               an OCF resource agent
 //!   └ promoted          the promoted role of a promotable OCF agent
 //! ```
@@ -33,6 +34,7 @@ mod floating_ip;
 mod isolation;
 mod kind;
 mod listener;
+mod lsb;
 mod mirror_disk;
 mod network;
 mod ocf;
@@ -52,6 +54,7 @@ pub use self::{
     listener::{
         END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, LISTENER, SCAN_LISTENER, end_points_faults,
     },
+    lsb::{LSB, init_script},
     mirror_disk::MIRROR_DISK,
     network::NETWORK,
     ocf::{OCF, OcfAgent, OcfCode, PARAMETER, REASON, changed_parameters, parameters},
@@ -68,7 +71,7 @@ use crate::{
 };
 
 /// Every built-in type, each after its base.
-pub const TYPES: [&ResourceType; 18] = [
+pub const TYPES: [&ResourceType; 19] = [
     &common::ROOT_TYPE,
     &common::LOCAL_TYPE,
     &common::CLUSTER_TYPE,
@@ -79,6 +82,7 @@ pub const TYPES: [&ResourceType; 18] = [
     &disk::TYPE,
     &systemd::TYPE,
     &script::TYPE,
+    &lsb::TYPE,
     &ocf::TYPE,
     &promoted::TYPE,
     &vip::VIP_TYPE,
@@ -196,10 +200,16 @@ impl ResourceType {
     }
 }
 
-/// The built-in type of this name; `ocf` for any OCF agent.
+/// `ocf` for an OCF agent and `lsb` for an init script: types whose name also names their program.
+#[must_use]
+pub fn class_of(name: &str) -> Option<&'static str> {
+    OcfAgent::of(name).map(|_| OCF).or_else(|| init_script(name).map(|_| LSB))
+}
+
+/// The built-in type of this name, or of its [class](class_of).
 #[must_use]
 pub fn find(name: &str) -> Option<&'static ResourceType> {
-    let name = if OcfAgent::of(name).is_some() { OCF } else { name };
+    let name = class_of(name).unwrap_or(name);
     TYPES.into_iter().find(|of| of.name == name)
 }
 
@@ -213,7 +223,7 @@ pub fn facts_of(name: &str) -> Option<TypeProperties> {
 /// The base of a built-in type.
 #[must_use]
 pub fn base_of(name: &str) -> Option<&'static str> {
-    if OcfAgent::of(name).is_some() { Some(OCF) } else { find(name)?.base }
+    class_of(name).or_else(|| find(name)?.base)
 }
 
 /// Every attribute, with the type that defines it. Several types may use the same name.

@@ -2,7 +2,7 @@
 
 use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
-    types::{OCF, TYPES, VIP},
+    types::{LSB, OCF, TYPES, VIP},
 };
 use tasuki_probes::PROBE_TYPES;
 
@@ -29,7 +29,7 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
             true => tree.scope(&name) == Some(Scope::Cluster) && root.name != VIP,
             false => tree.scope(&name).is_some() && !root.facts.only_in_groups,
         };
-        if !fits || name.as_str() == OCF {
+        if !fits || [OCF, LSB].contains(&name.as_str()) {
             continue;
         }
         let order = TYPES.iter().position(|of| of.name == name.as_str()).unwrap_or(TYPES.len());
@@ -40,6 +40,8 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
     }
     let about = "an OCF resource agent; complete its name, such as ocf:heartbeat:Filesystem";
     choices.push((false, TYPES.len(), Choice { word: "ocf:heartbeat:".to_owned(), about: about.to_owned() }));
+    let about = "an init script; complete its name, such as lsb:vsftpd";
+    choices.push((false, TYPES.len(), Choice { word: "lsb:".to_owned(), about: about.to_owned() }));
     choices.sort_by_key(|(old, order, _)| (*old, *order));
     choices.into_iter().map(|(_, _, choice)| choice).collect()
 }

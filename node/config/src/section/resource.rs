@@ -4,14 +4,14 @@
 //! |---|---|---|
 //! | `name` | The resource's name, unique in the cluster | required |
 //! | `comment` | Free text | empty |
-//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `mirror_disk`, `disk`, `systemd`, `script`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
+//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
 //! | `depends_on` | The members of the same group that must be online first | floating addresses, then disks, then programs |
 
 use std::collections::BTreeMap;
 
 use tasuki_core::{
     config::Value,
-    types::{MIRROR_DISK, OCF, OcfAgent, ROOT, VIP},
+    types::{LSB, MIRROR_DISK, OCF, OcfAgent, ROOT, VIP, init_script},
 };
 use toml::Spanned;
 
@@ -96,11 +96,19 @@ pub(crate) fn read_type<'a>(
             refuse_type(section, &name, message, "write ocf:PROVIDER:AGENT, such as `ocf:heartbeat:IPaddr2`");
             return None;
         }
-    } else {
+    } else if !name.get_ref().starts_with("lsb:") {
         let type_names: Vec<(&str, ())> = types.names().iter().map(|name| (name.as_str(), ())).collect();
         section.choice("type", &type_names)?;
     }
-    let known = types.find(&name)?;
+    let known = types.find(&name);
+    let is_lsb =
+        name.get_ref().starts_with("lsb:") || known.as_ref().is_some_and(|known| known.built_in.name == LSB);
+    if is_lsb && init_script(name.get_ref()).is_none() {
+        let message = format!("{} does not name a script in /etc/init.d", section.what);
+        refuse_type(section, &name, message, "write lsb:NAME, such as `lsb:vsftpd`");
+        return None;
+    }
+    let known = known?;
     if known.built_in.name == OCF && OcfAgent::of(name.get_ref()).is_none() {
         let message = format!("{} does not name its OCF agent", section.what);
         refuse_type(section, &name, message, "write ocf:PROVIDER:AGENT, such as `ocf:heartbeat:IPaddr2`");

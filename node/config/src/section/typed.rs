@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tasuki_core::{
     config::{TypedConfig, Value},
     ids::ServerName,
-    types::{AttributeKind, BuiltIn, OCF, PARAMETER, ResourceType},
+    types::{AttributeKind, BuiltIn, LSB, OCF, PARAMETER, ResourceType},
 };
 use toml::{Spanned, de::DeValue};
 
@@ -21,8 +21,8 @@ use crate::{
 pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
     let of = known.built_in;
     let Rows { values, spans, complete } = rows(section, of.attributes);
-    // An OCF resource keeps the name of its agent as its type.
-    let name = if of.name == OCF { known.name.get_ref().as_str() } else { of.name };
+    // These resources keep the name of their agent or script as their type.
+    let name = if [OCF, LSB].contains(&of.name) { known.name.get_ref().as_str() } else { of.name };
     let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
     let own = per_server(section, of);
     let named = |(server, values): &(Name, BTreeMap<String, Value>)| {
