@@ -10,6 +10,7 @@ ip iproute2
 nft nftables
 ping iputils-ping
 arping iputils-arping
+bc bc
 unshare util-linux
 nsenter util-linux
 mount mount

@@ -42,6 +42,7 @@ use crate::{
 /// Two servers, kiki and lala, with a heartbeat on each of these networks.
 pub fn config(networks: &[(&str, u8, NetworkUse)]) -> ClusterConfig {
     let server = |number: u8| ServerConfig {
+        attributes: Default::default(),
         number: number.into(),
         comment: String::new(),
         addresses: networks.iter().map(|(name, n, _)| ((*name).into(), [10, *n, 0, number].into())).collect(),

@@ -87,6 +87,10 @@ pub enum Reason {
     SuspensionOver,
     /// The instance that it promotes does not run there any more. Needs level 6 of the registry.
     InstanceStopped { on: GroupName },
+    /// Its server does not meet a requirement of this group, or of one that it moves with. Needs level 14.
+    RuleUnmet { group: GroupName, unmet: String },
+    /// The leader confirms an attribute's value that its agent has not repeated. Needs level 14.
+    AttributeUnchanged,
     /// An operator asked for a restart of the group, or of one that it depends on. Needs level 14.
     OperatorRestarted { by: String },
     /// The time for which a group was put in maintenance is over. Needs level 14.
@@ -164,6 +168,8 @@ impl fmt::Display for Reason {
             Self::ServerOnStandby { server } => write!(f, "its server {server} is on standby"),
             Self::OperatorRestarted { by } => write!(f, "{by} restarted it"),
             Self::MaintenanceOver => f.write_str("the maintenance period ended"),
+            Self::RuleUnmet { group, unmet } => write!(f, "{group} requires {unmet}"),
+            Self::AttributeUnchanged => f.write_str("the value has not changed since its agent set it"),
             Self::StandbyOver => f.write_str("its time on standby is over"),
             Self::SuspensionOver => f.write_str("the time for which it was suspended is over"),
             #[cfg(not(feature = "level-1"))]

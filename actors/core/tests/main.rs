@@ -15,5 +15,6 @@ mod prop_explain;
 mod prop_placement;
 mod prop_recovery;
 mod prop_registry;
+mod prop_rules;
 mod prop_two_servers;
 mod witness;

@@ -113,6 +113,7 @@ fn config() -> ClusterConfig {
         ..GroupConfig::default()
     };
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -275,6 +275,7 @@ fn check(plain: &Plain, unit: &GroupName, explanation: &Report) {
                         facts.is_some_and(|facts| facts.good == *good) && !good.contains(server)
                     }
                     Rejection::NotFit { .. } => false, // nothing is promoted here
+                    Rejection::RuleUnmet { .. } => false, // nothing has rules here
                     Rejection::NotPulledUp => ownership.owner.is_none() || ownership.release.is_some(),
                 };
                 assert!(holds, "{unit} on {server}: {why} is not so");

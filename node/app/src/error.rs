@@ -269,6 +269,7 @@ fn refusal_code(refusal: &Refusal) -> &'static str {
         Refusal::NotInPool { .. } => "TSK-1619",
         Refusal::OnStandby(_) => "TSK-1628",
         Refusal::NotFit { .. } => "TSK-1638",
+        Refusal::RuleUnmet { .. } => "TSK-1044",
         Refusal::NotOnStandby(_) => "TSK-1629",
         Refusal::InMaintenance(_) => "TSK-1530",
         Refusal::NotInMaintenance(_) => "TSK-1531",
@@ -349,6 +350,9 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         Refusal::NotInPool { .. } => "name a server of its pools; `tasuki pool status` shows them",
         Refusal::OnStandby(_) => {
             "name another server, or `tasuki server resume SERVER` lets it take groups again"
+        }
+        Refusal::RuleUnmet { .. } => {
+            "name a server that meets the rule; `tasuki server list` shows their attributes"
         }
         Refusal::NotFit { .. } => {
             "`tasuki explain GROUP` shows each server's promotion score; wait until that server has caught up"

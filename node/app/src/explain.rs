@@ -13,7 +13,7 @@ use tasuki_core::{
     },
     placement::{
         plan::Input,
-        report::{CandidateStatus, Report, UnitLocation, report},
+        report::{CandidateStatus, Report, Rule, UnitLocation, report},
     },
     registry::{
         Author, Change, Key, State,
@@ -96,6 +96,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
             other.because.push(format!("it also lacks something that the group needs: {what}"));
         }
+        other.because.extend(super::rules::unmet_preferences(state, name, server));
         other
     });
     let not_there = not_there.collect();
@@ -107,6 +108,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         .collect();
     let group = status::group_in(state, name, entry);
     let mut because = placement_reasons(state, name, entry, report.as_ref());
+    because.extend(super::rules::on_owner(state, name, entry));
     because.extend(lease_expiry_reasons(state, &group));
     Ok(Explanation {
         group,
@@ -258,6 +260,10 @@ fn explain_other_server(
             (true, vec![by.map_or_else(|| text.to_owned(), |by| format!("{text}: {by}"))])
         }
         CandidateStatus::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
+        // The reasons about the owner say why the group has not moved.
+        CandidateStatus::Stays { by: by @ (Rule::Required | Rule::Confirmed) } => {
+            (true, vec![format!("it would be better: {by}")])
+        }
         CandidateStatus::Stays { by } => {
             let leaves = entry.ownership.value.release.is_some();
             let but = if leaves { String::new() } else { format!(", but {}", why_not_moved(entry, server)) };

@@ -47,6 +47,7 @@ pub mod profile;
 pub mod registry;
 pub mod replay;
 pub mod resources;
+mod rules;
 pub mod secrets;
 pub mod servers;
 pub mod shim;

@@ -1,12 +1,14 @@
 //! Attributes that resource agents share through the registry, like Pacemaker's node attributes.
 
 use tasuki_actors::handle::Accepted;
-use tasuki_core::{ids::ServerName, registry::Command};
+use tasuki_core::{
+    config::rules::{MAX_BYTES, NAME_SYNTAX, is_name},
+    ids::ServerName,
+    registry::Command,
+};
 
 use super::{App, AppError, Caller, Role};
 
-/// The maximum length of a name and of a value, in bytes.
-const MAX_BYTES: usize = 500;
 /// The maximum number of names in a cluster.
 const MAX_NAMES: usize = 1000;
 
@@ -24,11 +26,8 @@ impl App {
         until_reboot: bool,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:#".contains(c);
-        if name.is_empty() || name.len() > MAX_BYTES || !name.chars().all(plain) {
-            return Err(AppError::Invalid(format!(
-                "{name:?} is not a valid name: use letters, digits and `-_.:#`"
-            )));
+        if !is_name(&name) {
+            return Err(AppError::Invalid(format!("{name:?} is not a valid name: use {NAME_SYNTAX}")));
         }
         // Some agents pass the value to a shell.
         let is_forbidden = |c: char| c.is_control() || "\"'`$\\".contains(c);
@@ -38,12 +37,13 @@ impl App {
         }
         let state = self.node.read().await?;
         let noted = state.notes.get(&name).map(|item| &item.value);
+        let of_server = server.as_ref().and_then(|server| noted?.servers.get(server));
         let known = match &server {
-            Some(server) => noted.and_then(|noted| noted.servers.get(server)).map(|of| &of.value),
+            Some(_) => of_server.map(|of| &of.value),
             None => noted.and_then(|noted| noted.cluster.as_ref()),
         };
-        // Agents repeat the same value at every probe.
-        if known == value.as_ref() {
+        // Agents repeat the same value at every check. It is written again only to confirm a change.
+        if known == value.as_ref() && of_server.is_none_or(|of| of.previous.is_none()) {
             return Ok(Accepted { revision: state.revision, raft_id: None });
         }
         if noted.is_none() && state.notes.len() >= MAX_NAMES {

@@ -1,7 +1,7 @@
 //! The cluster's status, computed from the registry, this server's view of its peers, and this node. `--json`
 //! prints these types.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::NodeStatus;
@@ -132,6 +132,9 @@ pub struct ServerStatus {
     /// The end of its announced pause, while that is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<WallTime>,
+    /// Its attributes, from the configuration and from agents.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, String>,
 }
 
 /// A server's state in the registry.
@@ -301,6 +304,7 @@ pub(super) fn cluster_with_cache(
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
             .chain(leftover_warnings(state))
+            .chain(super::rules::warnings(state))
             .chain(difference_warnings(state))
             .collect(),
         level: state.level(),
@@ -401,6 +405,7 @@ fn server_status(
         },
         version: presence.and_then(|p| Some(p.speaks.as_ref()?.version.clone())),
         level: presence.and_then(|p| Some(p.speaks.as_ref()?.level)),
+        attributes: state.attributes_of(name),
         standby: state.standby(name).is_some(),
         standby_until: state.standby(name).and_then(|standby| standby.until),
         paused_until: presence.and_then(|p| p.paused_until).filter(|until| *until > wall_now()),
@@ -555,7 +560,7 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
         Some(operator_note) => format!("{reason}: {operator_note}"),
         None => reason,
     });
-    GroupStatus { reason: waits.or(reason), ..plain }
+    GroupStatus { reason: waits.or_else(|| super::rules::start_blocker(state, entry)).or(reason), ..plain }
 }
 
 /// The operator's reason for the request that led to the group's current placement.

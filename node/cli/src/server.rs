@@ -20,7 +20,7 @@ use super::{
 /// `tasuki server …`
 #[derive(Debug, Subcommand)]
 pub enum ServerVerb {
-    /// List servers with their state and heartbeat paths
+    /// List servers with their state, heartbeat paths and attributes
     #[command(visible_alias = "status")]
     List,
     /// Move a server's groups away and stop its node
@@ -144,9 +144,10 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
     match verb {
         ServerVerb::List => {
             let (servers, here) = client.server_list().await?;
-            context
-                .out
-                .show(&servers, |servers| tasuki_render::servers(servers, &here, context.out.color))?;
+            context.out.show(&servers, |servers| {
+                tasuki_render::servers(servers, &here, context.out.color)
+                    + &tasuki_render::attributes::attributes(servers, context.out.color)
+            })?;
         }
         ServerVerb::Shutdown { server, after, wait } => {
             let server = ServerName::new(server);

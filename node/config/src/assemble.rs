@@ -58,6 +58,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
             fencing,
             number,
             comment: server.comment,
+            attributes: server.attributes,
             addresses,
         };
         servers.insert(ServerName::new(server.name?.into_inner()), value);
@@ -147,6 +148,7 @@ fn assemble_witness(
             WitnessKind::Register => Role::Register { port },
         },
         domain: witness.domain,
+        attributes: BTreeMap::new(),
         fencing: Vec::new(),
     };
     Some((ServerName::new(witness.name?.into_inner()), config))
@@ -277,6 +279,7 @@ fn assemble_definition(
         placement: definition.placement,
         hosting_members: server_names(definition.hosting_members),
         server_pools: pool_names(definition.server_pools),
+        rules: definition.rules.rules,
         load: definition.load,
         auto_start: definition.auto_start,
         enabled: definition.enabled,
@@ -371,6 +374,7 @@ fn assemble_group(
         exclusive: group.exclusive,
         placement: group.placement,
         pools: pool_names(group.pools),
+        rules: group.rules.rules,
         load: group.load,
         enabled: group.enabled,
         start,

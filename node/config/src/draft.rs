@@ -15,7 +15,7 @@ use tasuki_core::{
 };
 use toml::Spanned;
 
-use crate::{net::Subnet, source::Span};
+use crate::{net::Subnet, section::rules::RulesDraft, source::Span};
 
 pub(crate) type Name = Spanned<String>;
 
@@ -140,6 +140,7 @@ pub(crate) struct ServerDraft {
     pub(crate) domain: Option<Name>,
     /// The address on each network.
     pub(crate) addresses: Vec<(Name, Option<Spanned<IpAddr>>)>,
+    pub(crate) attributes: BTreeMap<String, String>,
     /// Levels of fencing devices.
     pub(crate) fencing: Vec<Vec<Name>>,
     pub(crate) fence_span: Option<Span>,
@@ -188,6 +189,7 @@ pub(crate) struct GroupDraft {
     pub(crate) exclusive: Exclusive,
     pub(crate) placement: Placement,
     pub(crate) pools: Vec<Name>,
+    pub(crate) rules: RulesDraft,
     pub(crate) load: u32,
     pub(crate) enabled: bool,
     pub(crate) on_quorum_loss: Option<Spanned<QuorumLoss>>,
@@ -234,6 +236,7 @@ pub(crate) struct DefinitionDraft {
     pub(crate) placement: PlacementPolicy,
     pub(crate) hosting_members: Vec<Name>,
     pub(crate) server_pools: Vec<Name>,
+    pub(crate) rules: RulesDraft,
     pub(crate) load: u32,
     pub(crate) auto_start: Startup,
     pub(crate) enabled: bool,

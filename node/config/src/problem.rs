@@ -82,6 +82,12 @@ codes! {
     StillNeeded = "1026",
     /// A program that is started through another service manager.
     HandsOver = "1027",
+    /// Invalid syntax in a placement rule.
+    BadRule = "1040",
+    /// A requirement that no server's configured attributes meet.
+    RuleNeverMet = "1041",
+    /// Warning: a placement rule on an attribute that nothing sets.
+    UnsetAttribute = "1042",
     /// A witness where a server is needed.
     NotAServer = "1060",
     /// An invalid witness.
@@ -166,6 +172,7 @@ impl Code {
                 | Self::NoWatchdog
                 | Self::SlowWatchdog
                 | Self::StaysDown
+                | Self::UnsetAttribute
                 | Self::BoundToServer
                 | Self::NothingToWaitFor
                 | Self::ForAShell

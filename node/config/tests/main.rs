@@ -15,5 +15,6 @@ mod mirror_level;
 mod properties;
 mod reference;
 mod rewrite;
+mod rules;
 mod typed;
 mod witness;

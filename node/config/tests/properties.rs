@@ -217,6 +217,7 @@ fn build(
                 .map(|(on, (v6, _))| (network(on).as_str().into(), address(on, v6, number)))
                 .collect();
             let value = ServerConfig {
+                attributes: Default::default(),
                 role: Default::default(),
                 domain: None,
                 fencing: Vec::new(),

@@ -1,6 +1,7 @@
 //! Tables and text for people, rendered from the same service-layer values that `--json` prints. The command
 //! line and the web manager share this crate.
 
+pub mod attributes;
 pub mod clocks;
 pub mod forecast;
 pub mod mirror;

@@ -30,6 +30,7 @@ fn definition(type_name: &str, cardinality: Cardinality) -> ResourceDefinition {
         ..ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(vec!["/bin/true".into()])))
     };
     ResourceDefinition {
+        rules: Default::default(),
         type_name: type_name.into(),
         resource: exec,
         attributes: BTreeMap::new(),

@@ -61,6 +61,7 @@ pub fn config() -> ClusterConfig {
     let networks = ["interconnect", "public"];
     let uses = [NetworkUse::Interconnect, NetworkUse::Public];
     let server = |number: u8| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

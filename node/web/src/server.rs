@@ -21,6 +21,10 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
             dt { "State" } dd { (server_state(server)) @if !note.is_empty() { ": " (note) } }
             dt { "Vote" } dd { @if server.leader { "leader" } @else if server.voter { "voter" } @else { "none" } }
             @if let Some(version) = &server.version { dt { "Version" } dd { (version) } }
+            @if !server.attributes.is_empty() {
+                dt { "Attributes" }
+                @for (name, value) in &server.attributes { dd { (name) " = " (value) } }
+            }
             dt { "Groups" }
             dd {
                 @if server.groups.is_empty() { "none" }

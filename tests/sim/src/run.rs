@@ -172,6 +172,7 @@ fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
 /// The witness that stores the tie-break record. It is not a simulated machine.
 fn witness_config() -> ServerConfig {
     ServerConfig {
+        attributes: Default::default(),
         number: 100,
         comment: String::new(),
         addresses: BTreeMap::from([("public".into(), [127, 9, 2, 100].into())]),

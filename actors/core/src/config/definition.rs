@@ -8,7 +8,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Automatic, Placement, ResourceConfig, StartDependency, Startup, StopDependency, Value};
+use super::{
+    Automatic, Placement, ResourceConfig, StartDependency, Startup, StopDependency, Value,
+    rules::PlacementRules,
+};
 use crate::ids::{PoolName, ResourceName, ServerName, TypeName};
 
 /// A standalone resource.
@@ -28,6 +31,9 @@ pub struct ResourceDefinition {
     pub hosting_members: Vec<ServerName>,
     /// Only servers in these pools: SERVER_POOLS. Empty means any.
     pub server_pools: Vec<PoolName>,
+    /// Conditions on the attributes of its server. Needs feature level 14.
+    #[serde(default, skip_serializing_if = "PlacementRules::is_empty")]
+    pub rules: PlacementRules,
     /// LOAD: the weight of one instance in balanced placement.
     pub load: u32,
     /// Whether it starts with the cluster or the server: AUTO_START.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{InstanceOf, QuorumLoss, ResourceConfig, StartDependency, StopDependency};
+use super::{InstanceOf, QuorumLoss, ResourceConfig, StartDependency, StopDependency, rules::PlacementRules};
 use crate::{
     ids::{PoolName, ResourceName, ServerName},
     time::millis,
@@ -30,6 +30,9 @@ pub struct GroupConfig {
     /// Restricts it to servers in these pools; empty means any server.
     #[serde(default)]
     pub pools: Vec<PoolName>,
+    /// Conditions on the attributes of its server. Needs feature level 14.
+    #[serde(default, skip_serializing_if = "PlacementRules::is_empty")]
+    pub rules: PlacementRules,
     /// Its weight in balanced placement.
     #[serde(default = "one")]
     pub load: u32,
@@ -89,6 +92,7 @@ impl Default for GroupConfig {
             exclusive: Exclusive::No,
             placement: Placement::Ordered,
             pools: Vec::new(),
+            rules: PlacementRules::default(),
             load: 1,
             enabled: true,
             start: Vec::new(),

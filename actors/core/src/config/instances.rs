@@ -60,6 +60,7 @@ fn instances(
             exclusive: Exclusive::No,
             placement: definition.placement.choice(),
             pools: if local { Vec::new() } else { definition.server_pools.clone() },
+            rules: definition.rules.clone(),
             load: definition.load,
             enabled: definition.enabled,
             start: definition.start.clone(),
@@ -72,7 +73,7 @@ fn instances(
         Cardinality::Number(count) => (1..=count).map(|number| one(number, None)).collect(),
         Cardinality::Uniform | Cardinality::Local => by_number
             .iter()
-            .filter(|(server, _)| allowed.contains(server))
+            .filter(|(name, server)| allowed.contains(name) && config.may_meet(&definition.rules, server))
             .map(|(server, config)| one(config.number, Some((*server).clone())))
             .collect(),
     }

@@ -30,6 +30,7 @@ pub mod profile;
 pub mod removal;
 mod resource;
 mod resource_type;
+pub mod rules;
 mod settings;
 pub mod spelling;
 pub mod type_tree;
@@ -114,6 +115,9 @@ pub struct ServerConfig {
     /// Its fencing levels, tried in order. All devices of a level must confirm.
     #[serde(default)]
     pub fencing: Vec<Vec<FenceName>>,
+    /// Values for placement rules to test. Needs feature level 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, String>,
 }
 
 // Former names.

@@ -148,6 +148,7 @@ fn clp_factor(why: &Reason) -> &'static str {
         | Reason::MonitorFound { .. }
         | Reason::FailedTooOften { .. }
         | Reason::Lacks { .. }
+        | Reason::RuleUnmet { .. }
         | Reason::InstanceStopped { .. }
         | Reason::ServerGone { .. } => "GROUPFAILOVER",
         Reason::ClusterStarted
@@ -165,6 +166,7 @@ fn clp_factor(why: &Reason) -> &'static str {
         | Reason::SaidSo
         | Reason::StandbyOver
         | Reason::SuspensionOver
+        | Reason::AttributeUnchanged
         | Reason::MaintenanceOver
         | Reason::Fenced { .. } => "GROUPSTOP",
         #[cfg(not(feature = "level-1"))]

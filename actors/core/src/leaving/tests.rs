@@ -20,6 +20,7 @@ pub(crate) struct Story(pub(crate) State);
 
 pub(crate) fn config() -> ClusterConfig {
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -19,6 +19,7 @@ pub mod record;
 mod related;
 mod release;
 pub mod report;
+pub mod rules;
 mod snapshot;
 pub mod standby;
 mod start;

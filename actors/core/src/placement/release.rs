@@ -8,6 +8,7 @@ use super::{
     decision::{Decision, read_set},
     dependency::LostDependency,
     final_action::{WithheldFinalAction, WithholdReason},
+    rules::RuleMove,
     snapshot::{ServerId, UnitId},
 };
 use crate::{
@@ -205,10 +206,29 @@ impl<'b, 'a> Releases<'b, 'a> {
         } else if let Some(failed) = &report.failed {
             self.escalate_failure(unit, failed);
         } else if report.state == GroupState::Online && self.pools_settled | config.pools.is_empty() {
+            if let Some(rule_move) = self.board.rule_move(unit).filter(|_| self.mode == ClusterMode::Running)
+            {
+                return self.release_for_rule(unit, owner, rule_move);
+            }
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
             if let Some(release) = better.filter(|_| !self.board.stops_unit_in_maintenance(unit)) {
                 self.release(unit, 0, release);
             }
+        }
+    }
+
+    /// Moves a unit whose owner does not meet its requirements, together with the units tied to it.
+    fn release_for_rule(&mut self, unit: UnitId, owner: ServerId, rule_move: RuleMove) {
+        let RuleMove { units, to, reason, event } = rule_move;
+        let read = [owner, to].map(|server| self.board.rule_keys(unit, server)).concat();
+        let to = self.board.snapshot.servers[to].name;
+        for one in units {
+            let release = Release::because(reason.clone());
+            self.record_release(
+                one,
+                0,
+                Release { to: Some(to.clone()), event, read_set: read.clone(), ..release },
+            );
         }
     }
 
@@ -341,6 +361,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                 && self.board.check_eligible(unit, *server).is_ok()
                 && self.board.would_share(unit, *server).is_none()
                 && !self.board.lacks_prerequisite(unit, *server)
+                && self.board.rules_allow_failback(unit, owner, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()
         });
         let mut both: Vec<(ServerId, usize)> = home.collect();
@@ -430,7 +451,10 @@ impl Board<'_> {
             self.first_up(target, unit, (!global).then_some(server), intermediate)
         });
         let names = ups.map(|member| self.snapshot.units[member.unit].name.clone());
-        let scores = self.promoted_resources(unit).map(|of| Key::Note(score_name(of)));
+        let scores = self
+            .promoted_resources(unit)
+            .map(|of| Key::Note(score_name(of)))
+            .chain(self.rule_keys(unit, server));
         names.flat_map(|name| [Key::Ownership(name.clone()), Key::Report(name)]).chain(scores).collect()
     }
 }

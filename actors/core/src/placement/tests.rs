@@ -62,6 +62,7 @@ fn config(change: impl FnOnce(&mut GroupConfig)) -> ClusterConfig {
     };
     change(&mut web);
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -199,7 +199,13 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let groups = config.groups.values();
     let isolates =
         groups.filter(|group| group.on_quorum_loss == QuorumLoss::Isolate || group.failover_delay.is_some());
-    let all = monitors.chain(resources).chain(promoters).chain(fences).chain(notices).chain(least);
+    let all = monitors
+        .chain(resources)
+        .chain(promoters)
+        .chain(config.uses_attributes().then_some(Level::MAINTENANCE))
+        .chain(fences)
+        .chain(notices)
+        .chain(least);
     all.chain(isolates.map(|_| Level::ISOLATION)).fold(Level::BASE, Level::max)
 }
 
@@ -263,6 +269,7 @@ fn of_reason(reason: &Reason) -> Level {
         Reason::Lacks { .. } => Level::PATIENCE,
         Reason::OperatorRestarted { .. } | Reason::MaintenanceOver => Level::MAINTENANCE,
         Reason::InstanceStopped { .. } => Level::ROLES,
+        Reason::RuleUnmet { .. } | Reason::AttributeUnchanged => Level::MAINTENANCE,
         Reason::ServerOnStandby { .. } | Reason::StandbyOver | Reason::SuspensionOver => Level::SET_ASIDE,
     }
 }

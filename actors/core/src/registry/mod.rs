@@ -7,6 +7,7 @@ pub mod access;
 pub mod admission;
 pub mod alerts;
 pub mod apply;
+pub mod attributes;
 pub mod backups;
 pub mod claims;
 pub mod command;

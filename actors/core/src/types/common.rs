@@ -182,6 +182,10 @@ pub(super) const CLUSTER_TYPE: ResourceType = ResourceType {
             "Restricts it to servers in these pools; empty means any server.",
         )
         .default(Preset::Text("")),
+        attribute("require_attributes", STRING, "Conditions on server attributes that its server must meet.")
+            .default(Preset::Text("")),
+        attribute("prefer_attributes", STRING, "Conditions on server attributes, in order of preference.")
+            .default(Preset::Text("")),
         attribute(
             "failover",
             AttributeKind::Word(&["auto", "manual"]),

@@ -196,6 +196,7 @@ mod tests {
         };
         let reservation = FenceKind::Reservation { devices: devices.iter().map(Into::into).collect() };
         let server = |number| ServerConfig {
+            attributes: Default::default(),
             role: Default::default(),
             domain: None,
             fencing: levels.iter().map(|level| level.iter().map(|name| (*name).into()).collect()).collect(),

@@ -33,6 +33,7 @@ pub fn exec() -> ResourceConfig {
 /// A definition with one instance anywhere.
 pub fn definition() -> ResourceDefinition {
     ResourceDefinition {
+        rules: Default::default(),
         type_name: "cluster_resource".into(),
         resource: exec(),
         attributes: BTreeMap::new(),
@@ -53,6 +54,7 @@ pub fn definition() -> ResourceDefinition {
 /// Servers `s1`, `s2`, … and nothing to run.
 pub fn cluster(servers: usize) -> ClusterConfig {
     let server = |number: usize| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -15,6 +15,7 @@
 //! cluster as a whole there.
 //! For both: `off`, `balanced`, `load=`, `startup=always|restore|never`, `failover=manual`,
 //! `failback=auto`, `pools=`, dependencies in Oracle Clusterware's syntax.
+//! Later lines add `attribute SERVER NAME VALUE`, `require NAME CONDITIONS` and `prefer NAME CONDITIONS`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -44,6 +45,7 @@ pub fn read(head: &str) -> ClusterConfig {
             ["servers", ref names @ ..] => {
                 for (name, number) in names.iter().zip(1..) {
                     let server = ServerConfig {
+                        attributes: Default::default(),
                         role: Default::default(),
                         domain: None,
                         fencing: Vec::new(),
@@ -53,6 +55,17 @@ pub fn read(head: &str) -> ClusterConfig {
                     };
                     config.servers.insert((*name).into(), server);
                 }
+            }
+            ["attribute", server, name, value] => {
+                config.servers.get_mut(&server.into()).unwrap().attributes.insert(name.into(), value.into());
+            }
+            [key @ ("require" | "prefer"), name, ref rest @ ..] => {
+                let of = match config.groups.get_mut(&name.into()) {
+                    Some(group) => &mut group.rules,
+                    None => &mut config.resources.get_mut(&name.into()).unwrap().rules,
+                };
+                let list = if key == "require" { &mut of.require } else { &mut of.prefer };
+                *list = rules::parse(&rest.join(" ")).unwrap();
             }
             ["type", name, base] => {
                 let of =
@@ -322,6 +335,7 @@ fn definition(tokens: &Tokens<'_>) -> ResourceDefinition {
         };
     }
     ResourceDefinition {
+        rules: Default::default(),
         type_name: type_name.into(),
         resource: match tokens.has("roles") {
             true => typed("ocf:heartbeat:redis", "promotable", Value::Boolean(true)),

@@ -13,7 +13,7 @@ use tasuki_core::{
         plan::{Decision, Input, decide_damped},
         record::{RecordedDecision, RecordedInput},
         report::report,
-        standby, suspension,
+        rules, standby, suspension,
     },
     registry::{
         Author, Command, Key, Proposal, Reply, State, apply,
@@ -190,6 +190,20 @@ impl World {
                 let value = (score != "none").then(|| score.to_owned());
                 self.must(Command::Note { name, server, value, until_reboot: true });
             }
+            ["set", server, name, value] => {
+                let value = (value != "none").then(|| value.to_owned());
+                self.must(Command::Note {
+                    name: name.into(),
+                    server: Some(server.into()),
+                    value,
+                    until_reboot: true,
+                });
+            }
+            ["configure", server, name, value] => {
+                let mut config = self.state.config().unwrap();
+                config.servers.get_mut(&server.into()).unwrap().attributes.insert(name.into(), value.into());
+                self.must(Command::SetConfig { config });
+            }
             ["explain", unit] => self.explain(&unit.into()),
             ["stopped", unit] => {
                 let unit = GroupName::from(unit);
@@ -285,6 +299,7 @@ impl World {
         assert_eq!(recorded.decide(), decided, "a replay gives the same decisions");
         decisions.extend(standby::over(&self.state, WallTime(self.now)));
         decisions.extend(suspension::over(&self.state, WallTime(self.now)));
+        decisions.extend(rules::confirmations(&self.state, WallTime(self.now)));
         let mut applied = decisions.is_empty();
         for decision in &decisions {
             let description = self.describe(decision);

@@ -33,6 +33,7 @@ pub fn read(head: &str) -> ClusterConfig {
             ["servers", ref names @ ..] => {
                 for (name, number) in names.iter().zip(1..) {
                     let server = ServerConfig {
+                        attributes: Default::default(),
                         role: Default::default(),
                         domain: None,
                         fencing: Vec::new(),

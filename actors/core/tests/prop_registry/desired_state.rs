@@ -21,6 +21,7 @@ fn program() -> ResourceConfig {
 fn definition(cardinality: Cardinality, more: u8) -> ResourceDefinition {
     let bit = |n: u8| more >> n & 1 == 1;
     ResourceDefinition {
+        rules: Default::default(),
         type_name: "cluster_resource".into(),
         resource: program(),
         attributes: BTreeMap::new(),
@@ -93,6 +94,7 @@ fn catalogue(more: u8, config: &mut ClusterConfig) {
 pub fn config(choice: u8, more: u8) -> ClusterConfig {
     let bit = |n: u8| choice >> n & 1 == 1;
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

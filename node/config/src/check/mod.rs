@@ -12,6 +12,7 @@ mod mirrors;
 mod monitors;
 mod names;
 mod references;
+mod rules;
 pub(crate) mod typed;
 pub(crate) mod votes;
 pub(crate) mod witnesses;
@@ -32,6 +33,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     mirrors::check(reading, draft);
     fences::check(reading, draft);
     handovers::check(reading, draft);
+    rules::check(reading, draft);
     for group in &draft.groups {
         dependencies::check(reading, group);
     }

@@ -44,6 +44,7 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
         return Err(ConfigErrors::one(problem));
     }
     let server = ServerConfig {
+        attributes: Default::default(),
         number: config.next_number(),
         comment: new.comment.clone(),
         addresses: new.addresses.clone(),

@@ -175,7 +175,12 @@ impl FormDocument<'_> {
                     shelf: FieldGroup::Front,
                 }),
         );
-        let more = [("number", Input::Number), ("domain", Input::Text), ("fence", Input::Any)];
+        let more = [
+            ("number", Input::Number),
+            ("domain", Input::Text),
+            ("attributes", Input::Pairs),
+            ("fence", Input::Any),
+        ];
         fields.extend(
             documented_fields("[[server]]", more)
                 .into_iter()
@@ -219,6 +224,8 @@ impl FormDocument<'_> {
                 ("exclusive", one_of(&group::EXCLUSIVE)),
                 ("placement", one_of(&group::PLACEMENT)),
                 ("server_pools", Input::Several(self.names(SectionKind::Pool))),
+                ("require_attributes", Input::Text),
+                ("prefer_attributes", Input::Text),
                 ("load", Input::Number),
                 ("enabled", Input::Flag),
                 ("on_quorum_loss", one_of(&group::QUORUM_LOSS)),

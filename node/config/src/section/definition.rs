@@ -9,6 +9,8 @@
 //! | `placement` | `balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only | `balanced` |
 //! | `hosting_members` | The servers for `placement`, in order of preference | none |
 //! | `server_pools` | Restricts the resource to servers in these pools | any |
+//! | `require_attributes` | Conditions on [server attributes](placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
+//! | `prefer_attributes` | Conditions that make a server the better choice at a start, the most important first. Needs feature level 14 | none |
 //! | `load` | The weight of one instance in load balancing, 0 to 1000000 | 1 |
 //! | `auto_start` | When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator | `always` |
 //! | `enabled` | If `false`, the resource is never started | `true` |
@@ -16,8 +18,8 @@
 //! | `failback` | Whether it returns to a preferred server: `auto` or `manual` | `manual` |
 //! | `start_dependencies`, `stop_dependencies` | See `dependencies` | none |
 //!
-//! A resource that runs on every server has no `cardinality`, `placement`, `hosting_members`, `server_pools`, `failover`
-//! or `failback`. A `vip` has `home` instead of `placement`, `hosting_members` and `server_pools`, and fails back
+//! A resource that runs on every server has no `cardinality`, `placement`, `hosting_members`, `server_pools`, rules,
+//! `failover` or `failback`. A `vip` has `home` instead of `placement`, `hosting_members` and `server_pools`, and fails back
 //! automatically.
 
 use tasuki_core::{
@@ -84,6 +86,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         placement: PlacementPolicy::Balanced,
         hosting_members: Vec::new(),
         server_pools: Vec::new(),
+        rules: Default::default(),
         load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         auto_start: section.choice("auto_start", &AUTO_START).map_or(Startup::Always, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
@@ -97,6 +100,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         draft.failover = automatic("failover", Automatic::Auto);
         draft.failback = automatic("failback", default_failback(at_home));
         draft.cardinality = cardinality(&section, is_address);
+        draft.rules = super::rules::read(&section);
     }
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {

@@ -20,6 +20,7 @@ pub(crate) mod policies;
 pub(crate) mod pool;
 pub(crate) mod resource;
 pub(crate) mod resource_type;
+pub(crate) mod rules;
 pub(crate) mod server;
 pub(crate) mod table;
 pub(crate) mod typed;

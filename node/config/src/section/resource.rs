@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Keys of a `[[resource]]` that, for a member, belong to its group.
-pub(crate) const GROUP_LEVEL_KEYS: [&str; 11] = [
+pub(crate) const GROUP_LEVEL_KEYS: [&str; 13] = [
     "auto_start",
     "cardinality",
     "enabled",
@@ -37,6 +37,8 @@ pub(crate) const GROUP_LEVEL_KEYS: [&str; 11] = [
     "hosting_members",
     "load",
     "placement",
+    "prefer_attributes",
+    "require_attributes",
     "server_pools",
     "start_dependencies",
     "stop_dependencies",

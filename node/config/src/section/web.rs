@@ -86,6 +86,7 @@ impl WebDraft {
             exclusive: Exclusive::No,
             placement: Placement::Ordered,
             pools: Vec::new(),
+            rules: Default::default(),
             // It does not affect the placement of other groups.
             load: 0,
             enabled: true,

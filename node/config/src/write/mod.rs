@@ -16,6 +16,7 @@ use tasuki_core::{
         ClusterConfig, GroupConfig, StartDependency, StopDependency,
         dependency_syntax::{start_line, stop_line},
         mirror_monitors,
+        rules::{self, PlacementRules},
         type_tree::TypeTree,
     },
     ids::{MonitorName, ResourceName},
@@ -23,7 +24,10 @@ use tasuki_core::{
 
 pub(crate) use sheet::{Item, TomlSection};
 
-use crate::section::group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP};
+use crate::section::{
+    group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP},
+    rules::{PREFER, REQUIRE},
+};
 use text::{keyword_for, quoted, string_list, time};
 
 /// The configuration as a file.
@@ -101,6 +105,7 @@ fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
         "server_pools",
         string_list(group.pools.iter().map(|pool| pool.as_str())),
     );
+    placement_rules(&mut section, &group.rules);
     section.pair_unless_default("1", "load", group.load.to_string());
     section.pair_unless_default("true", "enabled", group.enabled.to_string());
     section.pair_unless_default(
@@ -114,6 +119,11 @@ fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
     let brought = group.resources.values().filter_map(|resource| resource.kind.brings());
     dependencies(&mut section, &group.start, &group.stop, brought);
     section
+}
+
+fn placement_rules(section: &mut TomlSection, rules: &PlacementRules) {
+    section.optional_text(REQUIRE, &rules::format(&rules.require));
+    section.optional_text(PREFER, &rules::format(&rules.prefer));
 }
 
 /// Writes the dependencies, except the implicit ones.

@@ -76,6 +76,7 @@ pub(super) fn standalone(
         }
         let pools = definition.server_pools.iter().map(|pool| pool.as_str());
         section.pair_unless_default("[]", "server_pools", string_list(pools));
+        super::placement_rules(&mut section, &definition.rules);
         let automatic = |automatic| quoted(keyword_for(&AUTOMATIC, automatic));
         section.pair_unless_default(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
         section.pair_unless_default(

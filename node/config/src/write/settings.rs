@@ -46,6 +46,12 @@ pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
             (quoted_key(network.as_str()), quoted(&address.to_string()))
         };
         section.table("addresses", addresses.map(entry));
+        if !server.attributes.is_empty() {
+            section.table(
+                "attributes",
+                server.attributes.iter().map(|(name, value)| (quoted_key(name), quoted(value))),
+            );
+        }
         fence::levels(&mut section, server);
         sections.push(section);
     }

@@ -270,6 +270,7 @@ fn definition(
     let (auto_start, enabled, failover, failback) = one.modes;
     let (start, stop) = dependencies(&one.links, number);
     ResourceDefinition {
+        rules: Default::default(),
         type_name,
         resource,
         attributes,

@@ -1,6 +1,6 @@
 //! `tasuki.v1.Cluster`: cluster status, maintenance, shutdown and join tokens.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
@@ -44,7 +44,7 @@ messages! {
     Survival = Survival { survives, voters, voters_up, needed, stranded, tie_break }
     ServerStatus = ServerStatus {
         name, number, kind, state, because, incarnation, voter, leader, silent, caution, gossip, lease_left_ms,
-        version, level, standby, paths, groups; standby_until = standby_until_ms, paused_until = paused_until_ms
+        version, level, standby, paths, groups, attributes; standby_until = standby_until_ms, paused_until = paused_until_ms
     }
     PathStatus = PathStatus { network, state, latency_us, loss_percent, state_for_ms, jitter_us, too_tight }
     IssuedToken = IssueTokenResponse { join_at, witness; text = token, expires = expires_ms }
@@ -60,6 +60,16 @@ words! {
     PathState = PathState { Normal, Caution, Error, Unused, Unknown }
 }
 or_nothing!(i32: GossipState);
+
+impl OnWire<Vec<wire::ServerAttribute>> for BTreeMap<String, String> {
+    fn into_wire(self) -> Vec<wire::ServerAttribute> {
+        self.into_iter().map(|(name, value)| wire::ServerAttribute { name, value }).collect()
+    }
+
+    fn from_wire(attributes: Vec<wire::ServerAttribute>) -> Result<Self, Malformed> {
+        Ok(attributes.into_iter().map(|one| (one.name, one.value)).collect())
+    }
+}
 
 /// Only the revision is sent.
 impl OnWire<wire::Accepted> for Accepted {

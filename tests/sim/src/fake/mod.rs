@@ -92,6 +92,7 @@ pub fn config(servers: usize, detect: Duration) -> ClusterConfig {
         std::net::IpAddr::from([127, 9, network, u8::try_from(server).unwrap_or(u8::MAX)])
     };
     let server = |n: usize| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),
@@ -147,6 +148,7 @@ pub fn program() -> ResourceConfig {
 #[must_use]
 pub fn singleton(on: &[&str]) -> ResourceDefinition {
     ResourceDefinition {
+        rules: Default::default(),
         type_name: "exec".into(),
         resource: program(),
         attributes: BTreeMap::new(),

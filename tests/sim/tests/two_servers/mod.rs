@@ -41,6 +41,7 @@ fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
     config.settings.votes.tie_break = tie_break;
     config.settings.votes.files = vec!["/votes/a".into()];
     let witness_config = ServerConfig {
+        attributes: Default::default(),
         number: 100,
         comment: String::new(),
         addresses: BTreeMap::from([("public".into(), [127, 9, 2, 100].into())]),

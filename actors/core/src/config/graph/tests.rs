@@ -23,6 +23,7 @@ use crate::{
 fn cluster(lines: &[&str]) -> ClusterConfig {
     let names = ["kiki", "lala", "mimi"];
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),
@@ -149,6 +150,7 @@ fn definition(kind: &str, words: &Tokens<'_>) -> ResourceDefinition {
     let hosting = words.list("on");
     let type_name = words.get("type").unwrap_or(if local { "local_resource" } else { "exec" });
     ResourceDefinition {
+        rules: Default::default(),
         type_name: type_name.into(),
         resource: member(type_name),
         attributes: BTreeMap::new(),

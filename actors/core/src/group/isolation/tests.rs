@@ -121,6 +121,7 @@ fn promoted(agent: ResourceConfig, on_quorum_loss: QuorumLoss) -> State {
     let mut state = with_web(GroupConfig { on_quorum_loss, ..group(BOTH, [("primary", role())]) });
     own(&mut state, "cache#1", instance(agent.clone()));
     let definition = ResourceDefinition {
+        rules: Default::default(),
         type_name: agent.kind.type_name().into(),
         resource: agent,
         attributes: BTreeMap::new(),

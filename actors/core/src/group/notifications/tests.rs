@@ -66,6 +66,7 @@ fn configured(promote: impl FnOnce(&mut ClusterConfig)) -> Story {
     config.resources.insert(
         "db".into(),
         ResourceDefinition {
+            rules: Default::default(),
             type_name: "ocf:heartbeat:redis".into(),
             resource: typed("ocf:heartbeat:redis", "promotable", Value::Boolean(true)),
             attributes: BTreeMap::new(),

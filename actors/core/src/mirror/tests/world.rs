@@ -113,6 +113,7 @@ pub fn volume() -> VolumeName {
 
 fn config(sides: usize) -> ClusterConfig {
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

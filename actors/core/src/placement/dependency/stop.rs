@@ -172,6 +172,7 @@ impl Board<'_> {
                 | Reason::OperatorRestarted { .. }
                 | Reason::HomeIsBack { .. }
                 | Reason::ServerJoined { .. }
+                | Reason::RuleUnmet { .. }
                 | Reason::ServerOnStandby { .. }
                 | Reason::DependencyStopped { .. }
         );

@@ -570,7 +570,10 @@ impl<'a> Simulation<'a> {
         self.steps.push(Step { after_ms: self.now, what, reason });
     }
 
-    fn finish(self, ended: ForecastOutcome) -> Forecast {
+    fn finish(mut self, ended: ForecastOutcome) -> Forecast {
+        for step in crate::placement::rules::blocked_starts(&self.state, &self.silent) {
+            self.record_step(step, None);
+        }
         let Self { state, outages, silent, running_on, steps, .. } = self;
         let wanted_and_not_up = state
             .groups

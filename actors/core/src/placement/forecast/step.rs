@@ -92,6 +92,8 @@ pub enum StepKind {
     Pause { server: ServerName, left_ms: u64 },
     /// A group is taken from a silent server for which other groups still wait.
     Revoke { group: GroupName, server: ServerName },
+    /// A group stays down, and this server does not meet its requirements.
+    RuleUnmet { group: GroupName, server: ServerName, unmet: String },
 }
 
 impl StepKind {
@@ -101,6 +103,7 @@ impl StepKind {
             Self::Assign { group, .. }
             | Self::Release { group, .. }
             | Self::Want { group }
+            | Self::RuleUnmet { group, .. }
             | Self::Stop { group, .. }
             | Self::Start { group, .. }
             | Self::Fails { group, .. }
@@ -120,6 +123,7 @@ impl StepKind {
             | Self::Joined { server }
             | Self::Cut { server, .. }
             | Self::Gone { server }
+            | Self::RuleUnmet { server, .. }
             | Self::Stopped { server }
             | Self::Assign { server, .. }
             | Self::Release { server, .. }
@@ -159,6 +163,7 @@ impl StepKind {
             Self::Delay { .. } => "delay",
             Self::Pause { .. } => "pause",
             Self::Revoke { .. } => "revoke",
+            Self::RuleUnmet { .. } => "rule_unmet",
         }
     }
 }
@@ -185,6 +190,7 @@ impl fmt::Display for StepKind {
                 write!(f, "{server} is told to stop {group}, which goes to {to}")
             }
             Self::Release { group, server, to: None } => write!(f, "{server} is told to stop {group}"),
+            Self::RuleUnmet { group, unmet, .. } => write!(f, "{group} cannot start: it requires {unmet}"),
             Self::Want { group } => write!(f, "{group} is wanted online"),
             Self::Pools { members } => {
                 f.write_str("server pools:")?;

@@ -37,6 +37,7 @@ fn group(servers: &[&str]) -> GroupConfig {
 
 fn config(servers: &[&str], networks: &[&str]) -> ClusterConfig {
     let server = |at: usize| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -37,6 +37,7 @@ fn pool(min: u32, max: Option<u32>, importance: u32, servers: &[&str]) -> PoolCo
 fn state(servers: usize, pools: &[(&str, PoolConfig)]) -> State {
     let entry = |number| {
         let config = ServerConfig {
+            attributes: Default::default(),
             role: Default::default(),
             domain: None,
             fencing: Vec::new(),
@@ -169,6 +170,7 @@ fn a_new_configuration_moves_no_more_than_it_must() {
 
 fn definition(cardinality: Cardinality, pools: &[&str], hosting: &[&str]) -> ResourceDefinition {
     ResourceDefinition {
+        rules: Default::default(),
         type_name: "cluster_resource".into(),
         resource: ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(vec!["/bin/true".into()]))),
         attributes: BTreeMap::new(),

@@ -79,6 +79,7 @@ fn group(servers: &[&str]) -> GroupConfig {
 
 fn config() -> ClusterConfig {
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),
@@ -107,6 +108,7 @@ fn program() -> ResourceConfig {
 /// A resource outside every group, which may run anywhere.
 fn definition(cardinality: Cardinality) -> ResourceDefinition {
     ResourceDefinition {
+        rules: Default::default(),
         type_name: "cluster_resource".into(),
         resource: program(),
         attributes: BTreeMap::new(),

@@ -62,6 +62,7 @@ fn commit(state: &mut State, command: Command) {
 /// kiki owns these groups in epoch 1. Their policy `isolate` puts the registry at level 12.
 fn owning<const N: usize>(groups: [(&str, GroupConfig); N]) -> State {
     let server = |number| ServerConfig {
+        attributes: Default::default(),
         role: Default::default(),
         domain: None,
         fencing: Vec::new(),

@@ -32,6 +32,7 @@ impl Leader {
     /// Elected at 0. kiki owns these groups, whose failover delays are in seconds.
     fn elected(groups: &[(&str, u64)]) -> Self {
         let server = |number| ServerConfig {
+            attributes: Default::default(),
             role: Default::default(),
             domain: None,
             fencing: Vec::new(),

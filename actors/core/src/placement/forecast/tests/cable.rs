@@ -224,6 +224,7 @@ fn with_network() -> ClusterSnapshot {
     let values = BTreeMap::from([("subnet".into(), Value::String("10.0.0.0/24".into()))]);
     let typed = TypedConfig { name: NETWORK.into(), values, per_server: BTreeMap::new() };
     let definition = ResourceDefinition {
+        rules: Default::default(),
         type_name: NETWORK.into(),
         resource: ResourceConfig::of(ResourceKind::Typed(typed)),
         attributes: BTreeMap::new(),

@@ -63,6 +63,7 @@ fn a_local_resource_has_one_on_each_server_also_on_those_that_come() {
     fixture.assign("db#2", "lala", 1);
     fixture.configure(|config| {
         let server = ServerConfig {
+            attributes: Default::default(),
             role: Default::default(),
             domain: None,
             fencing: Vec::new(),
