@@ -16,7 +16,7 @@ use nix::{
 use tracing::{Level, Metadata, callsite::Identifier};
 use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
 
-const DEFAULT_FILTER: &str = "info,openraft=error,ractor=off";
+const DEFAULT_FILTER: &str = "info,openraft=error,ractor=off,hickory_proto=off";
 /// A writable pipe accepts at least this many bytes without blocking.
 const PIPE_BUF: usize = 4096;
 /// One statement of the guard may log this many lines in a row, and then one in each [`REFILL_INTERVAL`].
