@@ -230,8 +230,18 @@ impl Context {
     /// The configuration: the registry's, or the one this server started with.
     #[must_use]
     pub fn config(&self) -> ClusterConfig {
+        self.read_config(State::config)
+    }
+
+    /// Like [`Self::config`], for frequent callers that need only the settings and the servers.
+    #[must_use]
+    pub fn settings_and_servers(&self) -> ClusterConfig {
+        self.read_config(State::settings_and_servers)
+    }
+
+    fn read_config(&self, read: fn(&State) -> Option<ClusterConfig>) -> ClusterConfig {
         let state = self.state();
-        let Some(mut config) = state.config() else { return self.options.config.clone() };
+        let Some(mut config) = read(&state) else { return self.options.config.clone() };
         if let Some(newer) = self.newer_profile(&state) {
             newer.apply_to(&mut config);
         }

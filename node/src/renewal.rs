@@ -56,7 +56,8 @@ impl Renewal {
             let next = state.next_with_keys(self.identity.server(), &self.identity.known_keys());
             let done = match next {
                 RotationStep::Nothing => {
-                    match self.due(&state).filter(|_| next_check <= Instant::now()).zip(state.config()) {
+                    let due = self.due(&state).filter(|_| next_check <= Instant::now());
+                    match due.and_then(|due| Some((due, state.config()?))) {
                         None => {
                             // Wake up for the next check even if the registry does not change.
                             let next = if next_check > Instant::now() {

@@ -502,7 +502,7 @@ async fn follow_addresses(node: NodeHandle, identity: Identity, mut open: Vec<So
         if now.settings.is_none() || node.context().newer_profile(&now).is_some() {
             continue;
         }
-        let config = node.context().config();
+        let config = node.context().settings_and_servers();
         for socket in sockets(&config, &own_addresses(&config, &identity)) {
             if open.contains(&socket) {
                 continue;

@@ -2,7 +2,8 @@
 //! the node reads them at its first start.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write as _},
     net::IpAddr,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
@@ -98,8 +99,8 @@ impl Bootstrap {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        serde_json::to_writer_pretty(&file, &Marked::new(self))?;
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        file.write_all(&serde_json::to_vec_pretty(&Marked::new(self))?)?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
         fs::File::open(data)?.sync_all()

@@ -96,9 +96,13 @@ pub(super) async fn serve(
 /// Follows the configuration in the registry. Returns when the witness's endpoints or role change.
 async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLinks) {
     let mut now = membership.clone();
-    let mut registry = node.watch();
+    let (mut registry, mut seen) = (node.watch(), None);
     while registry.changed().await.is_ok() {
         let state = registry.borrow_and_update().clone();
+        let version = Some((state.config_revision(), state.servers.len(), state.groups.len()));
+        if std::mem::replace(&mut seen, version) == version {
+            continue;
+        }
         let Some(config) = state.config().filter(|config| config != now.bootstrap.config()) else { continue };
         links.set_ports(config.own_ports());
         let Some(own) = config.servers.get(now.identity.server()).cloned() else {

@@ -20,6 +20,7 @@ pub mod keys;
 mod log_store;
 mod migrate;
 mod snapshot;
+mod spare;
 mod state_machine;
 
 use std::{io, path::Path, sync::Arc, time::Duration};

@@ -4,7 +4,7 @@
 //! which gives the same state because `apply` is deterministic.
 
 use std::{
-    io,
+    io, mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -20,6 +20,7 @@ use super::{
     Flush,
     engine::Engine,
     snapshot::{SnapshotStore, StoredSnapshot},
+    spare::Spare,
 };
 use crate::{
     StoreError,
@@ -47,6 +48,8 @@ struct AppliedState {
     state: Arc<State>,
     applied: Option<LogId>,
     membership: StoredMembership,
+    /// Belongs to exactly this `state`: the next batch takes it.
+    spare: Arc<Mutex<Spare>>,
 }
 
 impl StateMachine {
@@ -144,7 +147,7 @@ impl RaftStateMachine<Registry> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let AppliedState { state, applied, membership } = self.lock_current().clone();
+        let AppliedState { state, applied, membership, .. } = self.lock_current().clone();
         let meta = SnapshotMeta { last_log_id: applied, last_membership: membership };
         SnapshotBuilder { state, meta, snapshots: self.shared.snapshots.clone(), flush: self.shared.flush }
     }
@@ -202,10 +205,10 @@ fn apply_all(
     batch: Vec<EntryResponder<Registry>>,
 ) -> (AppliedState, Vec<PendingReply>) {
     let mut replies = Vec::new();
+    let mut spare = mem::take(&mut *held.spare.lock().unwrap_or_else(PoisonError::into_inner));
     for (entry, responder) in batch {
         let reply = match &entry.payload {
-            // Copy-on-write: the first change of a batch clones the published state.
-            EntryPayload::Normal(proposal) => apply(Arc::make_mut(&mut held.state), proposal),
+            EntryPayload::Normal(proposal) => spare.apply(&mut held.state, proposal),
             EntryPayload::Blank => unchanged_reply(&held.state),
             EntryPayload::Membership(membership) => {
                 held.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -215,6 +218,7 @@ fn apply_all(
         held.applied = Some(entry.log_id);
         replies.extend(responder.map(|responder| (responder, reply)));
     }
+    held.spare = Arc::new(Mutex::new(spare));
     (held, replies)
 }
 
@@ -234,6 +238,7 @@ fn restore(meta: &SnapshotMeta, data: &[u8]) -> io::Result<AppliedState> {
         state: Arc::new(read_state(data)?),
         applied: meta.last_log_id,
         membership: meta.last_membership.clone(),
+        spare: Arc::default(),
     })
 }
 

@@ -198,11 +198,13 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     })
 }
 
-fn cpu_time(pid: i32) -> io::Result<Duration> {
+/// The CPU time of all threads of a process.
+pub fn cpu_time(pid: i32) -> io::Result<Duration> {
     Ok(clock_getcpuclockid(Pid::from_raw(pid))?.now()?.into())
 }
 
-fn resident(pid: i32) -> io::Result<u64> {
+/// The resident memory of a process, in kibibytes.
+pub fn resident(pid: i32) -> io::Result<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse().ok());

@@ -1,6 +1,6 @@
 //! Read-only views of the registry, for the front ends.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use super::{Item, Key, State, state::ConfigVersion};
 use crate::{
@@ -115,8 +115,6 @@ impl State {
     #[must_use]
     pub fn config(&self) -> Option<ClusterConfig> {
         Some(ClusterConfig {
-            settings: self.settings.as_ref()?.value.clone(),
-            servers: self.servers.iter().map(|(n, s)| (n.clone(), s.config.value.clone())).collect(),
             groups: self
                 .groups
                 .iter()
@@ -127,6 +125,21 @@ impl State {
             pools: self.pools.iter().map(|(n, item)| (n.clone(), item.value.clone())).collect(),
             resources: self.definitions.iter().map(|(n, item)| (n.clone(), item.value.clone())).collect(),
             monitors: self.monitors.iter().map(|(n, m)| (n.clone(), m.config.value.clone())).collect(),
+            ..self.settings_and_servers()?
+        })
+    }
+
+    /// The part of [`Self::config`] whose size does not depend on the groups.
+    #[must_use]
+    pub fn settings_and_servers(&self) -> Option<ClusterConfig> {
+        Some(ClusterConfig {
+            settings: self.settings.as_ref()?.value.clone(),
+            servers: self.servers.iter().map(|(n, s)| (n.clone(), s.config.value.clone())).collect(),
+            groups: BTreeMap::new(),
+            types: BTreeMap::new(),
+            pools: BTreeMap::new(),
+            resources: BTreeMap::new(),
+            monitors: BTreeMap::new(),
         })
     }
 }

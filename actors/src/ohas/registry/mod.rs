@@ -7,6 +7,7 @@ pub mod members_actor;
 mod members_step;
 pub mod network;
 pub mod presence_actor;
+mod publish;
 pub mod raft_actor;
 mod raft_gate;
 pub mod raft_heartbeats;

@@ -3,10 +3,7 @@
 //! Started by the registry's supervisor. A restart loses nothing and reopens the store. This is also the
 //! recovery from a store error, which is fatal to Raft.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{net::IpAddr, sync::Arc};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
@@ -17,13 +14,13 @@ use tasuki_core::{
 use tasuki_storage::{
     OpenOptions, OpenStore,
     raft_types::Member,
-    registry::{ExpectedIdentity, Identity, StateMachine},
+    registry::{ExpectedIdentity, Identity},
 };
 use tokio::task::JoinHandle;
 
 use super::{
-    announce_actor::check_level_supported, network::RaftPorts, raft_heartbeats::DatagramTransport,
-    raft_node::RaftNode, store_probe,
+    announce_actor::check_level_supported, network::RaftPorts, publish::publish_registry,
+    raft_heartbeats::DatagramTransport, raft_node::RaftNode, store_probe,
 };
 use crate::{
     context::{Context, NodeOptions, StoreLocation},
@@ -136,25 +133,6 @@ impl Drop for State {
             task.abort();
         }
         self.context.raft.send_replace(None);
-    }
-}
-
-/// Publishes each state before its log index, so that a lease never takes effect ahead of the registry (R4).
-async fn publish_registry(context: Arc<Context>, machine: StateMachine) {
-    let (mut states, mut indexes) = (machine.watch(), machine.applied());
-    states.mark_changed();
-    loop {
-        let applied = *indexes.borrow_and_update();
-        if states.has_changed().unwrap_or(false) {
-            let state = states.borrow_and_update().clone();
-            context.registry_bound.store(machine.applied_index(), Ordering::SeqCst);
-            context.registry.send_replace(state);
-        }
-        context.applied.send_replace(applied);
-        // Every new state is followed by an index.
-        if indexes.changed().await.is_err() {
-            return;
-        }
     }
 }
 

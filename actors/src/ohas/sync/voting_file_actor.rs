@@ -303,7 +303,7 @@ impl State {
         if self.in_flight {
             return;
         }
-        let config = self.context.config();
+        let config = self.context.settings_and_servers();
         let Some(number) = config.servers.get(self.context.me()).map(|server| server.number) else { return };
         self.seq += 1;
         self.in_flight = true;

@@ -245,7 +245,7 @@ impl State {
             registry.presence(context.me()).is_some_and(|presence| presence.revoked.is_some());
         let was_revoked = context.is_isolated() || has_revocation && context.isolation.borrow().enabled;
         owned.retain(|key, slot| {
-            let keep = mine.contains(key);
+            let keep = mine.binary_search(key).is_ok();
             if !keep {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));
