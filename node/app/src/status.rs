@@ -30,8 +30,7 @@ mod lease_expiry;
 mod survival;
 
 pub use self::survival::Survival;
-use self::survival::survival;
-pub(super) use self::survival::{StrandedCache, tie_break};
+pub(super) use self::survival::{OUTDATED_FORECAST, StrandedCache, tie_break};
 
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -270,7 +269,7 @@ pub struct ResourceStatus {
 /// `confirmed` says whether `state` comes from a quorum read.
 #[must_use]
 pub fn cluster(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> ClusterStatus {
-    cluster_with_cache(state, view, node, confirmed.then(StrandedCache::default).as_ref())
+    cluster_with_cache(state, view, node, confirmed.then(StrandedCache::always_waiting).as_ref())
 }
 
 /// Like [`cluster`], with a cache of the stranded groups. `last` is `None` without quorum.
@@ -286,6 +285,7 @@ pub(super) fn cluster_with_cache(
     let groups = state.groups.iter().map(|(name, entry)| group_in(state, name, entry));
     let groups: Vec<GroupStatus> =
         groups.map(|group| if confirmed { group.with_wait(state, view, node) } else { group }).collect();
+    let (survival, outdated) = survival::survival(state, view, node, &servers, last);
     ClusterStatus {
         cluster: state.settings.as_ref().map_or_else(String::new, |s| s.value.name.clone()),
         lineage: state.lineage.clone(),
@@ -295,7 +295,7 @@ pub(super) fn cluster_with_cache(
         seen_from: node.server.clone(),
         leader: node.raft.leader.clone().filter(|_| confirmed),
         term: node.raft.term,
-        survival: survival(state, view, node, &servers, last),
+        survival,
         warnings: servers
             .iter()
             .flat_map(|server| &server.paths)
@@ -303,6 +303,7 @@ pub(super) fn cluster_with_cache(
             .chain(one_way_warnings(state, view))
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
+            .chain(outdated)
             .chain(leftover_warnings(state))
             .chain(super::rules::warnings(state))
             .chain(difference_warnings(state))
