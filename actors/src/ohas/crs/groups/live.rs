@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use tasuki_core::ids::{GroupName, ResourceName};
@@ -22,10 +25,15 @@ pub struct Live {
 
 pub type LiveMap = BTreeMap<ResourceKey, Live>;
 
+/// The runs of one resource: several, if it has instances.
+pub type Runs = BTreeMap<GroupName, Live>;
+
 /// Written by the group actors.
 #[derive(Default)]
 pub struct LiveResources {
     all: watch::Sender<LiveMap>,
+    /// The same by resource, so that a start wakes only its own monitors.
+    by_resource: Mutex<BTreeMap<ResourceName, watch::Sender<Runs>>>,
     /// The last run number issued.
     last_run: AtomicU64,
     pub(super) applied: AppliedConfigs,
@@ -34,6 +42,23 @@ pub struct LiveResources {
 impl LiveResources {
     pub(super) fn subscribe(&self) -> watch::Receiver<LiveMap> {
         self.all.subscribe()
+    }
+
+    pub(super) fn runs_of(&self, resource: &ResourceName) -> watch::Receiver<Runs> {
+        let mut by_resource = self.by_resource.lock().unwrap_or_else(PoisonError::into_inner);
+        by_resource.entry(resource.clone()).or_default().subscribe()
+    }
+
+    fn publish(&self, (group, resource): &ResourceKey, live: Option<&Live>) {
+        let mut by_resource = self.by_resource.lock().unwrap_or_else(PoisonError::into_inner);
+        let runs = by_resource.entry(resource.clone()).or_default();
+        runs.send_modify(|runs| {
+            runs.remove(group);
+            runs.extend(live.map(|live| (group.clone(), live.clone())));
+        });
+        if runs.is_closed() && runs.borrow().is_empty() {
+            by_resource.remove(resource);
+        }
     }
 
     /// Sets the group's running resources. Those already running keep their run number. Subscribers are
@@ -45,12 +70,15 @@ impl LiveResources {
                 keys_of(all, group).filter(|(_, resource)| !up.contains(&resource)).cloned().collect();
             for key in &gone {
                 all.remove(key);
+                self.publish(key, None);
             }
             let mut changed = !gone.is_empty();
             for resource in up {
-                all.entry((group.clone(), resource.clone())).or_insert_with(|| {
+                all.entry((group.clone(), resource.clone())).or_insert_with_key(|key| {
                     changed = true;
-                    Live { run: self.last_run.fetch_add(1, Ordering::Relaxed) + 1, ended: None }
+                    let live = Live { run: self.last_run.fetch_add(1, Ordering::Relaxed) + 1, ended: None };
+                    self.publish(key, Some(&live));
+                    live
                 });
             }
             changed
@@ -60,8 +88,10 @@ impl LiveResources {
     /// Records the exit of a running resource's process.
     pub(super) fn record_exit(&self, key: &ResourceKey, how: String) {
         self.all.send_if_modified(|all| {
-            let live = all.get_mut(key).filter(|live| live.ended.is_none());
-            live.map(|live| live.ended = Some(how)).is_some()
+            let Some(live) = all.get_mut(key).filter(|live| live.ended.is_none()) else { return false };
+            live.ended = Some(how);
+            self.publish(key, Some(live));
+            true
         });
     }
 
@@ -83,6 +113,26 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn the_watcher_of_a_resource_sees_all_its_runs_and_is_woken_by_no_other() {
+        let live = LiveResources::default();
+        let (first, second) = (GroupName::from("db#1"), GroupName::from("db#2"));
+        let (db, other) = (ResourceName::from("db"), ResourceName::from("other"));
+        live.set(&first, [&db].into_iter());
+        let mut runs = live.runs_of(&db);
+        live.set(&first, [&db, &other].into_iter());
+        live.set(&first, [&db].into_iter());
+        assert!(!runs.has_changed().unwrap());
+        live.set(&second, [&db].into_iter());
+        live.record_exit(&(first.clone(), db.clone()), "killed".into());
+        assert!(runs.has_changed().unwrap());
+        let ended: Vec<bool> = runs.borrow_and_update().values().map(|run| run.ended.is_some()).collect();
+        assert_eq!(ended, [true, false]);
+        live.forget(&first);
+        live.forget(&second);
+        assert!(runs.has_changed().unwrap() && runs.borrow().is_empty());
+    }
 
     #[test]
     fn a_restart_is_another_run_and_others_go_on() {

@@ -24,7 +24,7 @@ use tasuki_core::{
 };
 use tokio::sync::watch;
 
-pub use self::live::{Live, LiveMap};
+pub use self::live::{Live, LiveMap, Runs};
 use self::{
     availability::AvailabilityChecks,
     group_actor::{GroupActor, GroupMsg, Shared},
@@ -75,6 +75,11 @@ impl Groups {
     pub fn actor(&self, group: &GroupName, epoch: Epoch) -> Option<ActorRef<GroupMsg>> {
         let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.get(&(group.clone(), epoch))?.get()
+    }
+
+    /// Watches the runs of one resource on this server.
+    pub(super) fn runs_of(&self, resource: &tasuki_core::ids::ResourceName) -> watch::Receiver<Runs> {
+        self.shared.live.runs_of(resource)
     }
 
     /// Watches the resources running on this server.
