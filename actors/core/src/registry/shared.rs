@@ -1,6 +1,6 @@
 //! Copy-on-write values for the registry.
 //!
-//! Each batch of changes clones the state while readers still use the old one. Large values that seldom
+//! A batch of changes clones the state if readers still use the old one. Large values that seldom
 //! change are shared between the clones, so that a change does not cost time in proportion to the whole
 //! state.
 
