@@ -209,6 +209,10 @@ impl Agent for Agents {
         Ok(RunStatus::Running(Some(ended)))
     }
 
+    async fn is_running_unmanaged(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        Ok(!self.has_record(request)? && matches!(self.run_monitor(request).await?, MonitorResult::Up))
+    }
+
     /// Also updates the recorded parameters, which the stop uses.
     async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
         let record = self.records.read(&request.group, &request.resource).map_err(record_error)?;

@@ -235,12 +235,13 @@ impl Board<'_> {
     }
 
     /// Whether an availability check or a monitor has found an external prerequisite of a unit missing on a
-    /// server.
+    /// server, or a stray on another server would keep it from starting there.
     pub(super) fn lacks_prerequisite(&self, unit: UnitId, server: ServerId) -> bool {
         let (unit, server) = (self.snapshot.units[unit].name, self.snapshot.servers[server].name);
         let report = self.snapshot.state.lacking.get(unit);
         report.is_some_and(|report| report.value.is_on(server))
             || is_bad_for(self.snapshot.state, unit, server)
+            || self.snapshot.state.has_stray_elsewhere(unit, server)
     }
 
     /// Whether a member of a target is up or starting on a server.
