@@ -69,6 +69,17 @@ pub enum MonitorKind {
 }
 
 impl MonitorKind {
+    /// The key among a probe's values that decides what follows from a degraded check.
+    pub const ON_DEGRADED: &'static str = "on_degraded";
+    /// Its value for "count it as a failure".
+    pub const FAIL: &'static str = "fail";
+
+    /// Whether a degraded or inconclusive check counts as a failure.
+    #[must_use]
+    pub fn fails_when_degraded(&self) -> bool {
+        matches!(self, Self::Look(what) if what.text(Self::ON_DEGRADED) == Self::FAIL)
+    }
+
     /// Its name in files and tables.
     #[must_use]
     pub fn type_name(&self) -> &str {
@@ -88,6 +99,9 @@ impl MonitorKind {
         match self {
             Self::Pid | Self::Ip { .. } | Self::Exec { .. } | Self::Mirror | Self::MirrorLink => Level::BASE,
             Self::IpAny { .. } => Level::PATIENCE,
+            Self::Look(what) if self.fails_when_degraded() || what.values.contains_key("verify") => {
+                Level::MAINTENANCE
+            }
             Self::Look(_) => Level::TYPES,
         }
     }

@@ -9,11 +9,13 @@
 //! | [`multi`] | monitors that combine other monitors |
 //! | [`injection`] | where an operator can inject a failure |
 //! | [`probe`] | probe requests and results |
+//! | [`outcome`] | whether a result is healthy, failed or degraded |
 
 mod concerns;
 mod cross_check;
 mod injection;
 mod multi;
+mod outcome;
 mod probe;
 mod summary;
 pub mod watch;
@@ -22,6 +24,7 @@ pub use concerns::concerns;
 pub use cross_check::{CrossCheck, asks, elsewhere, is_bad_for};
 pub use injection::can_fail_on;
 pub use multi::{MULTI, counted, last_member_report, together};
+pub use outcome::ProbeOutcome;
 pub use probe::{ProbeError, ProbeOutput, ProbeRequest, Program, order};
 pub use summary::{summarise, summary};
 pub use watch::{Action, Event, Watch};

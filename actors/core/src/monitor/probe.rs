@@ -42,12 +42,33 @@ pub enum ProbeError {
     /// The target is unhealthy, or timed out.
     #[error("{0}")]
     Failed(String),
-    /// The probe cannot run with this configuration.
+    /// The target answers, but does not serve this probe: it is at a limit, refuses the login, or has a
+    /// certificate that is not accepted. A restart would not help.
+    #[error("{0}")]
+    Degraded(String),
+    /// The probe lacks something that it needs, such as a file, a name server or an authentication method.
     #[error("{0}")]
     NotRun(String),
     /// The probe could not run just now. This says nothing about the target.
     #[error("the probe could not run: {0}")]
     Late(String),
+}
+
+impl ProbeError {
+    /// Prefixes the message with the step that failed.
+    #[must_use]
+    pub fn in_step(mut self, step: &str) -> Self {
+        let (Self::Failed(why) | Self::Degraded(why) | Self::NotRun(why) | Self::Late(why)) = &mut self;
+        *why = format!("{step}: {why}");
+        self
+    }
+}
+
+/// An error that was not classified otherwise is a failure of the target.
+impl From<String> for ProbeError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
 }
 
 /// The program of a monitor or of a resource's check.

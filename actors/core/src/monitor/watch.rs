@@ -11,7 +11,8 @@
 //!                    fails, retries left         -> no change
 //!                    fails, no retries left      -> Error; Found, again at each failed probe
 //!                    degraded                    -> Caution, reported again if the detail changes; no recovery
-//!                    could not run               -> probes again soon; the second time Unknown, unless in Error
+//!                    could not run               -> probes again soon; the second time Unknown, and Caution
+//!                                                   after 30 s, unless in Error
 //! Watching, pid:     the process is alive        -> Normal
 //!                    it has exited               -> Error; Found at once, again after each interval
 //! ```
@@ -36,6 +37,7 @@ use std::{
 use crate::{
     config::{MonitorConfig, MonitorKind, MonitorTiming},
     ids::{MonitorName, ServerName},
+    monitor::MULTI,
     registry::state::{MonitorReport, MonitorState},
     time::Timestamp,
 };
@@ -48,7 +50,7 @@ pub enum Event {
     TargetOnline(bool),
     /// A probe's result. A timeout is an error.
     Answer(Result<(), String>),
-    /// A probe found the target degraded, but recovering by itself.
+    /// A probe found the target degraded, or lacked something itself. Recovery would not help.
     Doubtful(String),
     /// A probe could not run, so the target's state is unknown.
     Late(String),
@@ -85,6 +87,9 @@ pub enum Action {
 /// The longest delay after a probe that could not run.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// How long probes may fail to run before an operator is alerted.
+const MAX_UNCHECKED: Duration = Duration::from_secs(30);
+
 /// The shortest duration of an injected failure, which leaves time for the cross-check.
 const MIN_INJECTED_FAILURE: Duration = Duration::from_secs(5);
 
@@ -110,6 +115,7 @@ pub struct Watch {
     start_delay: Duration,
     timing: MonitorTiming,
     is_pid: bool,
+    is_multi: bool,
     /// This server is in its list.
     enabled_here: bool,
     target_online: bool,
@@ -125,8 +131,8 @@ pub struct Watch {
     stale: bool,
     probe_again: bool,
     consecutive_failures: u32,
-    /// The last probe could not run.
-    probe_could_not_run: bool,
+    /// Since when probes could not run.
+    unchecked_since: Option<Timestamp>,
     /// The servers that ask for a cross-check.
     cross_check_from: BTreeSet<ServerName>,
     /// They have no answer yet.
@@ -149,6 +155,7 @@ impl Watch {
             start_delay: config.start_delay,
             timing: config.timing,
             is_pid: config.kind == MonitorKind::Pid,
+            is_multi: config.kind.type_name() == MULTI,
             enabled_here: config.servers.is_empty() || config.servers.contains(server),
             target_online: false,
             suspended: false,
@@ -160,7 +167,7 @@ impl Watch {
             stale: false,
             probe_again: false,
             consecutive_failures: 0,
-            probe_could_not_run: false,
+            unchecked_since: None,
             cross_check_from: BTreeSet::new(),
             cross_check_pending: false,
             process_exit: None,
@@ -256,13 +263,16 @@ impl Watch {
                 }
             }
             Event::Late(why) if self.probing => {
-                let before = self.probe_could_not_run;
+                let before = self.unchecked_since;
                 if self.finish_probe(now, false) {
                     self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
-                    self.probe_could_not_run = true;
+                    self.unchecked_since = before.or(Some(now));
                     // Keep an Error: recovery may be acting on it.
-                    if before && self.state != MonitorState::Error {
-                        self.set_state(MonitorState::Unknown, &format!("the probe could not run: {why}"));
+                    if let Some(since) = before.filter(|_| self.state != MonitorState::Error) {
+                        // A `multi` monitor waits for its members, which alert by themselves.
+                        let lasts = now.since(since) >= MAX_UNCHECKED && !self.is_multi;
+                        let state = if lasts { MonitorState::Caution } else { MonitorState::Unknown };
+                        self.set_state(state, &format!("the probe could not run: {why}"));
                     }
                 }
             }
@@ -300,6 +310,13 @@ impl Watch {
         actions
     }
 
+    /// Checks again at `at` at the latest, when a postponed recovery is due.
+    pub fn check_by(&mut self, at: Timestamp) {
+        if let Phase::Watching { next } = &mut self.phase {
+            *next = at.min(*next);
+        }
+    }
+
     /// Schedules a probe at once.
     fn probe_now(&mut self, now: Timestamp) {
         match &mut self.phase {
@@ -312,7 +329,7 @@ impl Watch {
 
     /// Ends a probe. Returns whether its result counts.
     fn finish_probe(&mut self, now: Timestamp, healthy: bool) -> bool {
-        (self.probing, self.probe_could_not_run) = (false, false);
+        (self.probing, self.unchecked_since) = (false, None);
         let again = std::mem::take(&mut self.probe_again);
         let counts = !std::mem::take(&mut self.stale) && matches!(self.phase, Phase::Watching { .. });
         if counts {
@@ -346,7 +363,7 @@ impl Watch {
         let on = allowed && (self.target_online || !self.needs_target() || asked);
         if on && self.phase == Phase::Off {
             self.phase = Phase::Delayed { until: self.since + self.start_delay };
-            self.consecutive_failures = 0;
+            (self.consecutive_failures, self.unchecked_since) = (0, None);
             self.set_state(MonitorState::Unknown, "");
         }
         // The start delay is for the target; a cross-check does not wait for it.

@@ -5,6 +5,7 @@
 //! | a failure and the first retry | none | most crashes are isolated |
 //! | further retries on the same server | 1 s | a brief outage should not use up the retries |
 //! | two in-place recoveries by an agent | 1 min | an earlier failure is left to the normal retries |
+//! | a monitor's restart or failover that did not help, and the next | 5 s, 10 s, 20 s, … 5 min | each one interrupts the service |
 //! | two rounds over all servers | 5 s, 10 s, 20 s, … 5 min | a transient failure recovers, and a permanent one costs little |
 
 use std::time::Duration;
@@ -37,6 +38,12 @@ pub fn in_place(last: Option<Timestamp>, now: Timestamp) -> bool {
 pub fn before_round(times: u32) -> Duration {
     let doubled = 1_u32.checked_shl(times.saturating_sub(1)).unwrap_or(u32::MAX);
     MIN_ROUND_DELAY.saturating_mul(doubled).min(MAX_ROUND_DELAY)
+}
+
+/// The pause before a monitor repeats a restart or a failover, after `in_vain` of them that did not help.
+#[must_use]
+pub fn before_repeat(in_vain: u32) -> Duration {
+    if in_vain == 0 { Duration::ZERO } else { before_round(in_vain) }
 }
 
 #[cfg(test)]

@@ -13,7 +13,8 @@
 //!
 //! The owner performs local retries ([`crate::group::lifecycle`]), and the leader the later steps
 //! ([`escalation::escalate`], called by placement). Retries and failovers are counted per server. They are reset
-//! when the resource has been up for UPTIME_THRESHOLD, or by an operator.
+//! when the resource has been up for UPTIME_THRESHOLD, or by an operator. A monitor's steps slow down while they
+//! do not help ([`pace`]).
 //!
 //! If the final action is `none`, the owner retries after a back-off ([`backoff`]), and the escalation starts
 //! again. It does not after FAILURE_THRESHOLD, with which the operator asked for recovery to end, nor after a
@@ -32,6 +33,7 @@ use crate::{
 
 pub mod backoff;
 pub mod escalation;
+pub mod pace;
 
 /// The policy for a failure: that of the monitor that detected it, or else the resource's own.
 #[must_use]

@@ -18,6 +18,7 @@
 //! | `command` | For `exec`: the program and its arguments | required |
 //! | `user` | For `exec`: the user that runs the command | Tasuki's own |
 //! | `directory` | For `exec`: the working directory | Tasuki's own |
+//! | `on_degraded` | For the types below: `alert` if a [degraded check](monitors.md#healthy-failed-or-degraded) only raises an alert, or `fail` if it counts as a failed check | `alert` |
 //! | `recovery` | `{ target, restarts, failovers, final }`; see below | required, except for `mirror` and `mirror_link` |
 //!
 //! `recovery.target` is a resource, a group, or `cluster` for every group on the server where the check failed. The
@@ -28,7 +29,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_core::{
-    config::{FinalAction, MonitorTiming, TypedConfig},
+    config::{FinalAction, MonitorKind, MonitorTiming, TypedConfig, Value},
     types::FLOATING_IP,
 };
 use tasuki_probes::{PROBE_TYPES, ProbeType};
@@ -54,6 +55,9 @@ pub(crate) const TIMINGS: [(&str, MonitorTiming); 2] =
 
 /// The values of `answers`: whether one address is enough.
 pub(crate) const ANSWERS: [(&str, bool); 2] = [("all", false), ("any", true)];
+
+/// The values of `on_degraded`: whether a degraded check counts as a failure.
+pub(crate) const ON_DEGRADED: [(&str, bool); 2] = [("alert", false), (MonitorKind::FAIL, true)];
 
 /// The default of `timing`: a monitor of something that exists only while its target runs is `while_active`.
 pub(crate) fn default_timing(type_name: &str, has_target: bool) -> MonitorTiming {
@@ -175,7 +179,11 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
 
 /// Reads the keys of a table-driven probe.
 fn read_probe_keys(section: &Section<'_>, probe: &ProbeType) -> Option<MonitorKindDraft> {
-    let Rows { values, spans, complete } = typed::rows(section, probe.keys);
+    let Rows { mut values, spans, complete } = typed::rows(section, probe.keys);
+    // The default is not stored, so that older versions can read the configuration.
+    if section.choice(MonitorKind::ON_DEGRADED, &ON_DEGRADED).is_some_and(Spanned::into_inner) {
+        values.insert(MonitorKind::ON_DEGRADED.to_owned(), Value::String(MonitorKind::FAIL.to_owned()));
+    }
     let what = TypedConfig { name: probe.name.into(), values, per_server: BTreeMap::new() };
     if !complete {
         return None; // that has been reported

@@ -316,6 +316,26 @@ fn a_late_probe_is_no_failure_and_is_reported_if_the_next_is_late_too() {
 }
 
 #[test]
+fn probes_that_cannot_run_for_long_are_a_caution() {
+    let late = || Event::Late("no helper".into());
+    let mut watch =
+        new(&MonitorConfig { start_delay: Duration::ZERO, ..watch(script(), MonitorTiming::Always, 0) });
+    run_scenario(
+        &mut watch,
+        &[
+            (0, Event::Tick, "Unknown, look", None),
+            (0, late(), "", Some(1)),
+            (28, Event::Tick, "look", None),
+            (29, late(), "Unknown (the probe could not run: no helper)", Some(30)),
+            (30, Event::Tick, "look", None),
+            (30, late(), "Caution (the probe could not run: no helper)", Some(31)),
+            (31, Event::Tick, "look", None),
+            (31, GOOD, "Normal, mended", Some(36)),
+        ],
+    );
+}
+
+#[test]
 fn a_suspended_monitor_withdraws_its_failure_and_stops_probing() {
     let mut watch =
         new(&MonitorConfig { start_delay: Duration::ZERO, ..watch(script(), MonitorTiming::Always, 0) });

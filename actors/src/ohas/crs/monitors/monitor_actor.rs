@@ -1,7 +1,7 @@
 //! Runs one monitor on this server.
 //!
 //! Started by the monitors' supervisor; owns the core's [`Watch`] and the probe in progress. A restart loses
-//! the count of failed probes and the rest of any delay. The target is not affected.
+//! the count of failed probes and the progress of any delay. The target is not affected.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +14,7 @@ use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
     monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
+    recovery::pace::{Attempts, Pace},
     registry::{
         Author, Command, State as Registry,
         state::{ClusterMode, MonitorReport, MonitorState},
@@ -84,6 +85,9 @@ pub struct State {
     /// that has cleared since must not move them.
     failed_since: Option<Timestamp>,
     movable_groups: BTreeSet<GroupName>,
+    pace: Pace,
+    /// The end of the back-off that was announced last.
+    postponed_until: Option<Timestamp>,
     /// The number of the last probe.
     probe_number: u64,
     runner: Option<ProbeRunner>,
@@ -154,6 +158,8 @@ impl Actor for MonitorActor {
             waiting_servers: BTreeSet::new(),
             failed_since: None,
             movable_groups: BTreeSet::new(),
+            pace: Pace::default(),
+            postponed_until: None,
             probe_number: 0,
             runner: None,
             is_probing: false,
@@ -352,6 +358,9 @@ impl State {
             }
             Action::Found { detail } => {
                 self.failed_since.get_or_insert(self.context.ports.clock.now());
+                if self.postpone_recovery() {
+                    return;
+                }
                 let outside = self.config.kind.is_outside();
                 if outside && self.watch.repeats() {
                     self.movable_groups = self.groups_with_better_server(&self.context.state()); // no probe updated it
@@ -370,9 +379,26 @@ impl State {
             }
             Action::Mended => {
                 self.failed_since = None;
+                self.pace.on_cured();
                 self.notify_groups(|_| true, |_, _, monitor| GroupMsg::Mended { monitor });
             }
         }
+    }
+
+    /// Whether recovery has to wait, because earlier attempts did not help. An injected failure never waits.
+    fn postpone_recovery(&mut self) -> bool {
+        let attempts = Attempts::of(&self.context.state(), &self.name, &self.config, self.context.me());
+        let now = self.context.ports.clock.now();
+        let Some(due) = self.pace.on_failure(attempts, now).filter(|_| !self.watch.repeats()) else {
+            return false;
+        };
+        self.watch.check_by(due);
+        if self.postponed_until.replace(due) != Some(due) {
+            let (name, seconds) = (&self.name, due.since(now).as_secs());
+            let text = format!("{name} still fails after recovery; the next attempt is in {seconds} s");
+            self.context.tell("monitor-backoff", format!("monitor/{name}"), text);
+        }
+        true
     }
 
     /// Sends a message to the local groups that are this monitor's recovery targets.
@@ -395,7 +421,8 @@ impl State {
     fn emit_report(&self, report: &MonitorReport) {
         let (kind, text) = match report.state {
             MonitorState::Normal => ("monitor-normal", "is healthy"),
-            MonitorState::Caution | MonitorState::Error => ("monitor-error", "has detected a fault"),
+            MonitorState::Caution => ("monitor-degraded", "is degraded"),
+            MonitorState::Error => ("monitor-error", "has detected a fault"),
             MonitorState::Unused | MonitorState::Unknown => return,
         };
         let detail = if report.detail.is_empty() { String::new() } else { format!(": {}", report.detail) };

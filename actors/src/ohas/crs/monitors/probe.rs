@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+pub use tasuki_core::monitor::ProbeOutcome;
 use tasuki_core::{
     config::{MonitorConfig, MonitorKind},
     ids::MonitorName,
-    monitor::{ProbeError, ProbeOutput, order, together},
+    monitor::{ProbeError, order, together},
 };
 use tokio::{sync::mpsc, time::timeout};
 
@@ -15,17 +16,6 @@ use crate::{context::Context, follow::TaskGuard, ohas::mirrors::MirrorsHandle};
 /// Grace period beyond a probe's own timeout, in case the port hangs. Ports enforce timeouts themselves and
 /// name the slow step.
 pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
-
-/// The result of a probe.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProbeOutcome {
-    /// Healthy, or the fault.
-    Judged(Result<(), String>),
-    /// Degraded, but expected to recover by itself.
-    Doubtful(String),
-    /// The probe could not be run in time, so the target's state is unknown.
-    Late(String),
-}
 
 /// Runs a monitor's probes on request in one long-lived task, because spawning a task costs as much as a
 /// probe. Dropping it cancels the probe in progress.
@@ -64,6 +54,7 @@ async fn run_probe(
     name: &MonitorName,
     config: &MonitorConfig,
 ) -> ProbeOutcome {
+    let interpret = |result| ProbeOutcome::of(&config.kind, result);
     let request = {
         let registry = context.state();
         if let Some(found) = together(&registry, config, context.me()) {
@@ -85,35 +76,5 @@ async fn run_probe(
         MonitorKind::Mirror => mirror::confirmed(config, || mirror::copy(context, mirrors, config)).await,
         MonitorKind::MirrorLink => mirror::confirmed(config, || mirror::link(context, mirrors, config)).await,
         _ => ProbeOutcome::Judged(Ok(())), // process exits are reported, not polled
-    }
-}
-
-fn interpret(answer: Result<ProbeOutput, ProbeError>) -> ProbeOutcome {
-    match answer {
-        Ok(ProbeOutput { code: 0, .. }) => ProbeOutcome::Judged(Ok(())),
-        Ok(ProbeOutput { code, first_line }) if first_line.is_empty() => {
-            ProbeOutcome::Judged(Err(format!("exit code {code}")))
-        }
-        Ok(ProbeOutput { code, first_line }) => {
-            ProbeOutcome::Judged(Err(format!("exit code {code}: {first_line}")))
-        }
-        Err(ProbeError::Failed(why) | ProbeError::NotRun(why)) => ProbeOutcome::Judged(Err(why)),
-        Err(ProbeError::Late(why)) => ProbeOutcome::Late(why),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_probe_that_could_not_run_is_no_failure() {
-        let answer = |code, line: &str| interpret(Ok(ProbeOutput { code, first_line: line.into() }));
-        let bad = |why: &str| ProbeOutcome::Judged(Err(why.into()));
-        assert_eq!(answer(0, "fine"), ProbeOutcome::Judged(Ok(())));
-        assert_eq!(answer(3, ""), bad("exit code 3"));
-        assert_eq!(answer(3, "no answer"), bad("exit code 3: no answer"));
-        assert_eq!(interpret(Err(ProbeError::NotRun("no such program".into()))), bad("no such program"));
-        assert_eq!(interpret(Err(ProbeError::Late("busy".into()))), ProbeOutcome::Late("busy".into()));
     }
 }
