@@ -1,0 +1,389 @@
+//! Decides when a server probes the resources that it does not own, and what the answers mean.
+//!
+//! An OCF agent's or a unit's answer is about the local instance by contract. A program's check may test a virtual
+//! IP or shared state, and then succeeds everywhere. Unless `on_stray` is set, its success therefore proves a stray
+//! only if the resource runs on no owner, or if the check has failed here before while the owner ran it.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::order::GroupOrder;
+use crate::{
+    config::{GroupConfig, OnStray, ResourceConfig, ResourceKind, TypedConfig},
+    ids::{GroupName, ResourceName, Revision, ServerName},
+    registry::{
+        Key, Level, State,
+        drift::{Drift, DriftReport, DriftUpdate, is_reported_up, reported_state},
+        state::{ClusterMode, GroupEntry, ResourceState, StartEvent, Target},
+    },
+    time::Timestamp,
+    types::SCRIPT,
+};
+
+/// The default of `probe_interval`.
+pub const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval while a stray is known, because its group may be waiting for it to end.
+const STRAY_INTERVAL: Duration = Duration::from_secs(5);
+/// After this time online, a resource answers a check that reaches it from another server.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// Bounds the size of one log entry.
+const MAX_CHANGES: usize = 200;
+
+/// Whether servers look for instances of the resource that they did not start.
+#[must_use]
+pub fn is_probed(resource: &ResourceConfig) -> bool {
+    // A setting usually outlives the stop, so it is probed only on request.
+    let is_service = |only_configures: bool| !only_configures || resource.on_stray.is_some();
+    let kind = &resource.kind;
+    match kind {
+        _ if resource.on_stray == Some(OnStray::Ignore) => false,
+        ResourceKind::Exec(exec) => exec.check.is_some() && is_service(exec.only_configures),
+        ResourceKind::Typed(typed) if is_script(typed) => is_service(typed.flag("only_configures")),
+        ResourceKind::Typed(_) if kind.is_promotable() || kind.promotes().is_some() => false,
+        ResourceKind::Typed(typed) => kind.has_agent() || typed.name.as_str() == "systemd",
+        ResourceKind::FloatingIp(_) | ResourceKind::MirrorDisk(_) => false,
+    }
+}
+
+/// Whether it is an action script or an init script, which run like a program with a check.
+pub(super) fn is_script(typed: &TypedConfig) -> bool {
+    typed.name.as_str() == SCRIPT || typed.name.as_str().starts_with("lsb:")
+}
+
+/// `None` if the cluster does not probe.
+#[must_use]
+pub fn probe_interval(state: &State) -> Option<Duration> {
+    let interval = state.settings.as_ref()?.value.probe_interval.unwrap_or(PROBE_INTERVAL);
+    (!interval.is_zero()).then_some(interval)
+}
+
+/// Whether the server may probe the group now: nothing else on that server is responsible for it.
+#[must_use]
+pub fn may_probe(state: &State, group: &GroupName, server: &ServerName) -> bool {
+    let is_owned = state.groups.get(group).is_none_or(|entry| holds(entry, server));
+    !is_owned && !state.has_leftover(server, group) && !state.is_unmanaged(group)
+}
+
+/// Whether the server runs the resource under another group: as another instance, or as the member of a group that
+/// it is leaving. Takes time linear in the number of groups.
+#[must_use]
+pub fn runs_in_other_group(
+    state: &State,
+    group: &GroupName,
+    resource: &ResourceName,
+    server: &ServerName,
+) -> bool {
+    state.groups.iter().filter(|(name, entry)| *name != group && holds(entry, server)).any(|(_, entry)| {
+        entry.config.as_ref().is_some_and(|config| config.value.resources.contains_key(resource))
+            || reported_state(entry, resource).is_some_and(|state| state != ResourceState::Offline)
+    })
+}
+
+/// Whether the owner got the group, in its current configuration, by a failover.
+#[must_use]
+pub fn is_failover(state: &State, group: &GroupName) -> bool {
+    state.groups.get(group).is_some_and(|entry| {
+        let event = entry.ownership.value.assigned.as_ref().map(|assigned| assigned.event);
+        event == Some(StartEvent::Failover) && config_revision(entry) < entry.ownership.modified
+    })
+}
+
+/// Whether a server other than `owner` has yet to report a probe that a push or the end of a maintenance asked for,
+/// or its own start if `joins` count.
+#[must_use]
+pub fn awaits_probes(state: &State, group: &GroupName, owner: &ServerName, joins: bool) -> bool {
+    let Some(entry) = state.groups.get(group).filter(|_| is_enabled(state)) else { return false };
+    let servers = probed_config(entry).into_iter().flat_map(|config| &config.servers);
+    servers.filter(|server| *server != owner).any(|server| {
+        let Some(presence) = state.presence(server).filter(|presence| presence.up) else { return false };
+        let joined = if joins { presence.started } else { Revision(0) };
+        let asked = last_change(state, entry).max(joined);
+        state.drift.get(server).is_none_or(|report| report.probed < asked || report.unprobed.contains(group))
+    })
+}
+
+fn is_enabled(state: &State) -> bool {
+    state.level() >= Level::MAINTENANCE && probe_interval(state).is_some()
+}
+
+fn holds(entry: &GroupEntry, server: &ServerName) -> bool {
+    let ownership = &entry.ownership.value;
+    ownership.owner.as_ref().or(ownership.retained_on()) == Some(server)
+}
+
+fn config_revision(entry: &GroupEntry) -> Revision {
+    entry.config.as_ref().map_or(Revision(0), |config| config.modified)
+}
+
+/// The last push of the group, or the last resume of the cluster.
+fn last_change(state: &State, entry: &GroupEntry) -> Revision {
+    config_revision(entry).max(state.revision_of(&Key::Mode))
+}
+
+/// The group's configuration, if it has anything to probe. A uniform or local resource belongs on every server.
+fn probed_config(entry: &GroupEntry) -> Option<&GroupConfig> {
+    let config = &entry.config.as_ref()?.value;
+    let is_bound = config.instance.as_ref().is_some_and(|instance| instance.bound.is_some());
+    (!is_bound && config.resources.values().any(is_probed)).then_some(config)
+}
+
+/// Whether a check could be reaching an instance that an owner has started.
+fn runs_on_an_owner(state: &State, resource: &ResourceName) -> bool {
+    use ResourceState::{Offline, OnlinePending};
+    let mut states = state.groups.values().filter_map(|entry| reported_state(entry, resource));
+    states.any(|state| !matches!(state, Offline | OnlinePending))
+}
+
+/// The probes of one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbeJob {
+    pub group: GroupName,
+    /// The strays to stop before the probes, dependants first.
+    pub stop: Vec<ResourceName>,
+}
+
+/// Whether each resource runs; `None` if its probe was inconclusive.
+pub type ProbeAnswers = BTreeMap<ResourceName, Option<bool>>;
+
+#[derive(Debug, Default)]
+struct Watch {
+    /// The last change that asked for a probe.
+    asked: Revision,
+    configured: Revision,
+    /// That probe has not been run yet.
+    is_first: bool,
+    /// It has not been probed since its maintenance began.
+    is_unprobed: bool,
+    owner: Option<ServerName>,
+    /// From when on the owner has been running the group for [`SETTLE_TIME`].
+    settled: Option<Timestamp>,
+    was_probed_settled: bool,
+    due: Timestamp,
+    is_busy: bool,
+    /// The earliest time at which a stop that did not help is repeated.
+    next_stop: Timestamp,
+    /// The resources whose probe has failed here while the owner ran them.
+    local_checks: BTreeSet<ResourceName>,
+    found: BTreeMap<ResourceName, Drift>,
+}
+
+/// One server's search for strays.
+#[derive(Debug)]
+pub struct StraySearch {
+    server: ServerName,
+    groups: BTreeMap<GroupName, Watch>,
+}
+
+impl StraySearch {
+    #[must_use]
+    pub fn new(server: ServerName) -> Self {
+        Self { server, groups: BTreeMap::new() }
+    }
+
+    /// Follows the registry and returns the jobs that are due. Each must be answered with [`Self::on_probed`].
+    pub fn poll(&mut self, state: &State, now: Timestamp) -> Vec<ProbeJob> {
+        let server = &self.server;
+        let joined = state.presence(server).map_or(Revision(0), |presence| presence.started);
+        let mut known = std::mem::take(&mut self.groups);
+        let mut jobs = Vec::new();
+        for (group, entry) in state.groups.iter().filter(|_| is_enabled(state)) {
+            let Some(config) = probed_config(entry).filter(|config| config.servers.contains(server)) else {
+                continue;
+            };
+            let mut watch = known.remove(group).unwrap_or_else(|| {
+                // An earlier node's findings stand until they are disproved.
+                let found = state.drift.get(server).and_then(|report| report.found.get(group));
+                let mut found = found.cloned().unwrap_or_default();
+                found.retain(|_, drift| drift.is_stray());
+                Watch { found, ..Watch::default() }
+            });
+            watch.follow(entry, config, last_change(state, entry).max(joined), server, now);
+            if state.is_unmanaged(group) {
+                watch.is_unprobed |= state.cluster_mode() != ClusterMode::Suspended;
+                watch.due = now;
+            } else if !may_probe(state, group, server) {
+                // A finding stays until the start here has replaced the stray.
+                watch.found.retain(|resource, _| !is_reported_up(entry, resource));
+                (watch.is_first, watch.is_unprobed) = (false, false);
+            } else if !watch.is_busy && watch.due <= now {
+                watch.is_busy = true;
+                let stop = if watch.next_stop <= now { watch.to_stop(config) } else { Vec::new() };
+                if !stop.is_empty() {
+                    watch.next_stop = now + probe_interval(state).unwrap_or_default();
+                }
+                jobs.push(ProbeJob { group: group.clone(), stop });
+            }
+            self.groups.insert(group.clone(), watch);
+        }
+        jobs
+    }
+
+    /// Takes a job's answers, with the registry from before and after its probes. `None`: it was abandoned.
+    pub fn on_probed(
+        &mut self,
+        group: &GroupName,
+        answers: Option<&ProbeAnswers>,
+        (before, after): (&State, &State),
+        now: Timestamp,
+    ) {
+        let server = &self.server;
+        let Some(watch) = self.groups.get_mut(group) else { return };
+        watch.is_busy = false;
+        let (Some(answers), Some(then), Some(entry)) =
+            (answers, before.groups.get(group), after.groups.get(group))
+        else {
+            return;
+        };
+        let Some(config) = probed_config(entry) else { return };
+        let was_owned_here = then.ownership.modified != entry.ownership.modified
+            && entry.ownership.value.previous.as_ref() == Some(server);
+        if before.revision < watch.asked.max(last_change(after, entry))
+            || was_owned_here
+            || !may_probe(after, group, server)
+        {
+            return; // it is still due
+        }
+        let is_stopped = entry.target.value == Target::Offline && entry.ownership.value.owner.is_none();
+        let earlier = std::mem::take(&mut watch.found);
+        for (name, resource) in &config.resources {
+            match answers.get(name).copied().flatten() {
+                Some(true) if !runs_in_other_group(after, group, name, server) => {
+                    let is_local = resource.kind.program_user().is_none()
+                        || resource.on_stray.is_some()
+                        || watch.local_checks.contains(name);
+                    // The owner may have begun a start, unless it is waiting for this very answer.
+                    let is_idle = match earlier.get(name) {
+                        Some(drift) => is_stopped || *drift == Drift::Stray,
+                        None => is_stopped || watch.is_first,
+                    };
+                    let is_certain = is_local
+                        || is_idle && !runs_on_an_owner(before, name) && !runs_on_an_owner(after, name);
+                    watch
+                        .found
+                        .insert(name.clone(), if is_certain { Drift::Stray } else { Drift::PossibleStray });
+                }
+                Some(false) if has_run_throughout(then, entry, name) && watch.is_settled(now) => {
+                    watch.local_checks.insert(name.clone());
+                }
+                _ => {}
+            }
+        }
+        (watch.is_first, watch.is_unprobed) = (false, false);
+        watch.schedule(config, probe_interval(after).unwrap_or_default(), now);
+    }
+
+    /// The change that brings the server's report up to date, if it needs one. `owned` are the findings about the
+    /// resources that it owns.
+    #[must_use]
+    pub fn update(
+        &self,
+        state: &State,
+        owned: &BTreeMap<(GroupName, ResourceName), Drift>,
+    ) -> Option<DriftUpdate> {
+        let none = DriftReport::default();
+        let report = state.drift.get(&self.server).map_or(&none, |report| &**report);
+        let strays = self.groups.iter().flat_map(|(group, watch)| {
+            watch.found.iter().map(move |(resource, drift)| ((group, resource), *drift))
+        });
+        let owned = owned.iter().map(|((group, resource), drift)| ((group, resource), *drift));
+        let found: BTreeMap<(&GroupName, &ResourceName), Drift> = strays.chain(owned).collect();
+        let new =
+            found.iter().filter(|((group, resource), drift)| report.of(group, resource) != Some(**drift));
+        let new = new.map(|((group, resource), drift)| ((*group).clone(), (*resource).clone(), Some(*drift)));
+        let gone = report.all().filter(|(group, resource, _)| !found.contains_key(&(*group, *resource)));
+        let gone = gone.map(|(group, resource, _)| (group.clone(), resource.clone(), None));
+        let changes: Vec<_> = new.chain(gone).take(MAX_CHANGES).collect();
+
+        let (mut probed, mut unprobed) = (report.probed, report.unprobed.clone());
+        if changes.len() < MAX_CHANGES && state.cluster_mode() != ClusterMode::Suspended {
+            let skipped = self.groups.iter().filter(|(_, watch)| watch.is_unprobed);
+            unprobed = skipped.map(|(group, _)| group.clone()).collect();
+            if self.groups.values().all(|watch| !watch.is_first || watch.is_unprobed) {
+                probed = self.groups.values().map(|watch| watch.asked).fold(probed, Revision::max);
+            }
+        }
+        let differs = !changes.is_empty() || probed != report.probed || unprobed != report.unprobed;
+        (differs && state.level() >= Level::MAINTENANCE).then_some(DriftUpdate { probed, unprobed, changes })
+    }
+}
+
+fn has_run_throughout(before: &GroupEntry, after: &GroupEntry, resource: &ResourceName) -> bool {
+    let revision = |entry: &GroupEntry| entry.report.as_ref().map(|report| report.modified);
+    reported_state(after, resource) == Some(ResourceState::Online) && revision(before) == revision(after)
+}
+
+impl Watch {
+    fn follow(
+        &mut self,
+        entry: &GroupEntry,
+        config: &GroupConfig,
+        asked: Revision,
+        server: &ServerName,
+        now: Timestamp,
+    ) {
+        if self.configured != config_revision(entry) {
+            self.configured = config_revision(entry);
+            self.local_checks.clear();
+            self.found.retain(|resource, _| config.resources.get(resource).is_some_and(is_probed));
+        }
+        if self.asked != asked {
+            (self.asked, self.is_first, self.due) = (asked, true, now);
+        }
+        let owner = &entry.ownership.value.owner;
+        if self.owner != *owner {
+            // A stop here may have missed an instance, and a finding must not delay a failover needlessly.
+            if self.owner.as_ref() == Some(server) || !self.found.is_empty() {
+                self.due = now;
+            }
+            self.owner.clone_from(owner);
+        }
+        if config.resources.keys().all(|name| is_reported_up(entry, name)) {
+            let settled = *self.settled.get_or_insert(now + SETTLE_TIME);
+            if !self.was_probed_settled && self.has_untested_check(config) {
+                self.due = self.due.min(settled);
+            }
+        } else {
+            (self.settled, self.was_probed_settled) = (None, false);
+        }
+    }
+
+    fn is_settled(&self, now: Timestamp) -> bool {
+        self.settled.is_some_and(|settled| settled <= now)
+    }
+
+    /// Whether a probe while the owner runs the group would tell more about one of its checks.
+    fn has_untested_check(&self, config: &GroupConfig) -> bool {
+        config.resources.iter().any(|(name, resource)| {
+            let is_program = is_probed(resource) && resource.kind.program_user().is_some();
+            is_program && resource.on_stray.is_none() && !self.local_checks.contains(name)
+        })
+    }
+
+    fn schedule(&mut self, config: &GroupConfig, interval: Duration, now: Timestamp) {
+        self.was_probed_settled = self.is_settled(now);
+        self.due = if !self.found.values().any(|drift| *drift == Drift::Stray) {
+            self.next_stop = now;
+            now + interval
+        } else if self.next_stop <= now && !self.to_stop(config).is_empty() {
+            now
+        } else {
+            now + interval.min(STRAY_INTERVAL)
+        };
+    }
+
+    fn to_stop(&self, config: &GroupConfig) -> Vec<ResourceName> {
+        let stops = |name: &&ResourceName| {
+            config.resources.get(*name).is_some_and(|resource| resource.on_stray == Some(OnStray::Stop))
+        };
+        let strays = self.found.iter().filter(|(_, drift)| **drift == Drift::Stray).map(|(name, _)| name);
+        let mut strays: Vec<ResourceName> = strays.filter(stops).cloned().collect();
+        if strays.len() > 1 {
+            let order = GroupOrder::of(config);
+            strays.sort_by_cached_key(|name| Reverse(order.all_needs(name).len()));
+        }
+        strays
+    }
+}

@@ -1,0 +1,147 @@
+//! Drift: differences between the registry and what really runs, as each server reports them. Needs level 14.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    State,
+    state::{GroupEntry, ResourceState},
+};
+use crate::ids::{GroupName, ResourceName, Revision, ServerName};
+
+/// What is wrong with one resource on one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Drift {
+    /// It runs on a server that does not own it.
+    Stray,
+    /// Its check succeeds on a server that does not own it, but may be testing the owner's instance.
+    PossibleStray,
+    /// It runs on its owner, outside its cgroup.
+    Unconfined,
+    /// It has neither a process on its owner nor a check.
+    NoProcess,
+}
+
+impl Drift {
+    /// Whether it concerns a server other than the owner.
+    #[must_use]
+    pub fn is_stray(self) -> bool {
+        matches!(self, Self::Stray | Self::PossibleStray)
+    }
+
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Stray => "TSK-1520",
+            Self::PossibleStray => "TSK-1521",
+            Self::Unconfined => "TSK-1522",
+            Self::NoProcess => "TSK-1523",
+        }
+    }
+}
+
+/// One server's findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DriftReport {
+    /// The server has run every probe that a change up to this revision asked for, except those of `unprobed`.
+    pub probed: Revision,
+    /// The groups that it has not probed since their maintenance began.
+    pub unprobed: BTreeSet<GroupName>,
+    pub found: BTreeMap<GroupName, BTreeMap<ResourceName, Drift>>,
+}
+
+impl DriftReport {
+    #[must_use]
+    pub fn of(&self, group: &GroupName, resource: &ResourceName) -> Option<Drift> {
+        self.found.get(group)?.get(resource).copied()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (&GroupName, &ResourceName, Drift)> {
+        self.found.iter().flat_map(|(group, of)| of.iter().map(move |(name, drift)| (group, name, *drift)))
+    }
+}
+
+/// A change to a server's [`DriftReport`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DriftUpdate {
+    pub probed: Revision,
+    pub unprobed: BTreeSet<GroupName>,
+    /// `None` removes a finding.
+    pub changes: Vec<(GroupName, ResourceName, Option<Drift>)>,
+}
+
+/// One finding. Its text is stored in alerts, so every version must give the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DriftFinding<'a> {
+    pub server: &'a ServerName,
+    pub group: &'a GroupName,
+    pub resource: &'a ResourceName,
+    pub drift: Drift,
+}
+
+impl fmt::Display for DriftFinding<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { server, group, resource, drift } = self;
+        match drift {
+            Drift::Stray => write!(f, "{resource} runs on {server}, which does not own {group}"),
+            Drift::PossibleStray => {
+                write!(f, "the check of {resource} also succeeds on {server}, which does not own {group}")
+            }
+            Drift::Unconfined => write!(f, "{resource} runs on {server} outside Tasuki's control"),
+            Drift::NoProcess => write!(f, "{resource} was started on {server}, but has no process"),
+        }
+    }
+}
+
+/// A resource's state as the group's current owner has reported it.
+pub(crate) fn reported_state(entry: &GroupEntry, resource: &ResourceName) -> Option<ResourceState> {
+    let (ownership, report) = (&entry.ownership.value, &entry.report.as_ref()?.value);
+    let is_current = ownership.owner.is_some() && report.epoch == ownership.epoch;
+    report.resources.get(resource).map(|one| one.state).filter(|_| is_current)
+}
+
+/// Whether the owner has reported the resource as running.
+pub(crate) fn is_reported_up(entry: &GroupEntry, resource: &ResourceName) -> bool {
+    use ResourceState::{Intermediate, Online, Unknown};
+    matches!(reported_state(entry, resource), Some(Online | Intermediate | Unknown))
+}
+
+impl State {
+    /// The findings about a group that still apply. Those of a server that is down do not: it cannot withdraw them.
+    pub fn drift_of<'a>(&'a self, group: &'a GroupName) -> impl Iterator<Item = DriftFinding<'a>> {
+        let reports = self.drift.iter().filter_map(move |(server, report)| {
+            let found = report.found.get(group)?;
+            let owns = self.groups.get(group)?.ownership.value.owner.as_ref() == Some(server);
+            self.presence(server)?.up.then_some((server, found, owns))
+        });
+        reports.flat_map(move |(server, found, owns)| {
+            let found = found.iter().filter(move |(_, drift)| drift.is_stray() != owns);
+            found.map(move |(resource, drift)| DriftFinding { server, group, resource, drift: *drift })
+        })
+    }
+
+    /// Whether the group has a stray on another server and none on this one, so that it could not start here.
+    #[must_use]
+    pub fn has_stray_elsewhere(&self, group: &GroupName, server: &ServerName) -> bool {
+        let strays = || self.drift_of(group).filter(|found| found.drift == Drift::Stray);
+        strays().next().is_some() && strays().all(|found| found.server != server)
+    }
+
+    /// The strays for which the owner must wait before it starts a resource: those of the resource itself, and
+    /// those of the group's other resources that do not run on the owner yet.
+    #[must_use]
+    pub fn strays_against<'a>(
+        &'a self,
+        group: &'a GroupName,
+        starting: &ResourceName,
+    ) -> Vec<DriftFinding<'a>> {
+        let is_up = |resource| self.groups.get(group).is_some_and(|entry| is_reported_up(entry, resource));
+        let strays = self.drift_of(group).filter(|found| found.drift == Drift::Stray);
+        strays.filter(|found| found.resource == starting || !is_up(found.resource)).collect()
+    }
+}
