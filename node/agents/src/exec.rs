@@ -122,7 +122,7 @@ fn exec_config(request: &ResourceRequest) -> Result<&ExecConfig, AgentError> {
     }
 }
 
-fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
+pub(super) fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
         group: &request.group,
         resource: &request.resource,

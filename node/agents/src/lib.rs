@@ -23,6 +23,7 @@ mod route;
 mod script;
 mod systemd;
 mod tool;
+mod unmanaged;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,7 +56,7 @@ use tokio::{
 use self::{
     disk::SharedDisks, exec::Programs, floating_ip::Addresses, instance::Instances, leftovers::Blocked,
     network::Networks, ocf::Agents, promoted::Promotions, route::Routes, script::ActionScripts,
-    systemd::Services,
+    systemd::Services, unmanaged::Unmanaged,
 };
 use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
@@ -80,6 +81,12 @@ trait Agent: Send + Sync {
     }
     fn missing(&self, _order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
         None
+    }
+    async fn is_running_unmanaged(&self, _request: &ResourceRequest) -> Result<bool, AgentError> {
+        Ok(false)
+    }
+    async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.stop(request, &mut Vec::new()).await
     }
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
     /// Stops a resource using only its record. Does nothing without one.
@@ -117,6 +124,7 @@ pub struct SystemAgent {
     typed_agents: BTreeMap<&'static str, Box<dyn Agent>>,
     ocf: OcfAgents,
     instances: Instances,
+    unmanaged: Unmanaged,
     blocked: Blocked,
     /// The resources that outlive a node without a lease (R44), by the policy of the previous one.
     exempt: BTreeMap<Name, Epoch>,
@@ -147,6 +155,7 @@ impl SystemAgent {
             disks: MirrorDisks::new(&layout, boot.clone(), Confinement::inherited(&layout)),
             ocf: OcfAgents::new(&layout),
             instances: Instances::new(&layout, programs.launcher()),
+            unmanaged: Unmanaged::new(&layout, programs.launcher()),
             blocked: Blocked::new(&layout, &boot),
             programs,
             warnings: Mutex::default(),
@@ -234,6 +243,21 @@ impl ResourceAgent for SystemAgent {
 
     async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
         self.agent_for(request)?.reload(request).await
+    }
+
+    async fn is_running_unmanaged(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        match self.unmanaged.is_running(request).await {
+            Some(answer) => answer,
+            None => self.agent_for(request)?.is_running_unmanaged(request).await,
+        }
+    }
+
+    async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.agent_for(request)?.stop_unmanaged(request).await
+    }
+
+    fn has_processes(&self, request: &ResourceRequest) -> Option<bool> {
+        self.unmanaged.has_processes(request)
     }
 
     async fn recover(&self, request: &ResourceRequest) -> Result<bool, AgentError> {

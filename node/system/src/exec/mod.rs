@@ -293,6 +293,16 @@ impl Launcher {
         })
     }
 
+    /// Whether a resource's cgroup has processes. `None` without cgroups, because a process can remove its mark.
+    #[must_use]
+    pub fn has_processes(&self, group: &GroupName, resource: &ResourceName) -> Option<bool> {
+        if self.confinement.is_marked() {
+            return None;
+        }
+        let members = self.confinement.cell(group, resource, Part::Main).members().ok()?;
+        Some(!members.is_empty())
+    }
+
     /// The programs that have processes or a record here.
     ///
     /// # Errors

@@ -26,6 +26,8 @@ pub enum CheckResult {
     Is(CheckedState, String),
     /// The resource was stopped deliberately outside the cluster, and should stay stopped.
     StoppedOnPurpose(String),
+    /// The resource runs outside its cgroup, and should be restarted.
+    Unconfined,
 }
 
 /// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
@@ -79,6 +81,14 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
         let soon = late || !was_online;
         tokio::time::sleep(if soon { check.interval.min(FAST_CHECK_INTERVAL) } else { check.interval }).await;
     }
+}
+
+/// Runs the check once, and returns whether it reports the resource as online.
+pub(super) async fn succeeds(context: &Context, request: &ResourceRequest) -> bool {
+    let Some(exec) = request.kind.programs(&request.resource, Call::Check) else { return false };
+    let Some(check) = &exec.check else { return false };
+    let answer = context.ports.prober.look(&probe_request(&exec, check, &request.environment)).await;
+    answer.is_ok_and(|answer| request.kind.check_code(answer.code) == 0)
 }
 
 /// Lets the agent recover a failed instance in place. Returns whether the failure can be ignored: not if the

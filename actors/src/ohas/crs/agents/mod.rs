@@ -1,8 +1,12 @@
 //! Supervises the resource actors, with one supervisor per role and operating-system user.
 
 pub mod check;
+mod confinement;
+mod drift;
+mod drift_actor;
 mod notify;
 pub mod resource_actor;
+mod start_gate;
 mod start_limiter;
 
 use std::{
@@ -17,6 +21,7 @@ use tasuki_core::{
 };
 
 use self::{
+    drift::LocalDrift,
     resource_actor::{NoticeSink, ResourceActor, ResourceMsg},
     start_limiter::StartLimiter,
 };
@@ -59,6 +64,7 @@ pub type ResourceKey = (GroupName, ResourceName);
 #[derive(Default)]
 pub struct Agents {
     start_limiter: Arc<StartLimiter>,
+    drift: Arc<LocalDrift>,
     supervisor: Slot<SupervisorMsg>,
     roles: Mutex<BTreeMap<Role, Slot<SupervisorMsg>>>,
     resources: Mutex<BTreeMap<ResourceKey, Resource>>,
@@ -112,16 +118,22 @@ impl Agents {
         }
     }
 
+    /// The child that probes the resources which this server does not own.
+    pub fn drift_child(&self, context: &Arc<Context>) -> Child {
+        let (context, drift) = (context.clone(), self.drift.clone());
+        Child::worker("drift", move || (drift_actor::DriftActor, (context.clone(), drift.clone())))
+    }
+
     fn role_child(self: &Arc<Self>, context: &Arc<Context>, role: Role) -> Child {
         let (agents, context) = (self.clone(), context.clone());
         Child::supervisor(role.to_string(), move || role_spec(&context, &agents, &role))
     }
 
     fn child(&self, context: &Arc<Context>, key: &ResourceKey, resource: &Resource) -> Child {
-        let (context, pace) = (context.clone(), self.start_limiter.clone());
+        let (context, shared) = (context.clone(), (self.start_limiter.clone(), self.drift.clone()));
         let (key, Resource { slot, sink, .. }) = (key.clone(), resource.clone());
         Child::worker(name_of(&key), move || {
-            (ResourceActor, (context.clone(), pace.clone(), key.clone(), slot.clone(), sink.clone()))
+            (ResourceActor, (context.clone(), shared.clone(), key.clone(), slot.clone(), sink.clone()))
         })
     }
 }
@@ -158,3 +170,6 @@ fn role_spec(context: &Arc<Context>, agents: &Arc<Agents>, role: &Role) -> Super
         slot: Some(slot),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,7 +7,7 @@
 use std::{
     convert::Infallible,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -15,7 +15,7 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::ResourceKind,
-    group::lifecycle::CheckedState,
+    group::{confinement::CgroupHistory, lifecycle::CheckedState},
     ids::{Epoch, ResourceName},
 };
 use tokio::{
@@ -26,7 +26,9 @@ use tokio::{
 use super::{
     ResourceKey,
     check::{self, CheckResult},
-    notify,
+    confinement,
+    drift::LocalDrift,
+    notify, start_gate,
     start_limiter::StartLimiter,
 };
 use crate::{
@@ -85,12 +87,16 @@ pub struct ResourceActor;
 pub struct State {
     context: Arc<Context>,
     start_limiter: Arc<StartLimiter>,
+    drift: Arc<LocalDrift>,
     key: ResourceKey,
     sink: NoticeSink,
     operation: Option<JoinHandle<()>>,
     /// The check reported a failure. Parts of the resource may still run, so it is stopped before the next
     /// start.
     failed: Arc<AtomicBool>,
+    /// The resource has been up under this actor.
+    has_run: Arc<AtomicBool>,
+    cgroup: Arc<Mutex<CgroupHistory>>,
 }
 
 impl Drop for State {
@@ -104,16 +110,18 @@ impl Drop for State {
 impl Actor for ResourceActor {
     type Msg = ResourceMsg;
     type State = State;
-    type Arguments = (Arc<Context>, Arc<StartLimiter>, ResourceKey, Slot<ResourceMsg>, NoticeSink);
+    type Arguments =
+        (Arc<Context>, (Arc<StartLimiter>, Arc<LocalDrift>), ResourceKey, Slot<ResourceMsg>, NoticeSink);
 
     async fn pre_start(
         &self,
         me: ActorRef<ResourceMsg>,
-        (context, pace, key, slot, sink): Self::Arguments,
+        (context, (start_limiter, drift), key, slot, sink): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me);
         sink(ResourceNotice::Ready(key.1.clone()));
-        Ok(State { context, start_limiter: pace, key, sink, operation: None, failed: Arc::default() })
+        let (failed, has_run, cgroup) = Default::default();
+        Ok(State { context, start_limiter, drift, key, sink, operation: None, failed, has_run, cgroup })
     }
 
     async fn handle(
@@ -127,12 +135,17 @@ impl Actor for ResourceActor {
             let _ = before.await; // operations must not overlap
         }
         let (context, pace, sink) = (state.context.clone(), state.start_limiter.clone(), state.sink.clone());
-        let (resource, epoch) = (state.key.1.clone(), epoch_of(&message));
+        let (resource, epoch) = (state.key.1.clone(), request_of(&message).epoch);
+        let (drift, has_run, cgroup) = (state.drift.clone(), state.has_run.clone(), state.cgroup.clone());
+        let is_first = !has_run.load(Ordering::Relaxed);
         let failed = state.failed.clone();
         let was_failed = failed.swap(false, Ordering::Relaxed);
         let report = move |outcome| {
             if let Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _)) = &outcome {
                 failed.store(true, Ordering::Relaxed);
+            }
+            if matches!(outcome, Outcome::Started(Ok(())) | Outcome::Probed(Ok(true))) {
+                has_run.store(true, Ordering::Relaxed);
             }
             sink(ResourceNotice::Outcome(resource.clone(), epoch, outcome));
         };
@@ -144,11 +157,12 @@ impl Actor for ResourceActor {
             };
             let work = async {
                 context.until_resumed().await;
+                drift.until_stray_has_stopped(&request_of(&message).resource).await;
                 match message {
                     ResourceMsg::Probe(request) => match agent.probe(&request).await {
                         Ok(RunStatus::Running(ended)) => {
                             report(Outcome::Probed(Ok(true)));
-                            watch_running(&context, &request, ended, &report).await;
+                            watch_running(&context, &request, ended, (&drift, &cgroup), &report).await;
                         }
                         Ok(RunStatus::Stopped) => report(Outcome::Probed(Ok(false))),
                         Err(error) => report(Outcome::Probed(Err(error.to_string()))),
@@ -162,7 +176,11 @@ impl Actor for ResourceActor {
                             request.kind.is_promotable() && notify::recover(&context, &request, false).await;
                         let stops = was_failed && !recovers;
                         let stopped = if stops { agent.stop(&request).await } else { Ok(()) };
-                        let started = match stopped {
+                        let cleared = match stopped {
+                            Ok(()) => start_gate::pass(&context, &drift, &request, is_first).await,
+                            Err(error) => Err(error),
+                        };
+                        let started = match cleared {
                             Ok(()) => {
                                 let start = async {
                                     context.until_resumed().await;
@@ -176,7 +194,8 @@ impl Actor for ResourceActor {
                         match started {
                             Ok(ended) => {
                                 report(Outcome::Started(Ok(())));
-                                watch_running(&context, &request, ended, &report).await;
+                                cgroup.lock().unwrap_or_else(PoisonError::into_inner).on_start();
+                                watch_running(&context, &request, ended, (&drift, &cgroup), &report).await;
                             }
                             Err(AgentError::Unfit(why)) => report(Outcome::Unfit(why)),
                             Err(AgentError::Misconfigured(why)) => report(Outcome::Misconfigured(why)),
@@ -208,12 +227,12 @@ impl Actor for ResourceActor {
     }
 }
 
-fn epoch_of(message: &ResourceMsg) -> Epoch {
+fn request_of(message: &ResourceMsg) -> &ResourceRequest {
     match message {
         ResourceMsg::Probe(request)
         | ResourceMsg::Start(request)
         | ResourceMsg::Reload(request)
-        | ResourceMsg::Stop(request) => request.epoch,
+        | ResourceMsg::Stop(request) => request,
     }
 }
 
@@ -256,6 +275,7 @@ async fn watch_running(
     context: &Arc<Context>,
     request: &ResourceRequest,
     ended: Option<oneshot::Receiver<String>>,
+    (drift, cgroup): (&LocalDrift, &Mutex<CgroupHistory>),
     report: impl Fn(Outcome),
 ) {
     let end = async {
@@ -266,8 +286,10 @@ async fn watch_running(
         }
         std::future::pending().await
     };
+    let restart = || report(Outcome::Checked(CheckResult::Unconfined));
     tokio::select! {
         () = end => {}
+        never = confinement::watch(context, request, drift, cgroup, restart) => match never {},
         never = check::run(context, request, |checked| report(Outcome::Checked(checked))) => match never {},
         never = notify::run(context, request) => match never {},
     }
@@ -294,7 +316,7 @@ mod tests {
         let (sink, notices) = mpsc::unbounded_channel();
         let sink: NoticeSink = Arc::new(move |what| drop(sink.send(what)));
         let key = ("web".into(), "service".into());
-        let arguments = (context, Arc::default(), key, Slot::default(), sink);
+        let arguments = (context, Default::default(), key, Slot::default(), sink);
         (mock::start(ResourceActor, arguments).await, notices)
     }
 

@@ -1,0 +1,111 @@
+//! What the resource actors and the drift actor of one node share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use tasuki_core::{
+    group::environment::{CallContext, variables},
+    ids::{GroupName, ResourceName},
+    placement::dependency::addresses_of,
+    registry::{
+        State,
+        drift::Drift,
+        state::{AfterStop, StartEvent},
+    },
+};
+use tokio::{sync::watch, time::Instant};
+
+use crate::{context::Context, ports::ResourceRequest};
+
+/// The longest that the starts of one group wait for the other servers' probes.
+pub(super) const MAX_PROBE_WAIT: Duration = Duration::from_secs(10);
+/// A wait that began longer ago belongs to an earlier start of the group.
+const WAIT_EXPIRY: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub struct LocalDrift {
+    /// The findings about the resources that this server owns.
+    pub(super) owned: watch::Sender<BTreeMap<(GroupName, ResourceName), Drift>>,
+    /// Changes when a maintenance begins or ends.
+    pub(super) maintenance: watch::Sender<()>,
+    /// The resources whose stray is being stopped here.
+    stopping: watch::Sender<BTreeSet<ResourceName>>,
+    /// Since when each group's starts have been waiting for probes.
+    waiting: Mutex<BTreeMap<GroupName, Instant>>,
+}
+
+/// Keeps this server's resource actors away from a resource while its stray is being stopped.
+pub(super) struct StrayStop<'a>(&'a LocalDrift, ResourceName);
+
+impl Drop for StrayStop<'_> {
+    fn drop(&mut self) {
+        self.0.stopping.send_if_modified(|stopping| stopping.remove(&self.1));
+    }
+}
+
+impl LocalDrift {
+    /// `None` if it is being stopped already. Check the ownership afterwards: a resource actor sees its ownership
+    /// first and this second, so one of the two gives way.
+    pub(super) fn begin_stop(&self, resource: &ResourceName) -> Option<StrayStop<'_>> {
+        let is_new = self.stopping.send_if_modified(|stopping| stopping.insert(resource.clone()));
+        is_new.then(|| StrayStop(self, resource.clone()))
+    }
+
+    pub(super) async fn until_stray_has_stopped(&self, resource: &ResourceName) {
+        let mut stopping = self.stopping.subscribe();
+        let _never_closed = stopping.wait_for(|all| !all.contains(resource)).await.is_ok();
+    }
+
+    /// Whether a start of the group should go on waiting, given that probes are `outstanding`.
+    pub(super) fn waits_for_probes(&self, group: &GroupName, outstanding: bool) -> bool {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        if !outstanding {
+            waiting.remove(group);
+            return false;
+        }
+        let since = waiting.entry(group.clone()).or_insert_with(Instant::now);
+        if since.elapsed() > WAIT_EXPIRY {
+            *since = Instant::now();
+        }
+        since.elapsed() < MAX_PROBE_WAIT
+    }
+}
+
+/// The request with which this server probes or stops an instance that it did not start.
+pub(super) fn stray_request(
+    context: &Context,
+    registry: &State,
+    group: &GroupName,
+    resource: &ResourceName,
+) -> Option<ResourceRequest> {
+    let (entry, server) = (registry.groups.get(group)?, context.me());
+    let (config, epoch) = (&entry.config.as_ref()?.value, entry.ownership.value.epoch);
+    let kind = config.resources.get(resource)?.kind.on(server);
+    let environment = variables(&CallContext {
+        group,
+        config,
+        resource,
+        server,
+        epoch,
+        event: StartEvent::Start,
+        previous: None,
+        stopping: None,
+        restarting: false,
+        with_group: false,
+        after: AfterStop::Nothing,
+        returned: false,
+        addresses: addresses_of(registry, group, server),
+    });
+    Some(ResourceRequest {
+        group: group.clone(),
+        resource: resource.clone(),
+        epoch,
+        at_lease_end: config.on_quorum_loss.of(kind.only_reads()),
+        kind,
+        environment,
+        after_loss: false,
+    })
+}

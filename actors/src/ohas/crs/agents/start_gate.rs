@@ -1,0 +1,117 @@
+//! Keeps a start from creating a second instance: it waits for the other servers' probes and strays, and first
+//! stops an instance that runs here outside Tasuki's control.
+
+use std::time::Duration;
+
+use tasuki_core::{
+    config::OnStray,
+    group::strays::{awaits_probes, is_failover, is_probed, runs_in_other_group},
+    ids::{GroupName, ResourceName},
+    registry::State,
+    types::Call,
+};
+use tokio::time::{sleep, timeout};
+
+use super::drift::{LocalDrift, stray_request};
+use crate::{
+    context::Context,
+    ports::{AgentError, ResourceRequest},
+};
+
+/// The bounds of the polling interval. Thousands of starts may wait, so they do not follow each registry change.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+/// The longest that a probe on the owner may delay a start.
+const LOCAL_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns when the resource may start. `is_first`: it has not been up here during this ownership.
+///
+/// # Errors
+/// If it runs here already, and cannot be stopped.
+pub(super) async fn pass(
+    context: &Context,
+    drift: &LocalDrift,
+    request: &ResourceRequest,
+    is_first: bool,
+) -> Result<(), AgentError> {
+    let ResourceRequest { group, resource, .. } = request;
+    // A failover acts on what is known, and runs no probe of its own.
+    let is_urgent = is_first && is_failover(&context.state(), group);
+    let (mut interval, mut excused, mut told) = (POLL_INTERVALS.0, Vec::new(), None);
+    loop {
+        let registry = context.state();
+        let strays = registry.strays_against(group, resource);
+        let stray = strays.into_iter().find(|stray| !excused.contains(stray.resource));
+        if let Some(stray) = stray.filter(|stray| told.as_ref() != Some(stray.resource)) {
+            if also_runs_here(context, &registry, group, stray.resource).await {
+                excused.push(stray.resource.clone());
+                continue;
+            }
+            context.tell("resource-waits", format!("group/{group}"), format!("{resource} waits: {stray}"));
+            told = Some(stray.resource.clone());
+        }
+        let outstanding = !is_urgent && awaits_probes(&registry, group, context.me(), is_first);
+        let is_paused = interval > POLL_INTERVALS.0 && registry.is_unmanaged(group);
+        if !drift.waits_for_probes(group, outstanding) && stray.is_none() && !is_paused {
+            break;
+        }
+        drop(registry);
+        sleep(interval).await;
+        interval = (interval * 2).min(POLL_INTERVALS.1);
+    }
+    let is_known =
+        context.state().drift.get(context.me()).is_some_and(|mine| mine.of(group, resource).is_some());
+    if is_urgent && !is_known { Ok(()) } else { stop_local_instance(context, request).await }
+}
+
+fn on_stray(registry: &State, group: &GroupName, resource: &ResourceName) -> Option<OnStray> {
+    registry.groups.get(group)?.config.as_ref()?.value.resources.get(resource)?.on_stray
+}
+
+async fn runs_here(context: &Context, request: &ResourceRequest) -> bool {
+    timeout(LOCAL_PROBE_TIMEOUT, context.ports.agent.is_running_unmanaged(request)).await == Ok(Ok(true))
+}
+
+/// If the owner's probe succeeds too, it may be one that succeeds everywhere, and the group would wait for ever. If
+/// not, the start replaces the local instance and adds none.
+async fn also_runs_here(
+    context: &Context,
+    registry: &State,
+    group: &GroupName,
+    resource: &ResourceName,
+) -> bool {
+    let Some(request) = stray_request(context, registry, group, resource) else { return false };
+    on_stray(registry, group, resource) != Some(OnStray::Stop) && runs_here(context, &request).await
+}
+
+/// A program that was started by hand or at boot is outside the cgroup. The agents of other types deal with that in
+/// their start.
+async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Result<(), AgentError> {
+    let ResourceRequest { group, resource, kind, .. } = request;
+    let (registry, server) = (context.state(), context.me());
+    let config = registry.groups.get(group).and_then(|entry| entry.config.as_ref());
+    let is_program = config.and_then(|config| config.value.resources.get(resource)).is_some_and(is_probed)
+        && !kind.has_agent()
+        && kind.programs(resource, Call::Probe).is_some();
+    if !is_program
+        || !runs_here(context, request).await
+        || runs_in_other_group(&registry, group, resource, server)
+    {
+        return Ok(());
+    }
+    context.until_resumed().await;
+    let stopped = context.ports.agent.stop_unmanaged(request).await;
+    let object = format!("resource/{group}/{resource}");
+    if !runs_here(context, request).await {
+        let text = format!("{resource} ran on {server} outside Tasuki's control, and is restarted");
+        context.tell("restarted-under-control", object, text);
+        return Ok(());
+    }
+    let why = stopped.err().map_or(String::new(), |error| format!(" ({error})"));
+    let text = format!("TSK-1522: the check of {resource} succeeds before its start, and after a stop{why}");
+    // Only the key promises that the check tests the local instance.
+    if on_stray(&registry, group, resource).is_some() {
+        return Err(AgentError::Failed(format!("{text}; stop it by hand")));
+    }
+    context.tell("resource-warning", object, text);
+    Ok(())
+}
