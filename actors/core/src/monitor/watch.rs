@@ -54,6 +54,8 @@ pub enum Event {
     Doubtful(String),
     /// A probe could not run, so the target's state is unknown.
     Late(String),
+    /// A probe did not succeed while its group was applying a new configuration. It is repeated soon.
+    Discarded,
     /// The process that a `pid` monitor watches has ended.
     Ended(String),
     /// These servers see a failure and ask for a cross-check.
@@ -274,6 +276,11 @@ impl Watch {
                         let state = if lasts { MonitorState::Caution } else { MonitorState::Unknown };
                         self.set_state(state, &format!("the probe could not run: {why}"));
                     }
+                }
+            }
+            Event::Discarded => {
+                if self.probing && self.finish_probe(now, false) {
+                    self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
                 }
             }
             Event::Changed => self.probe_now(now),

@@ -90,6 +90,7 @@ pub struct State {
     postponed_until: Option<Timestamp>,
     /// The number of the last probe.
     probe_number: u64,
+    probe_began: Timestamp,
     runner: Option<ProbeRunner>,
     /// The last probe is still running.
     is_probing: bool,
@@ -161,6 +162,7 @@ impl Actor for MonitorActor {
             pace: Pace::default(),
             postponed_until: None,
             probe_number: 0,
+            probe_began: Timestamp::default(),
             runner: None,
             is_probing: false,
             wake_at: None,
@@ -186,6 +188,14 @@ impl Actor for MonitorActor {
             WatchMsg::Tick => {
                 state.wake_at = None;
                 state.on_event(Event::Tick);
+            }
+            WatchMsg::Answer(number, seen)
+                if number == state.probe_number
+                    && seen != ProbeOutcome::Judged(Ok(()))
+                    && state.groups.overlaps_change(&state.context, &state.config, state.probe_began) =>
+            {
+                state.is_probing = false;
+                state.on_event(Event::Discarded);
             }
             WatchMsg::Answer(number, seen) if number == state.probe_number => {
                 state.is_probing = false;
@@ -341,6 +351,7 @@ impl State {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Look => {
+                self.probe_began = self.context.ports.clock.now();
                 self.probe_number += 1;
                 if self.config.kind.is_outside() {
                     self.movable_groups = self.groups_with_better_server(&self.context.state());
