@@ -17,7 +17,7 @@ use tasuki_core::{
     recovery::pace::{Attempts, Pace},
     registry::{
         Author, Command, State as Registry,
-        state::{ClusterMode, MonitorReport, MonitorState},
+        state::{MonitorReport, MonitorState},
     },
     time::Timestamp,
 };
@@ -216,7 +216,7 @@ impl Actor for MonitorActor {
 impl State {
     /// Starts afresh with the current configuration.
     fn restart(&mut self, registry: &Registry) {
-        self.suspended = registry.cluster_mode() == ClusterMode::Suspended;
+        self.suspended = registry.pauses_monitor(&self.config, self.context.me());
         let entry = registry.monitors.get(&self.name);
         self.operator_suspended = entry.is_some_and(|entry| entry.suspended.is_some());
         self.injected_failure = entry.and_then(|entry| Some(entry.failed.as_ref()?.modified));
@@ -245,7 +245,7 @@ impl State {
             (self.waiting_servers, self.failed_since) = (BTreeSet::new(), None);
             self.restart(&registry);
         }
-        let suspended = registry.cluster_mode() == ClusterMode::Suspended;
+        let suspended = registry.pauses_monitor(&self.config, self.context.me());
         if suspended != self.suspended {
             self.suspended = suspended;
             self.on_event(Event::Suspended(suspended));
