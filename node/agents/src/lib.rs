@@ -91,6 +91,10 @@ trait Agent: Send + Sync {
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
     /// Stops a resource using only its record. Does nothing without one.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
+    /// Why a new or changed resource is refused, although a stored one like it keeps running.
+    async fn unfit_if_new(&self, _typed: &TypedConfig) -> Option<String> {
+        None
+    }
     /// Why this server could not run a table-defined resource, with remedies.
     async fn unfit(&self, _typed: &TypedConfig) -> Vec<String> {
         Vec::new()
@@ -330,10 +334,22 @@ impl ResourceCheck for SystemAgent {
     }
 
     async fn lacks(&self, brought: NewRequirements) -> Vec<String> {
+        let mut found = Vec::new();
+        for (group, unit) in &brought.groups {
+            for (name, resource) in &unit.resources {
+                if let ResourceKind::Typed(typed) = &resource.kind
+                    && let Some(agent) = self.typed_agents.get(typed.name.as_str())
+                    && let Some(why) = agent.unfit_if_new(typed).await
+                {
+                    found.push(format!("resource {name} (group {group}): {why}"));
+                }
+            }
+        }
         let ours = self.addresses.all_held();
         // User lookups may block on a directory service.
         let check = tokio::task::spawn_blocking(move || preflight::missing_requirements(&brought, &ours));
-        timeout(PREFLIGHT_TIMEOUT, check).await.ok().and_then(Result::ok).unwrap_or_default()
+        found.extend(timeout(PREFLIGHT_TIMEOUT, check).await.ok().and_then(Result::ok).unwrap_or_default());
+        found
     }
 
     async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
