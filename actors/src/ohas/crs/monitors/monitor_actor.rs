@@ -43,7 +43,7 @@ use crate::{
 pub enum WatchMsg {
     /// The registry has changed.
     Registry,
-    /// The set of running resources has changed.
+    /// The target's runs have changed.
     Live,
     /// The operating system reports a change of the probed object.
     Told,
@@ -98,7 +98,7 @@ pub struct State {
     wake_at: Option<Timestamp>,
     alarm: Alarm,
     reporting: Reporting,
-    _live: TaskGuard,
+    _live: Option<TaskGuard>,
     /// Forwards the operating system's change notifications.
     os_notifications: Option<TaskGuard>,
 }
@@ -139,7 +139,6 @@ impl Actor for MonitorActor {
         let registry = context.state();
         let entry = registry.monitors.get(&name).ok_or("the monitor is gone")?;
         let (config, modified) = (Arc::new(entry.config.value.clone()), entry.config.modified);
-        let live = TaskGuard::changes(groups.live(), me.clone(), || WatchMsg::Live);
         let alarm = Alarm::of(me.clone(), || WatchMsg::Tick);
         slot.set(me.clone());
         let mut state = State {
@@ -168,7 +167,7 @@ impl Actor for MonitorActor {
             wake_at: None,
             alarm,
             reporting: Reporting::default(),
-            _live: live,
+            _live: None,
             os_notifications: None,
         };
         state.restart(&registry);
@@ -221,6 +220,8 @@ impl State {
         self.operator_suspended = entry.is_some_and(|entry| entry.suspended.is_some());
         self.injected_failure = entry.and_then(|entry| Some(entry.failed.as_ref()?.modified));
         self.target_runs.clear();
+        let runs = self.config.target.as_ref().map(|target| self.groups.runs_of(target));
+        self._live = runs.map(|runs| TaskGuard::changes(runs, self.me.clone(), || WatchMsg::Live));
         self.input_revision = input_revision_of(registry, &self.config);
         let request = order(registry, &self.name, &self.config, self.context.me());
         let notifications = request.and_then(|request| self.context.ports.prober.told(&request));
@@ -313,9 +314,8 @@ impl State {
     /// Tracks the target's runs, treating each new run as a new target.
     fn track_runs(&mut self) {
         let Some(target) = self.config.target.clone() else { return };
-        let live = self.groups.live().borrow().clone();
-        let runs: Vec<&Live> =
-            live.iter().filter(|((_, resource), _)| *resource == target).map(|(_, live)| live).collect();
+        let live = self.groups.runs_of(&target).borrow().clone();
+        let runs: Vec<&Live> = live.values().collect();
         let new = runs.iter().any(|live| !self.target_runs.contains_key(&live.run));
         if !self.target_runs.is_empty() && (new || runs.is_empty()) {
             self.on_event(Event::TargetOnline(false));
