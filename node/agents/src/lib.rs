@@ -11,6 +11,7 @@ mod exec;
 mod floating_ip;
 mod instance;
 mod leftovers;
+mod lsb;
 mod mirror_disk;
 pub mod mirror_mounts;
 mod mounted;
@@ -43,7 +44,7 @@ use tasuki_core::{
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
     registry::leftovers::Leftovers,
     time::WallTime,
-    types::{NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
+    types::{LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
 use tasuki_system::{
     address::Network, confinement::Confinement, exec::Launcher, isolation::IsolationFiles, layout::Layout,
@@ -107,11 +108,12 @@ fn typed_agents(
     boot: &BootId,
     launcher: &Launcher,
     network: &Network,
-) -> [(&'static str, Box<dyn Agent>); 7] {
+) -> [(&'static str, Box<dyn Agent>); 8] {
     [
         ("disk", Box::new(SharedDisks::new(layout, boot.clone()))),
         ("systemd", Box::new(Services::new(layout, boot.clone()))),
         (SCRIPT, Box::new(ActionScripts::new(layout, launcher.clone()))),
+        (LSB, Box::new(lsb::InitScripts(launcher.clone()))),
         (OCF, Box::new(Agents::new(layout, boot, launcher.clone()))),
         (PROMOTED, Box::new(Promotions::new(layout, boot, launcher.clone()))),
         (NETWORK, Box::new(Networks::new(network.clone()))),

@@ -165,7 +165,7 @@ fn programs(request: &ResourceRequest, call: Call) -> Result<(ExecConfig, Durati
     Ok((config, limit))
 }
 
-fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
+pub(super) fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
         group: &request.group,
         resource: &request.resource,

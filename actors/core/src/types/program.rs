@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use super::{OcfCode, PROMOTED, SCRIPT, ocf, promoted, promoted::AGENT, script};
+use super::{OcfCode, PROMOTED, SCRIPT, init_script, lsb, ocf, promoted, promoted::AGENT, script};
 use crate::{
     config::{ExecConfig, ResourceKind, TypedConfig},
     ids::ResourceName,
@@ -40,7 +40,9 @@ impl ResourceKind {
             Self::Typed(typed) if typed.name.as_str() == PROMOTED => {
                 promoted::program(typed, call).map(Cow::Owned)
             }
-            Self::Typed(typed) => ocf::program(typed, resource, call).map(Cow::Owned),
+            Self::Typed(typed) => {
+                ocf::program(typed, resource, call).or_else(|| lsb::program(typed)).map(Cow::Owned)
+            }
             Self::FloatingIp(_) | Self::MirrorDisk(_) => None,
         }
     }
@@ -48,6 +50,9 @@ impl ResourceKind {
     /// Translates the exit code of its check to that of an `exec` check.
     #[must_use]
     pub fn check_code(&self, code: i32) -> i32 {
+        if init_script(self.type_name()).is_some() {
+            return lsb::check_code(code);
+        }
         if !self.has_agent() {
             return code;
         }
