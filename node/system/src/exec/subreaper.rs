@@ -24,7 +24,7 @@ use nix::{
 
 use crate::{
     confinement::members_of,
-    process::{self, ProcessId, descendants},
+    process::{self, ProcessId},
 };
 
 /// The first byte of the report once the command runs. Lines about escaped processes follow.
@@ -94,8 +94,8 @@ pub(super) fn recapture(cgroup: &Path, root: i32) -> Vec<String> {
     let mut lines = Vec::new();
     for _ in 0..MAX_SCANS {
         // In this order, a process that is forked in between is not taken for an escaped one.
-        let (Ok(processes), Ok(at_home)) = (process::all(), members_of(cgroup)) else { break };
-        let strays = descendants(&processes, root).into_iter().filter(|process| !at_home.contains(process));
+        let (Ok(processes), Ok(at_home)) = (process::tree(root), members_of(cgroup)) else { break };
+        let strays = processes.into_iter().filter(|process| !at_home.contains(process));
         let strays: Vec<ProcessId> = strays.collect();
         if strays.is_empty() {
             break;
