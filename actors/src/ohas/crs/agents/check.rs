@@ -50,7 +50,7 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
             None
         };
         let is_reportable = |answer: &Result<ProbeOutput, ProbeError>| match answer {
-            Err(ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
+            Err(ProbeError::Degraded(_) | ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
             Err(ProbeError::Failed(_)) => !request.kind.is_silent_about(None),
             Ok(answer) => !request.kind.is_silent_about(Some(answer.code)),
         };
@@ -142,7 +142,7 @@ fn to_exec_convention(kind: &ResourceKind, ProbeOutput { code, first_line }: Pro
 fn interpret(answer: Result<ProbeOutput, ProbeError>) -> CheckResult {
     let ProbeOutput { code, first_line } = match answer {
         Ok(answer) => answer,
-        Err(ProbeError::NotRun(why) | ProbeError::Late(why)) => {
+        Err(ProbeError::Degraded(why) | ProbeError::NotRun(why) | ProbeError::Late(why)) => {
             return CheckResult::Is(CheckedState::Unknown, why);
         }
         Err(ProbeError::Failed(why)) => return CheckResult::Is(CheckedState::Failed(why.clone()), why),
