@@ -13,7 +13,7 @@ pub enum HealthLevel {
     Ok = 0,
     /// Everything that should run is running or about to, but redundancy is reduced.
     Warning = 1,
-    /// Something that should run is not running, or the state is unknown.
+    /// Something that should run is not running, something runs where it should not, or the state is unknown.
     Critical = 2,
 }
 
@@ -60,7 +60,11 @@ pub fn health(status: &ClusterStatus) -> Health {
     // The stranded groups play no part here.
     let warnings =
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
-    found.extend(warnings.map(|warning| (HealthLevel::Warning, warning.clone())));
+    found.extend(warnings.map(|warning| {
+        let level =
+            if super::drift::is_critical(warning) { HealthLevel::Critical } else { HealthLevel::Warning };
+        (level, warning.clone())
+    }));
     // Two servers without a tie-break never survive a loss, so do not warn about that.
     let less = status.survival.voters_up < status.survival.voters;
     if status.confirmed && less && !status.survival.survives {

@@ -94,6 +94,7 @@ impl State {
             Outcome::Checked(CheckResult::Is(state, detail)) => {
                 self.on_event(Event::Checked(resource, state, detail))
             }
+            Outcome::Checked(CheckResult::Unconfined) => self.on_event(Event::Restart(resource)),
             // A resource that is still starting was not stopped intentionally.
             Outcome::Checked(CheckResult::StoppedOnPurpose(why)) if self.lifecycle.settles(&resource) => {
                 self.on_event(Event::Checked(resource, CheckedState::Failed(why), String::new()));
