@@ -14,13 +14,13 @@ pub(crate) struct CurrentStep(Mutex<String>);
 
 impl CurrentStep {
     /// Runs one step, and prefixes its error with `what`.
-    pub(crate) async fn step<T>(
+    pub(crate) async fn step<T, E: Into<ProbeError>>(
         &self,
         what: String,
-        step: impl Future<Output = Result<T, String>>,
+        step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, ProbeError> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&what);
-        step.await.map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
+        step.await.map_err(|error| Into::<ProbeError>::into(error).in_step(&what))
     }
 
     /// Runs all steps under one timeout, whose message names the current step.

@@ -7,10 +7,11 @@ use tasuki_core::{
 };
 
 use crate::{
-    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port},
+    dialogue::{self, ADDRESS, Dialogue, HOST, Ports, Server, TLS, port},
     password::PASSWORD_FILE,
     slots::BlockingSlots,
     table::{Fault, TEXT, key},
+    tls::{CA, VERIFY},
 };
 
 /// The user name that is sent when no `user` is configured.
@@ -18,7 +19,7 @@ pub(crate) const DEFAULT_USER: &str = "tasuki";
 /// Bytes of a query's result after which the probe succeeds without reading the rest.
 pub(crate) const MAX_RESULT_BYTES: usize = 1 << 19;
 
-pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 9] {
+pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 10] {
     [
         ADDRESS,
         port(ports),
@@ -33,6 +34,7 @@ pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 9] {
         TLS,
         HOST,
         CA,
+        VERIFY,
     ]
 }
 

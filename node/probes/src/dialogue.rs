@@ -2,7 +2,6 @@
 //! Failure messages quote the server, even if its reply is incomplete.
 
 use std::{
-    io,
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -18,13 +17,13 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpStream, UnixStream},
 };
-use tokio_rustls::TlsConnector;
 
 use crate::{
     current_step::CurrentStep,
     slots::BlockingSlots,
+    sockets,
     table::{Fault, TEXT, key},
-    tls,
+    tls::{self, CA, Connector, Trust, VERIFY},
 };
 
 /// Maximum bytes received in one dialogue.
@@ -48,19 +47,14 @@ pub(crate) const TLS: BuiltIn = BuiltIn {
 };
 pub(crate) const HOST: BuiltIn =
     key("host", TEXT, "The name that the certificate must match, if it differs from `address`.");
-pub(crate) const CA: BuiltIn = key(
-    "ca",
-    AttributeKind::Path,
-    "A world-readable file of CA certificates to trust instead of those of the system.",
-);
 
 pub(crate) const fn port(doc: &'static str) -> BuiltIn {
     BuiltIn { range: Some((1, 65535)), ..key("port", AttributeKind::Value(ValueKind::Integer), doc) }
 }
 
 /// The keys of a service with one default port for plain text and another for TLS.
-pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 5] {
-    [ADDRESS, port(ports), TLS, HOST, CA]
+pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 6] {
+    [ADDRESS, port(ports), TLS, HOST, CA, VERIFY]
 }
 
 /// A protocol's default ports, without and with TLS. 0 means that `port` is required.
@@ -74,7 +68,7 @@ pub(crate) struct Server {
     tls: bool,
     /// The name that the certificate must match.
     name: String,
-    ca: Option<String>,
+    trust: Trust,
 }
 
 impl Server {
@@ -97,7 +91,7 @@ impl Server {
             let why = "is a Unix socket, which does not use TLS".to_owned();
             return Err(Fault { key: "address", why, expected: "an address or a name, or no `tls`" });
         }
-        for key in ["host", "ca"] {
+        for key in ["host", "ca", "verify"] {
             if text(key).is_some() && !tls {
                 let why = "is never used: there is no `tls = true`".to_owned();
                 return Err(Fault { key, why, expected: "`tls = true` as well" });
@@ -114,7 +108,7 @@ impl Server {
             name: host.unwrap_or_else(|| address.to_owned()),
             address: address.to_owned(),
             tls,
-            ca: text("ca"),
+            trust: Trust::of(given)?,
         })
     }
 
@@ -142,13 +136,13 @@ impl Server {
         }
     }
 
-    async fn connect(&self) -> Result<Box<dyn Stream>, String> {
-        let failed = |error: io::Error| error.to_string();
+    async fn connect(&self, limit: Duration) -> Result<Box<dyn Stream>, ProbeError> {
+        let failed = |error| sockets::classify(&error);
         if self.address.starts_with('/') {
             return Ok(Box::new(UnixStream::connect(&self.address).await.map_err(failed)?));
         }
-        let connected = TcpStream::connect((self.address.as_str(), self.port)).await;
-        Ok(Box::new(connected.map_err(failed)?))
+        let addresses = sockets::resolve(&self.address, self.port, limit).await?;
+        Ok(Box::new(TcpStream::connect(&addresses[..]).await.map_err(failed)?))
     }
 }
 
@@ -208,11 +202,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 /// A connection to a server, with its receive buffer.
 pub(crate) struct Dialogue {
     stream: Box<dyn Stream>,
-    tls: Option<TlsConnector>,
-    /// The name that the certificate must match.
-    name: String,
+    tls: Option<Connector>,
     endpoint: String,
-    /// TLS is established, or this is a Unix socket.
+    /// TLS is established with a verified server, or this is a Unix socket.
     private: bool,
     current_step: Arc<CurrentStep>,
     buffer: ReceiveBuffer,
@@ -229,19 +221,18 @@ pub(crate) async fn run_dialogue<T: Future<Output = Result<(), ProbeError>>>(
 ) -> Result<ProbeOutput, ProbeError> {
     let server = Server::of(&request.what, ports).map_err(invalid_setting)?;
     let tls = match server.tls {
-        true => Some(tls::connector(server.ca.clone(), slots, request.limit).await?),
+        true => Some(Connector::load(&server.trust, &server.name, slots, request.limit).await?),
         false => None,
     };
     let (doing, heard) = (Arc::new(CurrentStep::default()), ReceiveBuffer::default());
     let steps = async {
         let at = server.endpoint();
-        let stream = doing.step(format!("connecting to {at}"), server.connect()).await?;
+        let stream = doing.step(format!("connecting to {at}"), server.connect(request.limit)).await?;
         let private = server.address.starts_with('/');
-        let (name, doing, heard) = (server.name, doing.clone(), heard.clone());
+        let (doing, heard) = (doing.clone(), heard.clone());
         run_protocol(Dialogue {
             stream,
             tls,
-            name,
             endpoint: at,
             private,
             current_step: doing,
@@ -256,48 +247,24 @@ pub(crate) async fn run_dialogue<T: Future<Output = Result<(), ProbeError>>>(
 impl Dialogue {
     /// Starts TLS, if it is configured.
     pub(crate) async fn start_tls(self) -> Result<Self, ProbeError> {
-        let Self {
-            stream,
-            tls,
-            name,
-            endpoint: at,
-            private,
-            current_step: doing,
-            buffer: heard,
-            bytes_received: length,
-        } = self;
-        let Some(tls) = tls else {
-            return Ok(Self {
-                stream,
-                tls,
-                name,
-                endpoint: at,
-                private,
-                current_step: doing,
-                buffer: heard,
-                bytes_received: length,
-            });
-        };
-        let secured = async {
-            if !heard.lock_buffer().is_empty() {
-                return Err(format!(
-                    "unencrypted data arrived before the handshake: {}",
-                    quote_reply(&heard.lock_buffer())
-                ));
-            }
-            tls::handshake(&tls, &name, stream).await
-        };
-        let stream = Box::new(doing.step(format!("TLS with {at}"), secured).await?);
-        Ok(Self {
-            stream,
-            tls: None,
-            name,
-            endpoint: at,
-            private: true,
-            current_step: doing,
-            buffer: heard,
-            bytes_received: length,
-        })
+        let (dialogue, verified) = self.start_unverified_tls().await?;
+        verified.map(|()| dialogue)
+    }
+
+    /// Like [`Self::start_tls`], but keeps the connection if the certificate is refused, and returns that error
+    /// beside it. The connection is then not [private](Self::is_private).
+    pub(crate) async fn start_unverified_tls(mut self) -> Result<(Self, Result<(), ProbeError>), ProbeError> {
+        let Some(tls) = self.tls.take() else { return Ok((self, Ok(()))) };
+        let what = format!("TLS with {}", self.endpoint);
+        if !self.received().is_empty() {
+            let early = quote_reply(&self.received());
+            return Err(format!("{what}: unencrypted data arrived before the handshake: {early}").into());
+        }
+        let handshake = tls.unverified_handshake(self.stream);
+        let (stream, verified) = self.current_step.step(what.clone(), handshake).await?;
+        self.stream = Box::new(stream);
+        self.private = verified.is_ok();
+        Ok((self, verified.map_err(|error| error.in_step(&what))))
     }
 
     /// Whether TLS is configured and not yet started.
@@ -321,7 +288,7 @@ impl Dialogue {
     }
 
     /// Runs one step, and prefixes its error with `what`.
-    pub(crate) async fn step<'a, T, S: Future<Output = Result<T, String>>>(
+    pub(crate) async fn step<'a, T, S: Future<Output = Result<T, ProbeError>>>(
         &'a mut self,
         what: String,
         step: impl FnOnce(&'a mut Self) -> S,
@@ -330,30 +297,33 @@ impl Dialogue {
         doing.step(what, step(self)).await
     }
 
-    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), ProbeError> {
         let write = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        write.await.map_err(|error| error.to_string())
+        write.await.map_err(|error| tls::classify(&error))
     }
 
     /// Receives more bytes. Returns `false` at EOF.
-    pub(crate) async fn receive_more(&mut self) -> Result<bool, String> {
+    pub(crate) async fn receive_more(&mut self) -> Result<bool, ProbeError> {
         let mut some = [0; 4096];
         if self.bytes_received > MAX_RECEIVED_BYTES {
-            return Err(format!("the response is too long: {}", quote_reply(&self.buffer.lock_buffer())));
+            return Err(format!("the response is too long: {}", quote_reply(&self.received())).into());
         }
-        let length =
-            self.stream.read(&mut some).await.map_err(|error| self.error_with_reply(&error.to_string()))?;
+        let length = self.stream.read(&mut some).await.map_err(|error| match tls::classify(&error) {
+            ProbeError::Failed(why) => self.error_with_reply(&why),
+            other => other,
+        })?;
         self.bytes_received += length;
         self.buffer.lock_buffer().extend_from_slice(&some[..length]);
         Ok(length > 0)
     }
 
-    fn error_with_reply(&self, why: &str) -> String {
+    fn error_with_reply(&self, why: &str) -> ProbeError {
         let heard = self.buffer.lock_buffer();
-        if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", quote_reply(&heard)) }
+        let after = if heard.is_empty() { String::new() } else { format!(", after {}", quote_reply(&heard)) };
+        ProbeError::Failed(format!("{why}{after}"))
     }
 
     /// The bytes received and not yet consumed.
@@ -365,7 +335,7 @@ impl Dialogue {
     pub(crate) async fn receive_until(
         &mut self,
         mut enough: impl FnMut(&[u8]) -> bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ProbeError> {
         while !enough(&self.buffer.lock_buffer()) {
             if !self.receive_more().await? {
                 return Ok(false);
@@ -375,7 +345,7 @@ impl Dialogue {
     }
 
     /// The next `N` bytes, without consuming them.
-    pub(crate) async fn peek<const N: usize>(&mut self) -> Result<[u8; N], String> {
+    pub(crate) async fn peek<const N: usize>(&mut self) -> Result<[u8; N], ProbeError> {
         let mut begin = [0; N];
         let enough = |heard: &[u8]| heard.get(..N).map(|heard| begin.copy_from_slice(heard)).is_some();
         if self.receive_until(enough).await? {
@@ -385,15 +355,15 @@ impl Dialogue {
         }
     }
 
-    /// The message for a reply in another protocol. Waits briefly for more of it to quote.
-    pub(crate) async fn wrong_protocol(&mut self, protocol: &str) -> String {
+    /// The error for a reply in another protocol. Waits briefly for more of it to quote.
+    pub(crate) async fn wrong_protocol(&mut self, protocol: &str) -> ProbeError {
         let _as_far_as_it_came =
             within(QUOTE_WAIT, self.receive_until(|heard| heard.len() >= MAX_QUOTED)).await;
-        format!("the server does not speak {protocol}: {}", quote_reply(&self.buffer.lock_buffer()))
+        ProbeError::Failed(format!("the server does not speak {protocol}: {}", quote_reply(&self.received())))
     }
 
     /// Consumes the next `length` bytes.
-    pub(crate) async fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, String> {
+    pub(crate) async fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, ProbeError> {
         if !self.receive_until(|heard| heard.len() >= length).await? {
             return Err(self.error_with_reply("the connection was closed"));
         }
@@ -433,7 +403,7 @@ impl Dialogue {
         .await
     }
 
-    async fn read_reply(&mut self, syntax: ReplySyntax) -> Result<String, String> {
+    async fn read_reply(&mut self, syntax: ReplySyntax) -> Result<String, ProbeError> {
         let (mut first, mut last) = (None::<String>, String::new());
         let (mut begin, mut scanned) = (0, 0); // start of the current line; bytes searched for its end
         let whole = |heard: &[u8]| loop {
@@ -452,7 +422,11 @@ impl Dialogue {
             return Err(self.error_with_reply("the connection was closed"));
         }
         let all: Vec<u8> = self.buffer.lock_buffer().drain(..begin).collect();
-        if (syntax.is_success)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
+        match () {
+            () if (syntax.is_success)(&last) => Ok(last),
+            () if (syntax.is_refusal)(&last) => Err(ProbeError::Degraded(quote_reply(&all))),
+            () => Err(ProbeError::Failed(quote_reply(&all))),
+        }
     }
 
     /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `is_success` accepts the reply to `NOOP`.
@@ -484,6 +458,8 @@ pub(crate) struct ReplySyntax {
     pub(crate) is_complete: fn(&str, &str) -> bool,
     /// Given a reply's last line, whether it means success.
     pub(crate) is_success: fn(&str) -> bool,
+    /// Given a reply's last line, whether a working server turns this client away.
+    pub(crate) is_refusal: fn(&str) -> bool,
 }
 
 /// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
@@ -494,7 +470,9 @@ pub(crate) const fn numeric_replies(is_success: fn(&str) -> bool) -> ReplySyntax
         let Some(begin) = first.get(..4).filter(is_continuation) else { return true };
         last.strip_prefix(&begin[..3]).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    ReplySyntax { tag: "", is_complete: ends, is_success }
+    // 421 is the reply at the connection limit; the others deny access.
+    let is_refusal = |line: &str| ["421", "530", "550", "554"].iter().any(|code| line.starts_with(code));
+    ReplySyntax { tag: "", is_complete: ends, is_success, is_refusal }
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use tasuki_system::scsi;
 use crate::{
     rights::Rights,
     slots::BlockingSlots,
+    sockets,
     table::{ProbeType, key},
 };
 
@@ -59,21 +60,29 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     let what = format!("{} {device}", if ready { "querying" } else { "reading" });
     let result = slots.run(&what, limit, move || match ready {
         true => test_unit_ready(&device, limit),
-        false => read_random_block(&device).map_err(|error| error.to_string()),
+        false => read_random_block(&device).map_err(classify),
     });
-    result.await?.map(|()| ProbeOutput::default()).map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
+    result.await?.map(|()| ProbeOutput::default()).map_err(|error| error.in_step(&what))
 }
 
-fn test_unit_ready(device: &str, limit: Duration) -> Result<(), String> {
+/// A path that can never be read directly is a mistake in the configuration, not a failed disk.
+fn classify(error: io::Error) -> ProbeError {
+    match error.kind() {
+        io::ErrorKind::InvalidInput => ProbeError::NotRun(error.to_string()),
+        _ => sockets::classify(&error),
+    }
+}
+
+fn test_unit_ready(device: &str, limit: Duration) -> Result<(), ProbeError> {
     let disk = OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(device);
-    scsi::ready(disk.map_err(|error| error.to_string())?, limit)
+    scsi::ready(disk.map_err(classify)?, limit).map_err(ProbeError::Failed)
 }
 
 fn read_random_block(device: &str) -> io::Result<()> {
     let disk = OpenOptions::new().read(true).custom_flags(O_DIRECT | O_NONBLOCK).open(device)?;
     let kind = disk.metadata()?.file_type();
     if !kind.is_block_device() && !kind.is_file() {
-        return Err(io::Error::other("it is neither a disk nor a file"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is neither a disk nor a file"));
     }
     let offset = random_offset(length(&disk)?).ok_or_else(|| io::Error::other("it is empty"))?;
     let mut block = Block([0; BLOCK_SIZE]);
@@ -184,6 +193,9 @@ mod tests {
             let error = seen(device, METHOD_READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
             assert!(error.starts_with(&format!("reading {}: {why}", device.display())), "{error}");
         }
+        let classified = |path: &Path| read_random_block(path.to_str().unwrap()).map_err(classify);
+        assert!(matches!(classified(&gone), Err(ProbeError::Failed(_))));
+        assert!(matches!(classified(&pipe), Err(ProbeError::NotRun(_))));
     }
 
     /// Reads from a FUSE file system whose server is stopped: no signal interrupts that.

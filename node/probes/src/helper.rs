@@ -87,7 +87,7 @@ async fn handle_requests(node: UnixStream) -> io::Result<()> {
                     let task = tokio::spawn(async move {
                         let seen = table::probe_in_process(request, slots).await;
                         let reply_rx = Frame::encode(&HelperReply::Seen(number, seen)).or_else(|error| {
-                            let too_much = ProbeError::Failed(format!("cannot encode the result: {error}"));
+                            let too_much = ProbeError::NotRun(format!("cannot encode the result: {error}"));
                             Frame::encode(&HelperReply::Seen(number, Err(too_much)))
                         });
                         let _the_node_has_ended = reply_rx.map(|reply_rx| reply_tx.send(reply_rx));

@@ -19,19 +19,15 @@ use tasuki_core::{
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::running_timeout::within;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::lookup_host,
-};
-use tokio_rustls::TlsConnector;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     current_step::CurrentStep,
     rights::Rights,
     slots::BlockingSlots,
-    sockets::Connection,
+    sockets::{self, Connection},
     table::{Fault, ProbeType, TEXT, key},
-    tls,
+    tls::{self, CA, Connector, Trust, VERIFY},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -49,11 +45,8 @@ pub(crate) const PROBE: ProbeType = ProbeType {
             TEXT,
             "The name for the `Host` header and the certificate check, if the URL contains an IP address.",
         ),
-        key(
-            "ca",
-            AttributeKind::Path,
-            "A world-readable file of CA certificates to trust instead of those of the system.",
-        ),
+        CA,
+        VERIFY,
     ],
     check: |given| Target::from_config(given).map(drop),
     rights: Rights::Few,
@@ -81,7 +74,7 @@ struct Target {
     tls_name: String,
     statuses: Vec<(u16, u16)>,
     contains: Option<String>,
-    ca: Option<String>,
+    trust: Trust,
     /// The JSON body of a POST; `None` for a GET.
     body: Option<String>,
 }
@@ -109,10 +102,9 @@ impl Target {
         }
         let bare = |host: &str| host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let server = bare(authority.host());
-        let ca = text("ca");
-        if ca.is_some() && !secure {
+        if let Some(key) = ["ca", "verify"].into_iter().find(|key| !secure && text(*key).is_some()) {
             let why = "is never used: the URL begins with `http://`".to_owned();
-            return Err(Fault { key: "ca", why, expected: "a URL that begins with `https://`, or no `ca`" });
+            return Err(Fault { key, why, expected: "a URL that begins with `https://`" });
         }
         let site = text("host");
         if site.as_ref().is_some_and(|site| site.contains(':') || site.parse::<Authority>().is_err()) {
@@ -128,13 +120,19 @@ impl Target {
         Ok(Self {
             use_tls: secure,
             port: authority.port_u16().unwrap_or(if secure { 443 } else { 80 }),
-            path: uri.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
-            host: site.clone().unwrap_or_else(|| authority.as_str().to_owned()),
+            path: uri
+                .query()
+                .map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
+            host: match (&site, authority.port_u16()) {
+                (Some(site), Some(port)) => format!("{site}:{port}"),
+                (Some(site), None) => site.clone(),
+                (None, _) => authority.as_str().to_owned(),
+            },
             tls_name: site.unwrap_or_else(|| server.clone()),
             server,
             statuses,
             contains: text("contains"),
-            ca,
+            trust: Trust::of(given)?,
             body: text("body"),
         })
     }
@@ -152,7 +150,7 @@ impl Target {
     }
 
     /// Checks the status and the body.
-    fn check_response(&self, status: StatusCode, body: &[u8]) -> Result<(), String> {
+    fn check_response(&self, status: StatusCode, body: &[u8]) -> Result<(), ProbeError> {
         let missing = self.contains.as_deref().filter(|text| !contains(body, text.as_bytes()));
         let mut why = status.to_string();
         match missing {
@@ -164,7 +162,9 @@ impl Target {
         if !summary.is_empty() {
             write!(why, ", {summary:?}").unwrap_or_default();
         }
-        Err(why)
+        // The server works, but turns this client away.
+        let refused = matches!(status.as_u16(), 401 | 403 | 407 | 429) && !self.expects(status);
+        Err(if refused { ProbeError::Degraded(why) } else { ProbeError::Failed(why) })
     }
 }
 
@@ -206,23 +206,24 @@ pub(crate) async fn run_probe(
     let target = Target::from_config(&request.what)
         .map_err(|fault| ProbeError::NotRun(format!("{} {}", fault.key, fault.why)))?;
     let tls = match target.use_tls {
-        true => Some(tls::connector(target.ca.clone(), &slots, request.limit).await?),
+        true => Some(Connector::load(&target.trust, &target.tls_name, &slots, request.limit).await?),
         false => None,
     };
     let doing = CurrentStep::default();
     // The future is large: pin it here instead of moving it.
-    let answer = pin!(fetch(&target, tls, &doing));
+    let answer = pin!(fetch(&target, tls, &doing, request.limit));
     let (status, body) = doing.with_timeout(request.limit, answer).await?;
-    target.check_response(status, &body).map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
+    target.check_response(status, &body).map(|()| ProbeOutput::default())
 }
 
 async fn fetch(
     target: &Target,
-    tls: Option<TlsConnector>,
+    tls: Option<Connector>,
     doing: &CurrentStep,
+    limit: Duration,
 ) -> Result<(StatusCode, Vec<u8>), ProbeError> {
     let at = target.host_and_port();
-    let connected = doing.step(format!("connecting to {at}"), connect(target)).await?;
+    let connected = doing.step(format!("connecting to {at}"), connect(target, limit)).await?;
     let asking = format!("the response from {at}");
     let Some(tls) = tls else {
         let mut connected = connected;
@@ -232,20 +233,19 @@ async fn fetch(
     };
     // Boxed: the TLS future is large, and would enlarge every plain HTTP probe.
     let secured = async {
-        let secured = tls::handshake(&tls, &target.tls_name, connected.stream);
+        let secured = tls.handshake(connected.stream);
         let secured = doing.step(format!("TLS with {at}"), secured).await?;
         doing.step(asking, send_request(target, secured, true)).await
     };
     Box::pin(secured).await
 }
 
-async fn connect(target: &Target) -> Result<Connection, String> {
-    let mut why = "the name has no address".to_owned();
-    let known = lookup_host((target.server.as_str(), target.port)).await;
-    for at in known.map_err(|error| error.to_string())? {
+async fn connect(target: &Target, limit: Duration) -> Result<Connection, ProbeError> {
+    let mut why = ProbeError::NotRun("the name has no address".to_owned());
+    for at in sockets::resolve(&target.server, target.port, limit).await? {
         match Connection::connect(at).await {
             Ok(connected) => return Ok(connected),
-            Err(error) => why = error.to_string(),
+            Err(error) => why = sockets::classify(&error),
         }
     }
     Err(why)
@@ -256,8 +256,8 @@ async fn send_request(
     target: &Target,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     shut_down: bool,
-) -> Result<(StatusCode, Vec<u8>), String> {
-    let failed = |error: hyper::Error| error_chain(&error);
+) -> Result<(StatusCode, Vec<u8>), ProbeError> {
+    let failed = |error: hyper::Error| classify(&error);
     let (mut client, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let method = if target.body.is_some() { Request::post(&target.path) } else { Request::get(&target.path) };
     let method = match &target.body {
@@ -270,7 +270,7 @@ async fn send_request(
         .header(ACCEPT, "*/*")
         .header(CONNECTION, "close")
         .body(Full::new(Bytes::from(target.body.clone().unwrap_or_default())))
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| ProbeError::NotRun(error.to_string()))?;
     let answered = async {
         let answer = client.send_request(request).await.map_err(failed)?;
         let (status, mut body) = (answer.status(), Vec::new());
@@ -287,7 +287,7 @@ async fn send_request(
             };
             read_body(answer, &mut body, found).await.map_err(failed)?;
         }
-        Ok::<_, String>((status, body))
+        Ok::<_, ProbeError>((status, body))
     };
     // The connection moves only while it is polled, and may end before the answer has been read.
     let moving = async {
@@ -299,7 +299,7 @@ async fn send_request(
     };
     tokio::select! {
         answered = answered => answered,
-        () = moving => Err("the connection was closed".to_owned()),
+        () = moving => Err(ProbeError::Failed("the connection was closed".to_owned())),
     }
 }
 
@@ -318,15 +318,19 @@ async fn read_body(
     Ok(())
 }
 
-/// An error with its sources, which hyper's `Display` omits.
-fn error_chain(error: &dyn std::error::Error) -> String {
+/// A failure whose message has the error's sources, which hyper's `Display` omits, unless TLS was refused.
+fn classify(error: &hyper::Error) -> ProbeError {
     let mut text = error.to_string();
-    let mut next = error.source();
+    let mut next = std::error::Error::source(error);
     while let Some(cause) = next {
+        let classified = cause.downcast_ref::<std::io::Error>().map(tls::classify);
+        if let Some(refused @ ProbeError::Degraded(_)) = classified {
+            return refused;
+        }
         write!(text, ": {cause}").unwrap_or_default();
         next = cause.source();
     }
-    text
+    ProbeError::Failed(text)
 }
 
 #[cfg(test)]

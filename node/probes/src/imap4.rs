@@ -25,6 +25,7 @@ const GREETING: ReplySyntax = ReplySyntax {
     tag: "",
     is_complete: |_, _| true,
     is_success: |line| ["* OK", "* PREAUTH"].iter().any(|word| line.starts_with(word)),
+    is_refusal: |line| line.starts_with("* BYE"),
 };
 
 /// Untagged lines are skipped, except `BYE`. A continuation request (`+`) ends the reply.
@@ -32,6 +33,7 @@ const TAGGED_REPLY: ReplySyntax = ReplySyntax {
     tag: "a ",
     is_complete: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
     is_success: |line| line.starts_with("a OK"),
+    is_refusal: |line| line.starts_with("a NO"),
 };
 
 async fn converse(dialogue: Dialogue) -> Result<(), ProbeError> {

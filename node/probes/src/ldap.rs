@@ -6,11 +6,12 @@ use tasuki_core::{
 };
 
 use crate::{
-    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
+    dialogue::{self, ADDRESS, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
     password::PASSWORD_FILE,
     rights::Rights,
     slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
+    tls::{CA, VERIFY},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -28,6 +29,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         TLS,
         HOST,
         CA,
+        VERIFY,
     ],
     check: check_config,
     rights: Rights::Few,
@@ -96,7 +98,7 @@ fn encode_message(number: u8, content: &[u8]) -> Vec<u8> {
     encode_tlv(is::SEQUENCE, &[&encode_tlv(is::INTEGER, &[number]), content].concat())
 }
 
-async fn bind(dialogue: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
+async fn bind(dialogue: &mut Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
     let version_3 = encode_tlv(is::INTEGER, &[3]);
     let who = [
         version_3,
@@ -119,7 +121,7 @@ async fn bind(dialogue: &mut Dialogue, user: &str, password: &str) -> Result<(),
         Some(length) if length <= MAX_RESPONSE_BYTES => {
             let answer = dialogue.read_bytes(size + length).await?;
             check_bind_response(&answer[size..], user.is_empty())
-                .unwrap_or_else(|| Err(not_ldap_message(&answer)))
+                .unwrap_or_else(|| Err(not_ldap_message(&answer).into()))
         }
         _ => Err(dialogue.wrong_protocol("LDAP").await),
     }
@@ -150,7 +152,7 @@ fn take_element<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
 }
 
 /// Interprets a bind response; `None` if it is malformed.
-fn check_bind_response(mut answer: &[u8], anonymous: bool) -> Option<Result<(), String>> {
+fn check_bind_response(mut answer: &[u8], anonymous: bool) -> Option<Result<(), ProbeError>> {
     take_element(&mut answer, is::INTEGER)?;
     // A bind response, or a notice of disconnection.
     let (0x61 | 0x78, _, mut result) = parse_header(answer)? else { return None };
@@ -171,7 +173,9 @@ fn check_bind_response(mut answer: &[u8], anonymous: bool) -> Option<Result<(), 
     };
     let diagnostic =
         if diagnostic.is_empty() { String::new() } else { format!(", {}", quote_reply(diagnostic)) };
-    Some(Err(format!("{why} (code {code}){diagnostic}")))
+    let why = format!("{why} (code {code}){diagnostic}");
+    // Operations error, unavailable and "other" are faults of the server; the rest refuse this bind.
+    Some(Err(if matches!(code, 1 | 52 | 80) { ProbeError::Failed(why) } else { ProbeError::Degraded(why) }))
 }
 
 #[cfg(test)]
@@ -214,6 +218,15 @@ mod tests {
         assert!(why.ends_with("authentication failed (code 49)"), "{why}");
         let received = refuses.received();
         assert!(received.ends_with(b"\x04\x08cn=watch\x80\x06pencil"), "{received:?}");
+    }
+
+    #[tokio::test]
+    async fn a_refused_bind_is_degraded_and_an_unavailable_server_has_failed() {
+        let user = [("user", text("cn=watch")), ("password", text("pencil"))];
+        for (code, expected) in [(49, "degraded"), (51, "degraded"), (52, "failed"), (80, "failed")] {
+            let server = serve("", move |_| answer(code, "")).await;
+            assert_eq!(mock::outcome("ldap", server.at, &user).await, expected, "{code}");
+        }
     }
 
     #[tokio::test]

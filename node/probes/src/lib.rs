@@ -5,13 +5,17 @@
 //! without privileges, and one with the node's. Each starts on first use and is replaced if it exits or
 //! hangs, which only delays checks.
 //!
+//! A probe classifies each error by its type or protocol code, as one of the variants of `ProbeError`. Only
+//! `Failed` starts recovery, so it is for what a restart or a failover may cure.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | [`table`] | the probe types: **a new one needs a file, and a line there** |
 //! | [`ip`], [`exec`], [`http`], [`disk`], [`process`] … | one type each |
 //! | [`dialogue`] | connections and dialogues with network services |
 //! | [`client`] | third-party client programs |
-//! | [`sockets`] | cheap short-lived TCP connections |
+//! | [`sockets`] | name resolution, and cheap short-lived TCP connections |
+//! | [`tls`] | TLS and the verification of certificates |
 //! | [`pool`] | the node's side: starts, calls and replaces helpers |
 //! | [`password`] | reads passwords for the unprivileged helper |
 //! | [`mail`], [`post`] | not health checks: alert delivery over the same protocols |

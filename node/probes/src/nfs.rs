@@ -33,7 +33,7 @@ async fn converse(mut dialogue: Dialogue) -> Result<(), ProbeError> {
     dialogue.step(what, call_null).await
 }
 
-async fn call_null(dialogue: &mut Dialogue) -> Result<(), String> {
+async fn call_null(dialogue: &mut Dialogue) -> Result<(), ProbeError> {
     let length = LAST_FRAGMENT | size_of_val(&NULL_CALL) as u32;
     let call: Vec<u8> = [length].iter().chain(&NULL_CALL).flat_map(|number| number.to_be_bytes()).collect();
     dialogue.send_bytes(&call).await?;
@@ -49,17 +49,17 @@ async fn call_null(dialogue: &mut Dialogue) -> Result<(), String> {
 }
 
 /// Checks a reply: transaction id, message type, reply status, verifier and accept status.
-fn check_reply(answer: &[u32]) -> Result<(), String> {
+fn check_reply(answer: &[u32]) -> Result<(), ProbeError> {
     let why = match answer {
         [call, ..] if *call != NULL_CALL[0] => "wrong transaction ID",
         // Success, or the server has only other NFS versions.
         [_, 1, 0, _, 0, 0 | 2, ..] => return Ok(()),
         [_, 1, 0, _, 0, 1, ..] => "the NFS program is unavailable",
         [_, 1, 0, _, 0, 5, ..] => "RPC system error",
-        [_, 1, 1, ..] => "the call was denied",
+        [_, 1, 1, ..] => return Err(ProbeError::Degraded("the call was denied".to_owned())),
         _ => "unrecognised RPC reply",
     };
-    Err(why.to_owned())
+    Err(ProbeError::Failed(why.to_owned()))
 }
 
 #[cfg(test)]
@@ -92,6 +92,7 @@ mod tests {
             let result = seen("nfs", server.at, &[], LIMIT).await;
             assert_eq!(result, Err(format!("the response from {}: {why}", server.at)));
         }
+        assert!(matches!(check_reply(&[NULL_CALL[0], 1, 1, 1, 5]), Err(ProbeError::Degraded(_))));
     }
 
     #[tokio::test]

@@ -4,7 +4,7 @@ use tasuki_core::{
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::BuiltIn,
 };
-use tasuki_system::address;
+use tasuki_system::address::{self, AddressError};
 
 use crate::{
     rights::Rights,
@@ -37,8 +37,11 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let device = request.what.text("device").to_owned();
     let what = format!("looking up {device}");
-    let linked = slots.run(&what, request.limit, move || address::linked(&device));
-    linked.await?.map(|()| ProbeOutput::default()).map_err(|error| ProbeError::Failed(error.to_string()))
+    match slots.prepare(&what, request.limit, move || address::linked(&device)).await? {
+        Ok(()) => Ok(ProbeOutput::default()),
+        Err(error @ AddressError::DeviceUnusable { .. }) => Err(ProbeError::Failed(error.to_string())),
+        Err(error) => Err(ProbeError::Late(error.to_string())),
+    }
 }
 
 #[cfg(test)]

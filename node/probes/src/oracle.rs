@@ -115,10 +115,10 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     let ended = client.run(&what, &slots, request.limit).await?;
     check_output(&ended, given.text("user").is_empty())
         .map(|()| ProbeOutput::default())
-        .map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
+        .map_err(|error| error.in_step(&what))
 }
 
-fn check_output(ended: &ClientOutput, anonymous: bool) -> Result<(), String> {
+fn check_output(ended: &ClientOutput, anonymous: bool) -> Result<(), ProbeError> {
     if ended.stdout.contains(&SUCCESS_MARKER.concat()) {
         return Ok(());
     }
@@ -128,7 +128,17 @@ fn check_output(ended: &ClientOutput, anonymous: bool) -> Result<(), String> {
     }
     let mut lines = ended.stdout.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.clone().find(|line| ["ORA-", "TNS-", "SP2-"].iter().any(|code| line.starts_with(code)));
-    Err(quote_reply(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes()))
+    let why = quote_reply(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes());
+    let code: Option<u32> = first.and_then(|line| line.strip_prefix("ORA-")?.split(':').next()?.parse().ok());
+    Err(match code {
+        // The limit of sessions or processes is reached.
+        Some(18 | 20 | 2391 | 12516 | 12519 | 12520) => ProbeError::Degraded(why),
+        // The login, the certificate or the query is refused.
+        Some(900..=999 | 1017 | 1031 | 1045 | 28000 | 28001 | 28040 | 29024) => ProbeError::Degraded(why),
+        // The connect identifier or the host name cannot be resolved.
+        Some(12154 | 12262 | 12545) => ProbeError::NotRun(why),
+        _ => ProbeError::Failed(why),
+    })
 }
 
 #[cfg(test)]
@@ -186,6 +196,16 @@ mod tests {
         let why = seen("ERROR:\nORA-01034: ORACLE not available", &[]).await.0.unwrap_err();
         assert_eq!(why, format!("{at}\"ORA-01034: ORACLE not available\""));
         assert_eq!(seen("", &[]).await.0, Err(format!("{at}\"no output\"")));
+    }
+
+    #[test]
+    fn only_a_database_that_does_not_answer_has_failed() {
+        let failed = |code: &str| {
+            let ended = ClientOutput { success: false, stdout: format!("ERROR:\nORA-{code}: text") };
+            matches!(check_output(&ended, false), Err(ProbeError::Failed(_)))
+        };
+        assert_eq!(["01034", "12541", "00600"].map(failed), [true; 3]);
+        assert_eq!(["00020", "01017", "00942", "12154"].map(failed), [false; 4]);
     }
 
     #[test]

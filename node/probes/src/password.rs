@@ -46,7 +46,7 @@ pub(crate) fn password_request(request: &ProbeRequest) -> Option<ProbeRequest> {
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let file = request.what.text(PASSWORD_FILE.name).to_owned();
-    let read = slots.run(&format!("reading {file}"), request.limit, move || read_password(&file)).await?;
+    let read = slots.prepare(&format!("reading {file}"), request.limit, move || read_password(&file)).await?;
     read.map(|first_line| ProbeOutput { code: 0, first_line }).map_err(ProbeError::NotRun)
 }
 
@@ -129,7 +129,7 @@ mod tests {
         .await;
         let own = [("user", text("watch")), ("password_file", text(file.to_str().unwrap()))];
         let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
-        assert!(matches!(&why, ProbeError::Failed(why) if why.starts_with("the login at ")), "{why}");
+        assert!(matches!(&why, ProbeError::Degraded(why) if why.starts_with("the login at ")), "{why}");
         assert!(server.received().windows(13).any(|part| part == b"SCRAM-SHA-256"));
         fs::remove_file(&file).unwrap();
         let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();

@@ -21,8 +21,12 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (110, 995);
 
-const STATUS_LINE: ReplySyntax =
-    ReplySyntax { tag: "", is_complete: |_, _| true, is_success: |line| line.starts_with("+OK") };
+const STATUS_LINE: ReplySyntax = ReplySyntax {
+    tag: "",
+    is_complete: |_, _| true,
+    is_success: |line| line.starts_with("+OK"),
+    is_refusal: |line| line.starts_with("-ERR"),
+};
 
 /// Sends `QUIT`, because `NOOP` needs a login.
 async fn converse(dialogue: Dialogue) -> Result<(), ProbeError> {

@@ -1,8 +1,17 @@
-//! The `postgresql` probe: checks that PostgreSQL accepts a login and answers a query.
+//! The `postgresql` probe: checks that PostgreSQL or PgBouncer accepts a login and answers a query.
 
-mod scram;
+use std::io;
 
+use bytes::BytesMut;
+use postgres_protocol::{
+    authentication::{
+        md5_hash,
+        sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256},
+    },
+    message::frontend,
+};
 use tasuki_core::monitor::ProbeError;
+use tokio::task::spawn_blocking;
 
 use crate::{
     database::{self, DEFAULT_USER, Login, MAX_RESULT_BYTES},
@@ -24,8 +33,15 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 const PORTS: Ports = (5432, 5432);
 
-const VERSION_3: u32 = 3 << 16;
-const SSL_REQUEST_CODE: u32 = 80_877_103;
+/// The codes of authentication requests.
+mod auth {
+    pub(super) const OK: u32 = 0;
+    pub(super) const CLEARTEXT: u32 = 3;
+    pub(super) const MD5: u32 = 5;
+    pub(super) const SASL: u32 = 10;
+    pub(super) const SASL_CONTINUE: u32 = 11;
+    pub(super) const SASL_FINAL: u32 = 12;
+}
 
 async fn run_dialogue(mut dialogue: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
@@ -39,34 +55,36 @@ async fn run_dialogue(mut dialogue: Dialogue, login: Option<Login>) -> Result<()
         dialogue.step(format!("the query at {at}"), |dialogue| run_query(dialogue, &login.query)).await?;
     }
     if ready {
-        dialogue.quit(message(b'X', b""));
+        let mut terminate = BytesMut::new();
+        frontend::terminate(&mut terminate);
+        dialogue.quit(terminate.to_vec());
     }
     Ok(())
 }
 
-/// Encodes a message: type, length and body.
-fn message(kind: u8, body: &[u8]) -> Vec<u8> {
-    [&[kind][..], &length(body), body].concat()
+async fn send(
+    dialogue: &mut Dialogue,
+    encode: impl FnOnce(&mut BytesMut) -> io::Result<()>,
+) -> Result<(), ProbeError> {
+    let mut message = BytesMut::new();
+    encode(&mut message).map_err(|error| ProbeError::NotRun(error.to_string()))?;
+    dialogue.send_bytes(&message).await
 }
 
-/// The length field, which counts itself.
-fn length(body: &[u8]) -> [u8; 4] {
-    u32::try_from(body.len() + 4).unwrap_or(u32::MAX).to_be_bytes()
-}
-
-async fn request_tls(dialogue: &mut Dialogue) -> Result<(), String> {
-    let ssl_request = SSL_REQUEST_CODE.to_be_bytes();
-    dialogue.send_bytes(&[length(&ssl_request), ssl_request].concat()).await?;
+async fn request_tls(dialogue: &mut Dialogue) -> Result<(), ProbeError> {
+    let mut request = BytesMut::new();
+    frontend::ssl_request(&mut request);
+    dialogue.send_bytes(&request).await?;
     match dialogue.peek::<1>().await? {
         [b'S'] => dialogue.read_bytes(1).await.map(drop),
-        [b'N'] => Err("the server does not support TLS".to_owned()),
-        [b'E'] => Err(Refusal::parse(&read_message(dialogue).await?.1).message),
+        [b'N'] => Err(ProbeError::Degraded("the server does not support TLS".to_owned())),
+        [b'E'] => Err(Refusal::parse(&read_message(dialogue).await?.1).of_login()),
         _ => Err(dialogue.wrong_protocol("PostgreSQL").await),
     }
 }
 
 /// The type and length of the next message.
-async fn peek_header(dialogue: &mut Dialogue) -> Result<(u8, usize), String> {
+async fn peek_header(dialogue: &mut Dialogue) -> Result<(u8, usize), ProbeError> {
     let [kind, length @ ..] = dialogue.peek::<5>().await?;
     let length = u32::from_be_bytes(length) as usize;
     // Only rows are long.
@@ -76,19 +94,27 @@ async fn peek_header(dialogue: &mut Dialogue) -> Result<(u8, usize), String> {
     Err(dialogue.wrong_protocol("PostgreSQL").await)
 }
 
-async fn read_message(dialogue: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
+async fn read_message(dialogue: &mut Dialogue) -> Result<(u8, Vec<u8>), ProbeError> {
     let (kind, length) = peek_header(dialogue).await?;
     Ok((kind, dialogue.read_bytes(length + 1).await?.split_off(5)))
 }
 
 /// An `ErrorResponse`.
 struct Refusal {
+    /// The SQLSTATE, whose first two characters are its class.
     code: String,
     /// Formatted as PostgreSQL's clients show it.
     message: String,
 }
 
 impl Refusal {
+    /// Operator intervention (starting, stopping, recovering), system errors and internal errors.
+    const SERVER_FAULTS: &'static [&'static str] = &["57", "58", "XX"];
+    /// Insufficient resources, such as `max_connections`.
+    const LIMITS: &'static [&'static str] = &["53"];
+    /// Authorization, an unknown database or schema, an invalid or forbidden query, and lock conflicts.
+    const CLIENT_TROUBLE: &'static [&'static str] = &["28", "3D", "3F", "42", "40", "55P03"];
+
     fn parse(body: &[u8]) -> Self {
         let field = |kind: u8| {
             let mut fields = body.split(|byte| *byte == 0);
@@ -99,112 +125,123 @@ impl Refusal {
         Self { code: field(b'C'), message }
     }
 
-    /// Whether the user or database was refused, which shows that the server is healthy. "Starting up" and
-    /// "too many clients" do not.
-    fn is_access_denied(&self) -> bool {
-        ["28", "3D"].iter().any(|class| self.code.starts_with(class))
+    fn is_in(&self, classes: &[&str]) -> bool {
+        classes.iter().any(|class| self.code.starts_with(class))
+    }
+
+    /// A server that refuses a login is running, as for `pg_isready`.
+    fn of_login(self) -> ProbeError {
+        match self.is_in(Self::SERVER_FAULTS) {
+            true => ProbeError::Failed(self.message),
+            false => ProbeError::Degraded(self.message),
+        }
+    }
+
+    /// A query may fail on purpose, for example by dividing by zero on a standby.
+    fn of_query(self) -> ProbeError {
+        match self.is_in(Self::LIMITS) || self.is_in(Self::CLIENT_TROUBLE) {
+            true => ProbeError::Degraded(self.message),
+            false => ProbeError::Failed(self.message),
+        }
     }
 }
 
 /// Logs in. Returns `false` if there is no `user` and the server wants credentials, which counts as healthy.
-async fn log_in(dialogue: &mut Dialogue, login: Option<&Login>) -> Result<bool, String> {
-    let mut body = VERSION_3.to_be_bytes().to_vec();
-    let mut pair = |key: &str, value: &str| {
-        for text in [key, value] {
-            body.extend(text.as_bytes());
-            body.push(0);
-        }
-    };
-    pair("user", login.map_or(DEFAULT_USER, |login| &login.user));
+async fn log_in(dialogue: &mut Dialogue, login: Option<&Login>) -> Result<bool, ProbeError> {
+    let mut parameters = vec![("user", login.map_or(DEFAULT_USER, |login| &login.user))];
     if let Some(login) = login.filter(|login| !login.database.is_empty()) {
-        pair("database", &login.database);
+        parameters.push(("database", login.database.as_str()));
     }
-    pair("application_name", "tasuki");
-    body.push(0);
-    dialogue.send_bytes(&[&length(&body)[..], &body].concat()).await?;
+    parameters.push(("application_name", "tasuki"));
+    let mut startup = BytesMut::new();
+    frontend::startup_message(parameters, &mut startup)
+        .map_err(|error| ProbeError::NotRun(error.to_string()))?;
+    dialogue.send_bytes(&startup).await?;
     loop {
         let (kind, body) = read_message(dialogue).await?;
-        match (kind, login) {
-            (b'R', login) => {
-                let (method, more) =
-                    body.split_first_chunk::<4>().ok_or("malformed authentication request")?;
+        match kind {
+            b'R' => {
+                let malformed = || ProbeError::Failed("malformed authentication request".to_owned());
+                let (method, more) = body.split_first_chunk::<4>().ok_or_else(malformed)?;
                 match (u32::from_be_bytes(*method), login) {
-                    (0, _) => {}
+                    (auth::OK, _) => {}
                     (_, None) => return Ok(false), // it asks for credentials, so it is healthy
-                    (method, Some(login)) => authenticate(dialogue, method, more, &login.password).await?,
+                    (method, Some(login)) => authenticate(dialogue, method, more, login).await?,
                 }
             }
-            (b'E', login) => {
+            b'E' => {
                 let refusal = Refusal::parse(&body);
-                if login.is_none() && refusal.is_access_denied() {
+                if login.is_none()
+                    && !refusal.is_in(Refusal::SERVER_FAULTS)
+                    && !refusal.is_in(Refusal::LIMITS)
+                {
                     return Ok(false);
                 }
-                return Err(refusal.message);
+                return Err(refusal.of_login());
             }
-            (b'Z', _) => return Ok(true),
+            b'Z' => return Ok(true),
             _ => {} // parameters and notices
         }
     }
 }
 
-/// Authenticates with the method `method` that the server requested.
+/// Authenticates with the method that the server requested.
 async fn authenticate(
     dialogue: &mut Dialogue,
     method: u32,
     more: &[u8],
-    password: &[u8],
-) -> Result<(), String> {
-    let name = match method {
-        _ if password.is_empty() => {
-            return Err("a password is required: there is no `password_file`".to_owned());
+    login: &Login,
+) -> Result<(), ProbeError> {
+    let password = &login.password[..];
+    let why = match (method, <[u8; 4]>::try_from(more)) {
+        _ if password.is_empty() => "a password is required: there is no `password_file`",
+        (auth::CLEARTEXT, _) if dialogue.is_private() => {
+            return send(dialogue, |to| frontend::password_message(password, to)).await;
         }
-        3 if dialogue.is_private() => {
-            return dialogue.send_bytes(&message(b'p', &[password, &[0]].concat())).await;
+        (auth::MD5, Ok(salt)) => {
+            let hash = md5_hash(login.user.as_bytes(), password, salt);
+            return send(dialogue, |to| frontend::password_message(hash.as_bytes(), to)).await;
         }
-        10 if more.split(|byte| *byte == 0).any(|name| name == scram::MECHANISM) => {
+        (auth::SASL, _) if more.split(|byte| *byte == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
             return authenticate_scram(dialogue, password).await;
         }
-        3 => "in clear text (which needs `tls = true`)",
-        5 => "as an MD5 hash",
-        _ => "by a method that is not supported",
+        (auth::CLEARTEXT, _) => "the server requires the password in clear text, which needs `tls = true`",
+        _ => "the server's authentication method is not supported; use `scram-sha-256` or `md5`",
     };
-    Err(format!("the server requires the password {name}; use `scram-sha-256`"))
+    Err(ProbeError::NotRun(why.to_owned()))
 }
 
-async fn authenticate_scram(dialogue: &mut Dialogue, password: &[u8]) -> Result<(), String> {
-    let client = scram::Client::new()?;
-    let first = client.first_message();
-    let size = u32::try_from(first.len()).unwrap_or_default().to_be_bytes();
-    dialogue.send_bytes(&message(b'p', &[scram::MECHANISM, &[0], &size, first.as_bytes()].concat())).await?;
-    let asked = scram_step(dialogue, 11).await?;
-    let (answer, expected) = client.final_message(asked, password.to_vec()).await?;
-    dialogue.send_bytes(&message(b'p', answer.as_bytes())).await?;
-    match scram_step(dialogue, 12).await? == expected {
-        true => Ok(()),
-        false => Err("invalid SCRAM server signature: the server does not know the password".to_owned()),
-    }
+async fn authenticate_scram(dialogue: &mut Dialogue, password: &[u8]) -> Result<(), ProbeError> {
+    let refused = |error: io::Error| ProbeError::Degraded(error.to_string());
+    let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+    send(dialogue, |to| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), to)).await?;
+    let challenge = read_sasl(dialogue, auth::SASL_CONTINUE).await?;
+    // Key derivation is slow by design.
+    let derived = spawn_blocking(move || scram.update(&challenge).map(|()| scram)).await;
+    let mut scram = derived.map_err(|error| ProbeError::NotRun(error.to_string()))?.map_err(refused)?;
+    send(dialogue, |to| frontend::sasl_response(scram.message(), to)).await?;
+    let signature = read_sasl(dialogue, auth::SASL_FINAL).await?;
+    scram.finish(&signature).map_err(refused)
 }
 
-async fn scram_step(dialogue: &mut Dialogue, step: u32) -> Result<String, String> {
+async fn read_sasl(dialogue: &mut Dialogue, step: u32) -> Result<Vec<u8>, ProbeError> {
     match read_message(dialogue).await? {
-        (b'R', body) if body.starts_with(&step.to_be_bytes()) => {
-            String::from_utf8(body[4..].to_vec()).map_err(|error| error.to_string())
-        }
-        (b'E', body) => Err(Refusal::parse(&body).message),
-        (_, body) => Err(format!("unexpected message during login: {}", quote_reply(&body))),
+        (b'R', body) if body.starts_with(&step.to_be_bytes()) => Ok(body[4..].to_vec()),
+        (b'E', body) => Err(Refusal::parse(&body).of_login()),
+        (_, body) => Err(format!("unexpected message during login: {}", quote_reply(&body)).into()),
     }
 }
 
-async fn run_query(dialogue: &mut Dialogue, query: &str) -> Result<(), String> {
-    dialogue.send_bytes(&message(b'Q', &[query.as_bytes(), &[0]].concat())).await?;
+async fn run_query(dialogue: &mut Dialogue, query: &str) -> Result<(), ProbeError> {
+    send(dialogue, |to| frontend::query(query, to)).await?;
     loop {
         let (kind, length) = peek_header(dialogue).await?;
         if kind == b'D' && dialogue.bytes_received() + length > MAX_RESULT_BYTES {
             return Ok(());
         }
         match read_message(dialogue).await? {
-            (b'E', body) => return Err(Refusal::parse(&body).message),
-            (b'G', _) => return Err("the server is waiting for COPY data".to_owned()),
+            (b'E', body) => return Err(Refusal::parse(&body).of_query()),
+            (b'G', _) => return Err(ProbeError::NotRun("the server is waiting for COPY data".to_owned())),
             (b'Z', _) => return Ok(()),
             _ => {}
         }

@@ -113,13 +113,12 @@ fn glob_matches(pattern: &str, text: &str) -> bool {
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let wanted = ProcessCriteria::from_config(&request.what).map_err(crate::dialogue::invalid_setting)?;
-    let counted = slots.run("counting processes", request.limit, move || {
+    let counted = slots.prepare("counting processes", request.limit, move || {
         let found = count(&wanted)?;
         io::Result::Ok(wanted.check_count(found))
     });
     // Reading the command line of a process that waits for a dead disk can hang. That is not a failed check.
-    let late = |error: &dyn std::fmt::Display| ProbeError::Late(error.to_string());
-    let result = counted.await.map_err(|error| late(&error))?.map_err(|error| late(&error))?;
+    let result = counted.await?.map_err(|error| ProbeError::Late(error.to_string()))?;
     result.map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
 }
 

@@ -13,6 +13,7 @@ use crate::{
     password::PASSWORD_FILE,
     rights::Rights,
     slots::BlockingSlots,
+    sockets,
     table::{Fault, ProbeType, TEXT, key},
 };
 
@@ -39,6 +40,17 @@ const PROTOCOL_ID: &[u8] = b"\xFESMB";
 /// Maximum size of a response.
 const MAX_RESPONSE_BYTES: usize = 1 << 16;
 const HEADER_LEN: usize = 64;
+/// The status codes, as `smbclient` prints them, with which a working server refuses a client.
+const REFUSALS: [&str; 8] = [
+    "NT_STATUS_ACCESS_DENIED",
+    "NT_STATUS_ACCOUNT_",
+    "NT_STATUS_INSUFFICIENT_RESOURCES",
+    "NT_STATUS_LOGON_FAILURE",
+    "NT_STATUS_NO_LOGON_SERVERS",
+    "NT_STATUS_NO_SUCH_USER",
+    "NT_STATUS_PASSWORD_",
+    "NT_STATUS_REQUEST_NOT_ACCEPTED",
+];
 
 fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     Server::remote(given, PORTS)?;
@@ -76,7 +88,7 @@ async fn converse(mut dialogue: Dialogue) -> Result<(), ProbeError> {
 }
 
 /// Sends NEGOTIATE. The chosen dialect does not matter.
-async fn negotiate(dialogue: &mut Dialogue) -> Result<(), String> {
+async fn negotiate(dialogue: &mut Dialogue) -> Result<(), ProbeError> {
     let bytes = |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>();
     let (credit, signing) = (1, 1);
     let head =
@@ -91,9 +103,12 @@ async fn negotiate(dialogue: &mut Dialogue) -> Result<(), String> {
     }
     let answer = dialogue.read_bytes(4 + HEADER_LEN).await?;
     let status = u32::from_le_bytes([answer[12], answer[13], answer[14], answer[15]]);
+    let why = format!("negotiation failed with status {status:#010x}");
     match status {
         0 | 0xC000_00BB => Ok(()), // success, or no common dialect
-        _ => Err(format!("negotiation failed with status {status:#010x}")),
+        // Access denied, insufficient resources, or too many connections.
+        0xC000_0022 | 0xC000_009A | 0xC000_00D0 => Err(ProbeError::Degraded(why)),
+        _ => Err(ProbeError::Failed(why)),
     }
 }
 
@@ -104,6 +119,8 @@ async fn access_share(
 ) -> Result<ProbeOutput, ProbeError> {
     let server = Server::of(&request.what, PORTS).map_err(invalid_setting)?;
     let (user, password) = (request.what.text("user"), request.what.text("password"));
+    // `smbclient` has no status code for a name that it cannot resolve.
+    sockets::resolve(&server.address, server.port, request.limit).await?;
     let within = request.limit.max(Duration::from_secs(1)).as_secs();
     let path = format!("//{}/{share}", server.address);
     let mut arguments = ["--configfile=/dev/null", "--command=allinfo /"].map(str::to_owned).to_vec();
@@ -122,7 +139,9 @@ async fn access_share(
     if ended.success {
         return Ok(ProbeOutput::default());
     }
-    Err(ProbeError::Failed(format!("{what}: {}", quote_reply(ended.stdout.as_bytes()))))
+    let why = format!("{what}: {}", quote_reply(ended.stdout.as_bytes()));
+    let refused = REFUSALS.iter().any(|status| ended.stdout.contains(status));
+    Err(if refused { ProbeError::Degraded(why) } else { ProbeError::Failed(why) })
 }
 
 #[cfg(test)]
@@ -154,6 +173,7 @@ mod tests {
             why,
             Err(format!("the response from {}: negotiation failed with status 0xc000009a", full.at))
         );
+        assert_eq!(mock::outcome("samba", full.at, &[]).await, "degraded");
     }
 
     #[test]

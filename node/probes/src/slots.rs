@@ -105,6 +105,20 @@ impl BlockingSlots {
             None => Err(ProbeError::Failed(format!("{what} took longer than {limit:?}"))),
         }
     }
+
+    /// Like [`Self::run`], for work that the probe itself needs, such as reading a password. A timeout says
+    /// nothing about the target.
+    pub(crate) async fn prepare<T: Send + 'static>(
+        &self,
+        what: &str,
+        limit: Duration,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ProbeError> {
+        self.run(what, limit, work).await.map_err(|error| match error {
+            ProbeError::Failed(why) => ProbeError::Late(why),
+            other => other,
+        })
+    }
 }
 
 // Former names.

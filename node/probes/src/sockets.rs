@@ -1,14 +1,19 @@
-//! Short-lived TCP connections for probes. Each is a new connection from a new port, but the socket is reused
-//! if the server closed first: creating and destroying a socket is a quarter of the kernel's cost for such a
-//! probe.
+//! Name resolution and short-lived TCP connections for probes. Each is a new connection from a new port, but
+//! the socket is reused if the server closed first: creating and destroying a socket is a quarter of the
+//! kernel's cost for such a probe.
 
-use std::{cell::RefCell, io, net::SocketAddr, os::fd::OwnedFd};
+use std::{cell::RefCell, io, net::SocketAddr, os::fd::OwnedFd, time::Duration};
 
 use rustix::{
     io::Errno,
     net::{AddressFamily, SocketFlags, SocketType, connect_unspec, socket_with, sockopt},
 };
-use tokio::{io::Interest, net::TcpStream};
+use tasuki_core::monitor::ProbeError;
+use tasuki_system::running_timeout::within;
+use tokio::{
+    io::Interest,
+    net::{TcpStream, lookup_host},
+};
 
 /// Maximum idle sockets per thread.
 const MAX_IDLE_SOCKETS: usize = 64;
@@ -16,6 +21,36 @@ const MAX_IDLE_SOCKETS: usize = 64;
 thread_local! {
     /// Unconnected IPv4 sockets.
     static IDLE: RefCell<Vec<OwnedFd>> = const { RefCell::new(Vec::new()) };
+}
+
+/// The addresses of `host`; at least one. This gets half of the probe's `limit`, so that a silent name server
+/// is not mistaken for a silent service.
+pub(crate) async fn resolve(host: &str, port: u16, limit: Duration) -> Result<Vec<SocketAddr>, ProbeError> {
+    addresses_within(host, limit / 2, lookup_host((host, port))).await
+}
+
+async fn addresses_within<A: Iterator<Item = SocketAddr>>(
+    host: &str,
+    limit: Duration,
+    lookup: impl Future<Output = io::Result<A>>,
+) -> Result<Vec<SocketAddr>, ProbeError> {
+    let why = match within(limit, lookup).await.map(|found| found.map(Vec::from_iter)) {
+        Some(Ok(found)) if !found.is_empty() => return Ok(found),
+        Some(Ok(_)) => "it has no address".to_owned(),
+        Some(Err(error)) => error.to_string(),
+        None => format!("no name server answered within {limit:?}"),
+    };
+    Err(ProbeError::NotRun(format!("cannot resolve {host}: {why}")))
+}
+
+/// An I/O error is a failure of the target, unless this process lacks a permission or a resource.
+pub(crate) fn classify(error: &io::Error) -> ProbeError {
+    match Errno::from_io_error(error) {
+        Some(Errno::ACCESS | Errno::PERM | Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS) => {
+            ProbeError::NotRun(error.to_string())
+        }
+        _ => ProbeError::Failed(error.to_string()),
+    }
 }
 
 #[derive(Debug)]
@@ -88,6 +123,23 @@ mod tests {
     };
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_that_cannot_be_resolved_says_nothing_about_the_service() {
+        type Lookup = io::Result<std::vec::IntoIter<SocketAddr>>;
+        let not_run = |why: &str| Err(ProbeError::NotRun(format!("cannot resolve shop: {why}")));
+        let (limit, refused): (_, Lookup) = (Duration::from_secs(2), Err(io::Error::other("try again")));
+        assert_eq!(addresses_within("shop", limit, std::future::ready(refused)).await, not_run("try again"));
+        let silent = addresses_within("shop", limit, std::future::pending::<Lookup>()).await;
+        assert_eq!(silent, not_run("no name server answered within 2s"));
+    }
+
+    #[test]
+    fn a_lack_of_permissions_or_descriptors_is_no_failure() {
+        let failed = |errno: Errno| matches!(classify(&errno.into()), ProbeError::Failed(_));
+        assert_eq!([Errno::CONNREFUSED, Errno::NOENT].map(failed), [true; 2]);
+        assert_eq!([Errno::ACCESS, Errno::MFILE].map(failed), [false; 2]);
+    }
 
     /// Runs one exchange. Returns the socket that was used, and the port that the server saw.
     async fn ask(listener: &TcpListener, answer: &[u8]) -> (RawFd, u16) {

@@ -3,10 +3,11 @@
 use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 
 use crate::{
-    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
+    dialogue::{self, ADDRESS, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
     rights::Rights,
     slots::BlockingSlots,
     table::{ProbeType, TEXT, key},
+    tls::{CA, VERIFY},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -20,6 +21,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         TLS,
         HOST,
         CA,
+        VERIFY,
     ],
     check: |given| Server::of(given, DEFAULT_PORTS).map(drop),
     rights: Rights::Few,
@@ -39,7 +41,7 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     dialogue::run_dialogue(&request, &slots, DEFAULT_PORTS, exchange).await
 }
 
-async fn send_and_expect(conn: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
+async fn send_and_expect(conn: &mut Dialogue, send: &str, contains: &str) -> Result<(), ProbeError> {
     if !send.is_empty() {
         conn.send_bytes(send.as_bytes()).await?;
     }
@@ -53,7 +55,7 @@ async fn send_and_expect(conn: &mut Dialogue, send: &str, contains: &str) -> Res
     if conn.receive_until(found).await? {
         return Ok(());
     }
-    Err(format!("{} without {contains:?}", quote_reply(&conn.received())))
+    Err(format!("{} without {contains:?}", quote_reply(&conn.received())).into())
 }
 
 #[cfg(test)]

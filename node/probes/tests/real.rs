@@ -2,6 +2,9 @@
 //! directory.
 #![allow(clippy::unwrap_used)]
 
+#[path = "real/databases.rs"]
+mod databases;
+
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -20,7 +23,7 @@ use nix::{
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tasuki_core::{
     config::{TypedConfig, Value},
-    monitor::ProbeRequest,
+    monitor::{ProbeError, ProbeRequest},
 };
 use tasuki_probes::{BlockingSlots, probe_in_process, probe_type};
 use tempfile::TempDir;
@@ -83,6 +86,18 @@ impl Server {
     }
 
     async fn seen(&self, kind: &str, own: &[(&str, &str)]) -> Result<(), String> {
+        self.probe(kind, own).await.map_err(|error| error.to_string())
+    }
+
+    async fn is_degraded(&self, kind: &str, own: &[(&str, &str)], expected: &str) {
+        let found = self.probe(kind, own).await;
+        assert!(
+            matches!(&found, Err(ProbeError::Degraded(why)) if why.contains(expected)),
+            "{own:?}: {found:?}"
+        );
+    }
+
+    async fn probe(&self, kind: &str, own: &[(&str, &str)]) -> Result<(), ProbeError> {
         let usual = probe_type(kind).unwrap().keys.iter();
         let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
         let endpoint = [
@@ -97,7 +112,7 @@ impl Server {
         let values = usual.chain(endpoint).chain(own).collect();
         let what = TypedConfig { name: kind.into(), values, per_server: BTreeMap::new() };
         let request = ProbeRequest { what, program: None, limit: LIMIT, for_lease: false };
-        probe_in_process(request, BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
+        probe_in_process(request, BlockingSlots::default()).await.map(drop)
     }
 
     /// Waits until the probe succeeds. On timeout, fails with the last error and the server's log.
@@ -234,139 +249,6 @@ fn run(program: &Path, arguments: &[&str], user: Option<&User>) {
 }
 
 #[tokio::test]
-async fn postgresql_takes_log_ins_and_queries() {
-    let Some(initdb) = program("initdb", "postgresql") else { return };
-    let Some(user) = User::from_name("postgres").unwrap() else {
-        return println!("skipped, because there is no user postgres");
-    };
-    let (directory, port) = (dir(), free_port());
-    let (path, text) = (directory.path(), |path: PathBuf| path.display().to_string());
-    chown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw())).unwrap();
-    let [ca, own, key] = certificates(path, Some(&user));
-    let (data, password) = (text(path.join("data")), text(path.join("password")));
-    fs::write(&password, PASSWORD).unwrap();
-    let file = format!("--pwfile={password}");
-    run(
-        &initdb,
-        &["-D", &data, "-U", "watch", "-A", "scram-sha-256", &file, "--no-sync", "-E", "UTF8", "--locale=C"],
-        Some(&user),
-    );
-    let (at, socket) = (port.to_string(), format!("{}/.s.PGSQL.{port}", path.display()));
-    let settings = [
-        "listen_addresses=127.0.0.1".to_owned(),
-        format!("unix_socket_directories={}", path.display()),
-        "ssl=on".to_owned(),
-        format!("ssl_cert_file={own}"),
-        format!("ssl_key_file={key}"),
-    ];
-    let mut arguments = vec!["-D", &data, "-p", &at];
-    arguments.extend(settings.iter().flat_map(|setting| ["-c", setting.as_str()]));
-    let server = Server::start(&initdb.with_file_name("postgres"), directory, port, &arguments, Some(&user));
-    server.is_well("postgresql", &[]).await;
-
-    let known = [("user", "watch"), ("password", PASSWORD), ("database", "postgres")];
-    let ask = |more: &[(&'static str, &'static str)]| [&known[..], more].concat();
-    let sum = ("query", "SELECT sum(n) FROM generate_series(1, 1000) AS n");
-    assert_eq!(server.seen("postgresql", &ask(&[sum])).await, Ok(()));
-    assert_eq!(server.seen("postgresql", &ask(&[("query", "SELECT repeat('x', 9000000)")])).await, Ok(()));
-    let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &ca), ("host", "db.example")]].concat();
-    assert_eq!(server.seen("postgresql", &secured).await, Ok(()));
-    assert_eq!(server.seen("postgresql", &[&known[..], &[("address", &socket)]].concat()).await, Ok(()));
-
-    let why = server.seen("postgresql", &ask(&[("query", "SELECT 1 / 0")])).await.unwrap_err();
-    assert!(why.ends_with("\"ERROR: division by zero\""), "{why}");
-    let why = server.seen("postgresql", &ask(&[("database", "shop")])).await.unwrap_err();
-    assert!(why.ends_with("\"FATAL: database \\\"shop\\\" does not exist\""), "{why}");
-    let why = server.seen("postgresql", &ask(&[("password", "a wrong one")])).await.unwrap_err();
-    assert!(why.ends_with("\"FATAL: password authentication failed for user \\\"watch\\\"\""), "{why}");
-}
-
-/// MariaDB and MySQL, which use different authentication plugins.
-#[tokio::test]
-async fn mariadb_takes_log_ins_and_queries() {
-    let Some(server) = program("mariadbd", "mariadb-server") else { return };
-    let Some(install) = program("mariadb-install-db", "mariadb-server") else { return };
-    let Some(_it_needs) = program("my_print_defaults", "mariadb-server") else { return };
-    let directory = dir();
-    let data = format!("--datadir={}/data", directory.path().display());
-    run(&install, &["--no-defaults", &data, "--user=root", "--skip-test-db"], None);
-    database(&server, directory, "mysql_native_password", Ok(())).await;
-}
-
-#[tokio::test]
-async fn mysql_takes_log_ins_and_queries() {
-    let Some(server) = program("mysqld", "mysql-server, which Debian does not have") else { return };
-    let version = Command::new(&server).args(["--no-defaults", "--version"]).output().unwrap().stdout;
-    if String::from_utf8_lossy(&version).contains("MariaDB") {
-        return println!("skipped, because mysqld is a MariaDB here");
-    }
-    let directory = dir();
-    let data = format!("--datadir={}/data", directory.path().display());
-    run(&server, &["--no-defaults", &data, "--user=root", "--initialize-insecure"], None);
-    database(&server, directory, "caching_sha2_password", Err("use `tls = true`")).await;
-}
-
-/// Tests a server whose user authenticates with the plugin `plugin`. `open` is the expected result over an
-/// unencrypted connection.
-async fn database(program: &Path, dir: TempDir, plugin: &str, open: Result<(), &str>) {
-    let (path, port) = (dir.path(), free_port());
-    let [ca, own, key] = certificates(path, None);
-    let file = |name: &str| path.join(name).display().to_string();
-    let (begin, socket) = (file("begin.sql"), file("socket"));
-    let made = match plugin {
-        "caching_sha2_password" => format!("IDENTIFIED WITH {plugin} BY '{PASSWORD}'"),
-        _ => format!("IDENTIFIED BY '{PASSWORD}'"),
-    };
-    fs::write(&begin, format!("CREATE USER watch@'%' {made};\nGRANT ALL ON *.* TO watch@'%';\n")).unwrap();
-    let arguments = [
-        "--no-defaults".to_owned(),
-        format!("--datadir={}", file("data")),
-        format!("--port={port}"),
-        format!("--socket={socket}"),
-        format!("--pid-file={}", file("pid")),
-        format!("--init-file={begin}"),
-        format!("--ssl-cert={own}"),
-        format!("--ssl-key={key}"),
-        "--bind-address=127.0.0.1".to_owned(),
-        "--user=root".to_owned(),
-        "--character-set-server=utf8mb4".to_owned(),
-    ];
-    let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    if plugin == "caching_sha2_password" {
-        arguments.push("--mysqlx=OFF");
-    }
-    let server = Server::start(program, dir, port, &arguments, None);
-    server.is_well("mysql", &[]).await;
-
-    let known = [("user", "watch"), ("password", PASSWORD), ("database", "mysql")];
-    let sum = ("query", "SELECT count(*) FROM information_schema.columns");
-    let ask = |more: &[(&'static str, &'static str)]| [&known[..], more].concat();
-    match (server.seen("mysql", &ask(&[sum])).await, open) {
-        (Ok(()), Ok(())) => {}
-        (Err(why), Err(fragment)) => assert!(why.contains(fragment) && !why.contains("pencil"), "{why}"),
-        (seen, expected) => panic!("{seen:?} instead of {expected:?}"),
-    }
-    let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
-    let local = [&known[..], &[sum, ("address", &*socket)]].concat();
-    for _ in 0..2 {
-        // The second login may use the server's authentication cache.
-        assert_eq!(server.seen("mysql", &secured).await, Ok(()));
-        assert_eq!(server.seen("mysql", &local).await, Ok(()));
-    }
-    let long = [&local[..], &[("query", "SELECT repeat('x', 9000000)")]].concat();
-    assert_eq!(server.seen("mysql", &long).await, Ok(()));
-    let why =
-        server.seen("mysql", &[&local[..], &[("query", "SELECT * FROM shop.t")]].concat()).await.unwrap_err();
-    assert!(why.contains("\"ERROR 1") && why.contains("shop"), "{why}");
-    let why = server.seen("mysql", &[&local[..], &[("password", "a wrong one")]].concat()).await.unwrap_err();
-    assert!(why.contains("ERROR 1045 (28000): Access denied for user 'watch'"), "{why}");
-    // Probes without a user must not get the host blocked.
-    for _ in 0..110 {
-        assert_eq!(server.seen("mysql", &[]).await, Ok(()));
-    }
-}
-
-#[tokio::test]
 async fn slapd_takes_log_ins() {
     let Some(slapd) = program("slapd", "slapd") else { return };
     let (directory, port, secure) = (dir(), free_port(), free_port());
@@ -455,8 +337,7 @@ async fn samba_lets_us_into_a_share() {
     let user = [("share", "files"), ("user", "root"), ("password", PASSWORD)];
     assert_eq!(server.seen("samba", &user).await, Ok(()));
     let wrong = [&user[..], &[("password", "a wrong one")]].concat();
-    let why = server.seen("samba", &wrong).await.unwrap_err();
-    assert!(why.contains("NT_STATUS_LOGON_FAILURE"), "{why}");
+    server.is_degraded("samba", &wrong, "NT_STATUS_LOGON_FAILURE").await;
     let why = server.seen("samba", &[("share", "none")]).await.unwrap_err();
     assert!(why.contains("NT_STATUS_BAD_NETWORK_NAME"), "{why}");
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use tasuki_core::{
     config::{TypedConfig, Value},
-    monitor::ProbeRequest,
+    monitor::{ProbeError, ProbeRequest},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -149,6 +149,17 @@ pub(crate) async fn seen(
     seen.map(drop).map_err(|error| error.to_string())
 }
 
+/// Runs one probe, and names the class of its result.
+pub(crate) async fn outcome(kind: &str, at: SocketAddr, own: &[(&str, Value)]) -> &'static str {
+    match table::probe_in_process(probe_request(kind, at, own, LIMIT), BlockingSlots::default()).await {
+        Ok(_) => "healthy",
+        Err(ProbeError::Failed(_)) => "failed",
+        Err(ProbeError::Degraded(_)) => "degraded",
+        Err(ProbeError::NotRun(_)) => "not run",
+        Err(ProbeError::Late(_)) => "late",
+    }
+}
+
 /// A port that refuses connections while the socket lives. A dropped listener would not do: a child that another
 /// test is starting may still have its descriptor.
 pub(crate) fn closed_port() -> (TcpSocket, SocketAddr) {
@@ -185,4 +196,7 @@ pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
     let (_reserved, at) = closed_port();
     let why = seen(kind, at, own, LIMIT).await.unwrap_err();
     assert!(why.starts_with(&format!("connecting to {at}: ")) && why.contains("refused"), "{why}");
+    for broken in [at, cut.at, strange.at] {
+        assert_eq!(outcome(kind, broken, own).await, "failed");
+    }
 }

@@ -14,7 +14,7 @@ use tokio_rustls::{
 };
 
 use super::{
-    mock::{LIMIT, probe_request, seen, serve, serve_over, text},
+    mock::{LIMIT, outcome, probe_request, seen, serve, serve_over, text},
     *,
 };
 
@@ -52,7 +52,7 @@ async fn a_certificate_counts_by_its_authority_and_its_name() {
     let named = [tls.clone(), ca.clone(), ("host", text("shop.example"))];
     assert_eq!(seen("smtp", server.at, &named, LIMIT).await, Ok(()));
     let why = seen("smtp", server.at, &[tls, ca], LIMIT).await.unwrap_err();
-    assert!(why.starts_with("TLS with ") && why.contains("not valid for name"), "{why}");
+    assert!(why.starts_with("TLS with ") && why.contains("not valid for 127.0.0.1"), "{why}");
     let plain = serve("220 ready\r\n", |_| "250 Ok\r\n").await;
     let why = seen("smtp", plain.at, &named, LIMIT).await.unwrap_err();
     assert!(why.starts_with("TLS with "), "{why}");
@@ -71,6 +71,7 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     assert_eq!(fault(&[("host", text("mail.example"))]), "host");
     let tls = ("tls", Value::Boolean(true));
     assert_eq!(fault(&[tls.clone(), ("host", text("mail:25"))]), "host");
+    assert_eq!(fault(&[tls.clone(), ("verify", text("ca"))]), "verify");
     assert_eq!(of(&[("address", text("::1"))]).unwrap().endpoint(), "[::1]:25");
     let mut what = probe_request("smtp", ([10, 1, 0, 1], 25).into(), &[tls], LIMIT).what;
     what.values.remove("port");
@@ -85,4 +86,20 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
 fn responses_are_reported_in_one_bounded_line() {
     assert_eq!(quote_reply(b"421 a\r\n\t\"b\"\x00\x07\xFF c\r\n"), r#""421 a \"b\" c""#);
     assert_eq!(quote_reply("é".repeat(5000).as_bytes()).chars().count(), MAX_QUOTED + 2);
+}
+
+#[tokio::test]
+async fn a_server_that_turns_clients_away_is_degraded_and_a_broken_one_has_failed() {
+    for (kind, greeting, expected) in [
+        ("smtp", "421 Too many concurrent SMTP connections\r\n", "degraded"),
+        ("smtp", "451 Temporary local problem\r\n", "failed"),
+        ("ftp", "421 There are too many connected users\r\n", "degraded"),
+        ("ftp", "500 OOPS: child died\r\n", "failed"),
+        ("pop3", "-ERR Too many connections\r\n", "degraded"),
+        ("imap4", "* BYE Too many connections\r\n", "degraded"),
+        ("imap4", "nonsense\r\n", "failed"),
+    ] {
+        let server = serve(greeting, |_| "").await;
+        assert_eq!(outcome(kind, server.at, &[]).await, expected, "{kind}: {greeting}");
+    }
 }

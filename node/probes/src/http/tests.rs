@@ -103,7 +103,24 @@ async fn the_http_response_is_shown_to_the_operator() {
     assert!(asked.starts_with("GET /health?deep=1 HTTP/1.1\r\n"), "{asked}");
     assert!(asked.contains(&format!("host: {}\r\n", sick.at)), "{asked}");
     assert_eq!(seen(&[("url", &url), ("status", "503"), ("host", "shop.example")]).await, Ok(()));
-    assert!(sick.asked.lock().unwrap().contains("host: shop.example\r\n"));
+    assert!(sick.asked.lock().unwrap().contains(&format!("host: shop.example:{}\r\n", sick.at.port())));
+}
+
+#[tokio::test]
+async fn a_url_may_have_a_query_without_a_path() {
+    let well = serve("HTTP/1.1 200 OK\r\n\r\n", None).await;
+    assert_eq!(seen(&[("url", &format!("http://{}?x=1", well.at))]).await, Ok(()));
+    assert!(well.asked.lock().unwrap().starts_with("GET /?x=1 HTTP/1.1\r\n"));
+}
+
+#[test]
+fn a_refused_client_is_degraded_and_a_server_error_is_a_failure() {
+    let target = Target::from_config(&given(&[("url", "http://127.0.0.1/")])).unwrap();
+    let failed = |code| {
+        matches!(target.check_response(StatusCode::from_u16(code).unwrap(), b""), Err(ProbeError::Failed(_)))
+    };
+    assert_eq!([401, 403, 429].map(failed), [false; 3]);
+    assert_eq!([404, 500, 503].map(failed), [true; 3]);
 }
 
 #[tokio::test]
@@ -168,7 +185,7 @@ async fn a_certificate_counts_by_its_authority_and_its_name() {
 
     assert_eq!(seen(&[("url", &url), ("ca", &ca), ("host", "shop.example")]).await, Ok(()));
     let other = seen(&[("url", &url), ("ca", &ca)]).await.unwrap_err();
-    assert!(other.starts_with("TLS with ") && other.contains("not valid for name"), "{other}");
+    assert!(other.starts_with("TLS with ") && other.contains("not valid for 127.0.0.1"), "{other}");
     let missing_ca = seen(&[("url", &url), ("ca", "/nowhere.pem")]).await.unwrap_err();
     assert!(missing_ca.starts_with("/nowhere.pem cannot be used"), "{missing_ca}");
 }

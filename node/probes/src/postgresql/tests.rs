@@ -4,7 +4,11 @@
 use tasuki_core::config::Value;
 
 use super::*;
-use crate::dialogue::mock::{self, LIMIT, seen, serve, text};
+use crate::dialogue::mock::{self, LIMIT, outcome, seen, serve, text};
+
+fn message(kind: u8, body: &[u8]) -> Vec<u8> {
+    [&[kind][..], &u32::try_from(body.len() + 4).unwrap().to_be_bytes(), body].concat()
+}
 
 fn refusal(severity: &str, code: &str, error_text: &str) -> Vec<u8> {
     message(b'E', format!("S{severity}\0V{severity}\0C{code}\0M{error_text}\0\0").as_bytes())
@@ -34,6 +38,32 @@ async fn a_server_that_asks_who_we_are_is_well_and_one_that_starts_is_not() {
         let why = seen("postgresql", server.at, &[], LIMIT).await.unwrap_err();
         assert_eq!(why, format!("the login at {}: \"FATAL: {error_text}\"", server.at));
     }
+}
+
+#[tokio::test]
+async fn errors_are_classified_by_their_sqlstate() {
+    let user = [("user", text("watch")), ("query", text("SELECT 1"))];
+    for (code, anonymous, with_user) in [
+        ("53300", "degraded", "degraded"),
+        ("28P01", "healthy", "degraded"),
+        ("08P01", "healthy", "degraded"), // PgBouncer's only code
+        ("57P03", "failed", "failed"),
+    ] {
+        let server = serve("", move |_| refusal("FATAL", code, "text")).await;
+        let found =
+            (outcome("postgresql", server.at, &[]).await, outcome("postgresql", server.at, &user).await);
+        assert_eq!(found, (anonymous, with_user), "{code}");
+    }
+    for (code, expected) in
+        [("42501", "degraded"), ("55P03", "degraded"), ("22012", "failed"), ("58030", "failed")]
+    {
+        let answer =
+            move |asked: &[u8]| if asked[0] == b'Q' { refusal("ERROR", code, "text") } else { ready() };
+        let server = serve("", answer).await;
+        assert_eq!(outcome("postgresql", server.at, &user).await, expected, "{code}");
+    }
+    let kerberos = serve("", |_| auth_request(7, b"")).await;
+    assert_eq!(outcome("postgresql", kerberos.at, &user).await, "not run");
 }
 
 #[tokio::test]
@@ -67,7 +97,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (method, expected) in [(3, "`tls = true`"), (5, "MD5"), (7, "not supported")] {
+    for (method, expected) in [(3, "`tls = true`"), (7, "not supported")] {
         let server = serve("", move |_| auth_request(method, &[0; 4])).await;
         let why = seen("postgresql", server.at, &own, LIMIT).await.unwrap_err();
         assert!(why.contains(expected) && !why.contains("pencil"), "{why}");
