@@ -18,12 +18,13 @@ use tasuki_core::{
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::running_timeout::within;
-use tokio::net::{UdpSocket, lookup_host};
+use tokio::net::UdpSocket;
 
 use crate::{
     current_step::CurrentStep,
     dialogue::{REMOTE_ADDRESS, ReceiveBuffer, Server, invalid_setting, port},
     rights::Rights,
+    sockets,
     table::{Fault, ProbeType, TEXT, key},
 };
 
@@ -89,15 +90,17 @@ impl Question {
     }
 
     /// Checks a response against the expected result.
-    fn check_answer(&self, answer: Answer) -> Result<(), String> {
+    fn check_answer(&self, answer: Answer) -> Result<(), ProbeError> {
         let found = &answer.addresses;
         match self.contains {
-            _ if answer.code != 0 => Err(describe_rcode(answer.code)),
-            _ if found.is_empty() => Err(format!("the name has no {} record", self.query.query_type)),
+            // SERVFAIL is typically about an upstream server, and REFUSED about this client.
+            _ if matches!(answer.code, 2 | 5) => Err(ProbeError::Degraded(describe_rcode(answer.code))),
+            _ if answer.code != 0 => Err(describe_rcode(answer.code).into()),
+            _ if found.is_empty() => Err(format!("the name has no {} record", self.query.query_type).into()),
             Some(address) if !found.contains(&address) => {
                 let found: Vec<String> = found.iter().map(ToString::to_string).collect();
                 let cut = if answer.truncated { " (truncated)" } else { "" };
-                Err(format!("{}{cut} without {address}", found.join(", ")))
+                Err(format!("{}{cut} without {address}", found.join(", ")).into())
             }
             _ => Ok(()),
         }
@@ -163,24 +166,24 @@ async fn run_probe(request: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     let question = Question::of(&request.what).map_err(invalid_setting)?;
     let (doing, heard, at) = (CurrentStep::default(), ReceiveBuffer::default(), question.server.endpoint());
     let steps = async {
-        let socket = doing.step(format!("connecting to {at}"), connect_udp(&question.server)).await?;
+        let socket =
+            doing.step(format!("connecting to {at}"), connect_udp(&question.server, request.limit)).await?;
         let answered = async { question.check_answer(send_query(&socket, &question, &heard).await?) };
         doing.step(format!("the response from {at}"), answered).await
     };
     heard.with_timeout(request.limit, &doing, steps).await
 }
 
-async fn connect_udp(server: &Server) -> Result<UdpSocket, String> {
-    let to = async {
-        let mut found = lookup_host((server.address.as_str(), server.port)).await?;
-        let to = found.next().ok_or_else(|| std::io::Error::other("it has no address"))?;
+async fn connect_udp(server: &Server, limit: Duration) -> Result<UdpSocket, ProbeError> {
+    let to = sockets::resolve(&server.address, server.port, limit).await?[0];
+    let connected = async {
         let any: IpAddr =
             if to.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
         socket.connect(to).await?;
         std::io::Result::Ok(socket)
     };
-    to.await.map_err(|error| error.to_string())
+    connected.await.map_err(|error| sockets::classify(&error))
 }
 
 /// Retransmits until a response arrives. The last unrelated packet is kept for the timeout message.

@@ -36,7 +36,7 @@ fn configured_address(given: &TypedConfig) -> Result<IpAddr, Fault> {
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let address = configured_address(&request.what).map_err(invalid_setting)?;
     let what = format!("looking up {address}");
-    match slots.run(&what, request.limit, move || address::interface_of(address)).await? {
+    match slots.prepare(&what, request.limit, move || address::interface_of(address)).await? {
         Ok(Some(_)) => Ok(ProbeOutput::default()),
         Ok(None) => Err(ProbeError::Failed(format!("this server does not have {address}"))),
         Err(error) => Err(ProbeError::Late(error.to_string())),

@@ -81,6 +81,8 @@ async fn a_refusal_is_reported_by_its_dns_name() {
         let server = serve(move |asked| vec![answer(asked, code, &[])]).await;
         let why = seen("dns", server.0, &ask(&[]), LIMIT).await.unwrap_err();
         assert!(why.starts_with(&format!("the response from {}: {expected}", server.0)), "{why}");
+        let outcome = crate::dialogue::mock::outcome("dns", server.0, &ask(&[])).await;
+        assert_eq!(outcome, if matches!(code, 2 | 5) { "degraded" } else { "failed" });
     }
     let short = serve(|asked| vec![[&asked[..2], &[0x81, 0x81, 0, 0, 0, 0, 0, 0, 0, 0]].concat()]).await;
     let why = seen("dns", short.0, &ask(&[]), LIMIT).await.unwrap_err();
