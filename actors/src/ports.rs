@@ -260,6 +260,21 @@ pub trait ResourceAgent: Send + Sync + 'static {
     }
     /// Checks whether the resource runs here, and adopts it if so. Never starts or stops anything.
     async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError>;
+    /// Whether an instance that this server did not start is running here. Changes nothing.
+    ///
+    /// # Errors
+    /// When the answer is inconclusive.
+    async fn is_running_unmanaged(&self, _request: &ResourceRequest) -> Result<bool, AgentError> {
+        Ok(false)
+    }
+    /// Stops an instance that this server did not start.
+    async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.stop(request).await
+    }
+    /// Whether the resource's cgroup has any process; `None` if that cannot be known.
+    fn has_processes(&self, _request: &ResourceRequest) -> Option<bool> {
+        None
+    }
     /// All resources with anything running here, whether or not they should run.
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;
     /// Stops a resource that is no longer configured.

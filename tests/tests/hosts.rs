@@ -27,6 +27,7 @@ mod fault_paused;
 mod fault_recover;
 mod fault_roles;
 mod fault_shared_disk;
+mod fault_strays;
 mod fault_upgrade;
 mod fault_vote_elsewhere;
 mod fault_witness;

@@ -20,6 +20,7 @@ pub mod clusters;
 pub mod config;
 pub mod consequences;
 pub mod difference;
+mod drift;
 pub mod edits;
 pub mod error;
 pub mod events;

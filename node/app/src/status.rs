@@ -305,6 +305,7 @@ pub(super) fn cluster_with_cache(
             .chain(feature_level_warning(state))
             .chain(outdated)
             .chain(leftover_warnings(state))
+            .chain(super::drift::warnings(state))
             .chain(super::rules::warnings(state))
             .chain(difference_warnings(state))
             .collect(),
@@ -545,7 +546,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
 /// One group, including what it is waiting for.
 #[must_use]
 pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupStatus {
-    let mut plain = group(name, entry).with_lease_expiry(state, entry);
+    let mut plain = super::drift::add_to_group(state, group(name, entry).with_lease_expiry(state, entry));
     for one in plain.resources.iter_mut().filter(|one| one.detail.is_empty()) {
         if state.is_promoted(entry, &one.name) {
             one.detail = PROMOTED.to_owned();

@@ -417,6 +417,7 @@ fn assemble_resource(
         uptime_threshold: resource.policies.uptime_threshold,
         failure_threshold: resource.policies.failure_threshold,
         failure_interval: resource.policies.failure_interval,
+        on_stray: resource.policies.on_stray,
         type_name: type_name.filter(|name| name != kind.type_name()).map(|name| name.as_str().into()),
         attributes: resource
             .attributes

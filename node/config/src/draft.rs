@@ -266,6 +266,7 @@ pub(crate) struct PoliciesDraft {
     pub(crate) uptime_threshold: Duration,
     pub(crate) failure_threshold: u32,
     pub(crate) failure_interval: Duration,
+    pub(crate) on_stray: Option<tasuki_core::config::OnStray>,
 }
 
 impl ResourceDraft {

@@ -74,6 +74,12 @@ const fn path_condition(word: &'static str, end: &'static str, code: &'static st
     Kind { word, severity: Warning, code, is_told: false, source }
 }
 
+/// The events that raise and resolve the alerts about drift. `apply` records them from each server's report.
+pub(crate) const STRAY: (&str, &str) = ("stray", "stray-gone");
+pub(crate) const POSSIBLE_STRAY: (&str, &str) = ("possible-stray", "possible-stray-gone");
+pub(crate) const UNCONFINED: (&str, &str) = ("unconfined", "confined");
+pub(crate) const NO_PROCESS: (&str, &str) = ("no-process", "no-process-over");
+
 pub const KINDS: &[Kind] = &[
     registry_condition("server-lost", Error, "TSK-1901", true),
     registry_event("group-failover", Warning, "TSK-1902"),
@@ -94,6 +100,12 @@ pub const KINDS: &[Kind] = &[
     server_condition("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),
     server_condition("store-stalled", "store-back", AlertReporter::Each, Error, "TSK-1513"),
     server_condition("address-conflict", "address-conflict-over", AlertReporter::Each, Error, "TSK-1540"),
+    server_condition(STRAY.0, STRAY.1, AlertReporter::Each, Error, "TSK-1520"),
+    server_condition(POSSIBLE_STRAY.0, POSSIBLE_STRAY.1, AlertReporter::Each, Warning, "TSK-1521"),
+    server_condition(UNCONFINED.0, UNCONFINED.1, AlertReporter::Each, Error, "TSK-1522"),
+    server_condition(NO_PROCESS.0, NO_PROCESS.1, AlertReporter::Each, Warning, "TSK-1523"),
+    server_event("stray-stopped", Warning, "TSK-1520", true),
+    server_event("restarted-under-control", Warning, "TSK-1522", true),
     server_event("rode-through", Warning, "TSK-1512", true),
     server_event("not-moving", Error, "TSK-1509", true),
     server_event("program-too-old", Error, "TSK-1841", true),

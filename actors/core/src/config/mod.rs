@@ -55,7 +55,8 @@ pub use network::AddressExtras;
 pub use notify::{MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter, ProgramNotice, WebhookNotice};
 pub use pool::PoolConfig;
 pub use resource::{
-    FinalAction, FloatingIpConfig, ResourceConfig, ResourceKind, StartFailurePolicy, StopFailurePolicy,
+    FinalAction, FloatingIpConfig, OnStray, ResourceConfig, ResourceKind, StartFailurePolicy,
+    StopFailurePolicy,
 };
 pub use resource_type::{AttributeConfig, TypeConfig, Value, ValueKind};
 pub use settings::{ClusterSettings, HeartbeatPath, Network, NetworkUse, OnHang};

@@ -30,6 +30,10 @@ pub struct ResourceConfig {
     /// FAILURE_INTERVAL. Zero disables the threshold.
     #[serde(with = "millis", default)]
     pub failure_interval: Duration,
+    /// The response to an instance on a server that does not own it. `None` reports one, but allows for a check
+    /// that is not local. Needs feature level 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_stray: Option<OnStray>,
     /// The name of its type, if that is user-defined.
     #[serde(default)]
     pub type_name: Option<TypeName>,
@@ -55,6 +59,7 @@ impl ResourceConfig {
             uptime_threshold: a_minute(),
             failure_threshold: 0,
             failure_interval: Duration::ZERO,
+            on_stray: None,
             type_name: None,
             attributes: BTreeMap::new(),
             kind,
@@ -109,6 +114,18 @@ pub struct StopFailurePolicy {
     pub retries: u32,
     /// When they are used up.
     pub last: FinalAction,
+}
+
+/// The response to an instance that runs on a server that does not own the resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnStray {
+    /// Report it as critical, and start no second instance.
+    Report,
+    /// The same, and stop it.
+    Stop,
+    /// Do not probe.
+    Ignore,
 }
 
 /// The last escalation step.

@@ -24,6 +24,10 @@ pub struct ClusterSettings {
     /// How long a cold start waits for a group's home server before another one is chosen.
     #[serde(with = "millis")]
     pub startup_wait: Duration,
+    /// The interval between probes for strays; zero turns them off, and `None` selects
+    /// [the default](crate::group::strays::PROBE_INTERVAL). Needs feature level 14.
+    #[serde(with = "millis::optional", default, skip_serializing_if = "Option::is_none")]
+    pub probe_interval: Option<Duration>,
     /// The networks that servers share.
     pub networks: BTreeMap<NetworkName, Network>,
     /// Heartbeat paths, first = highest priority.
@@ -69,6 +73,7 @@ impl ClusterSettings {
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
             least_detect: None,
+            probe_interval: None,
             startup_wait: Duration::from_secs(30),
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

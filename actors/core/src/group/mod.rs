@@ -3,6 +3,7 @@
 pub mod applied;
 pub mod changes;
 pub mod cleanup;
+pub mod confinement;
 pub mod end_points;
 pub mod environment;
 pub mod isolation;
@@ -10,6 +11,7 @@ pub mod lifecycle;
 pub mod notifications;
 pub mod order;
 pub mod returned;
+pub mod strays;
 
 // Former names.
 #[doc(hidden)]

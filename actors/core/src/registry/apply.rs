@@ -21,6 +21,7 @@ mod alerts;
 mod check;
 mod claims;
 mod configuration;
+mod drift;
 mod facts;
 mod fencing;
 mod isolation;
@@ -176,6 +177,7 @@ impl Change<'_> {
             Command::WatchdogArmed { server, incarnation, timeout } => {
                 self.watchdog_armed(server, *incarnation, *timeout)
             }
+            Command::ReportDrift { server, update } => self.report_drift(server, update),
             Command::Leftovers { server, leftovers } => self.leftovers(server, leftovers),
             Command::Announce { server, incarnation, speaks } => self.announce(server, *incarnation, speaks),
             Command::RaiseLevel { level } => self.raise_level(*level),

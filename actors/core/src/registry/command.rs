@@ -13,6 +13,7 @@ use super::{
     alerts::AlertCommand,
     claims::ClaimCommand,
     desired_state::DesiredState,
+    drift::DriftUpdate,
     keys::KeysCommand,
     leftovers::Leftovers,
     level::{Level, SupportedVersion},
@@ -381,6 +382,8 @@ pub enum Command {
         /// Replaces its previous report; empty once everything has stopped.
         leftovers: Leftovers,
     },
+    /// A server reports its probes for strays, and what runs outside its control. Needs level 14.
+    ReportDrift { server: ServerName, update: DriftUpdate },
     /// A member with a copy of the registry announces its version and feature level.
     Announce {
         server: ServerName,
@@ -586,6 +589,10 @@ impl fmt::Display for Command {
             Self::WatchdogArmed { server, timeout, .. } => {
                 write!(f, "server {server} has armed a watchdog of {} s", timeout.as_secs())
             }
+            Self::ReportDrift { server, update } => match update.changes.len() {
+                0 => write!(f, "server {server} has probed its resources"),
+                count => write!(f, "server {server} has probed its resources; changed findings: {count}"),
+            },
             Self::Leftovers { server, leftovers } if leftovers.is_empty() => {
                 write!(f, "server {server} has stopped its leftover resources")
             }

@@ -166,6 +166,7 @@ fn of_command(command: &Command) -> Level {
         Command::Password { .. } => Level::CREDENTIALS,
         Command::SetKnob { .. } => Level::KNOB,
         Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
+        Command::ReportDrift { .. } => Level::MAINTENANCE,
         Command::Leftovers { .. } => Level::INCARNATIONS,
         Command::RevokeGroups { .. }
         | Command::ServerPause { .. }
@@ -190,6 +191,9 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let promoters = config.resources.values().filter(|alone| alone.resource.kind.promotes().is_some());
     let promoters = promoters.map(|_| Level::ACCESS);
     let fences = config.settings.fences.values().map(|fence| fence.kind.level());
+    let sets_probes = config.settings.probe_interval.is_some()
+        || config.all_resources().any(|resource| resource.on_stray.is_some());
+    let resources = resources.chain(sets_probes.then_some(Level::MAINTENANCE));
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
     let least =
         config.settings.least_detect.map(|least| match adaptive_detect::values().any(|step| step == least) {

@@ -12,6 +12,7 @@ pub mod backups;
 pub mod claims;
 pub mod command;
 pub mod desired_state;
+pub mod drift;
 pub mod fencing;
 pub mod forced_recovery;
 pub mod item;

@@ -14,6 +14,7 @@ use super::{
     access::Access,
     alerts::Alerts,
     claims::Claims,
+    drift::DriftReport,
     fencing::TieBreakNote,
     lease_bounds::EarlierBound,
     level::Level,
@@ -134,6 +135,9 @@ pub struct State {
     /// Requested restarts of members; see [`State::member_restart`]. Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarts: BTreeMap<GroupName, Item<MemberRestart>>,
+    /// What each server has found running where or how it should not. Needs level 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub drift: BTreeMap<ServerName, Arc<DriftReport>>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.

@@ -59,6 +59,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
         children: vec![
             Child::worker("placement", move || (PlacementActor, a.clone())),
             Child::supervisor("agents", move || agents::children(&b, &agents)),
+            parts.agents.drift_child(context),
             Child::supervisor("groups", move || groups::children(&c, &groups)),
             Child::worker("groups_keeper", move || (GroupsActor, (d.clone(), owned.clone()))),
             Child::supervisor("monitors", move || monitors::children(&e, &monitors))

@@ -314,6 +314,11 @@ impl FormDocument<'_> {
                 last(),
                 "The final action if the resource does not stop, and so could run twice.",
             ),
+            (
+                "on_stray",
+                one_of(&policies::ON_STRAY),
+                "The response to an instance on a server that does not own it.",
+            ),
         ];
         // `restart_attempts` is equivalent.
         if self.lookup(section_ref, "on_start_failure.retries").is_none() {
@@ -324,6 +329,7 @@ impl FormDocument<'_> {
                 "on_start_failure.failovers" => "1",
                 "on_start_failure.final" => "none",
                 "on_stop_failure.final" => "stop",
+                "on_stray" => "report",
                 _ => "0",
             };
             Field {

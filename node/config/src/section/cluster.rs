@@ -49,6 +49,8 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| v
     key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.")
         .default("`500ms`"),
     key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
+    key!(ClusterSettings.probe_interval, TIME, "The interval at which servers probe the resources that they do not own, to find strays; `0s` turns these probes off.")
+        .default("`1m`"),
     key!(ClusterSettings.on_hang, hang_action(), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
     Key::special("witness", Input::Text, "Shorthand for a `[[witness]]`: `\"ADDRESS:PORT\"`."),
     Key::special("voting_file", Input::Text, "Shorthand for `files` in `[votes]`, with one file."),

@@ -9,6 +9,7 @@
 //! | `uptime_threshold` | The time online after which the failure counters are reset | `1m` | By then the start has proved stable |
 //! | `failure_threshold` | The number of failures within `failure_interval` after which the resource stays stopped; at most 20, 0 for no limit | 0 | A failure may be temporary |
 //! | `failure_interval` | The window for `failure_threshold`; `0s` disables counting | `0s` | |
+//! | `on_stray` | The response to an instance on a server that does not own it: `report`, `stop`, or `ignore`, which does not probe | it is reported | A check may test a virtual IP, and then succeeds on every server |
 //!
 //! The final actions are `none`, `stop` (stops Tasuki and all resources on the server), `stop_and_reboot`,
 //! `stop_and_power_off`, and `reset` (resets the machine at once, without stopping anything).
@@ -16,7 +17,7 @@
 use std::time::Duration;
 
 use tasuki_core::{
-    config::{FinalAction, StartFailurePolicy, StopFailurePolicy},
+    config::{FinalAction, OnStray, StartFailurePolicy, StopFailurePolicy},
     types::RESTART_ATTEMPTS,
 };
 use toml::Spanned;
@@ -30,6 +31,9 @@ pub(crate) const FINAL_ACTIONS: [(&str, FinalAction); 5] = [
     ("stop_and_power_off", FinalAction::StopAndPowerOff),
     ("reset", FinalAction::Reset),
 ];
+
+pub(crate) const ON_STRAY: [(&str, OnStray); 3] =
+    [("report", OnStray::Report), ("stop", OnStray::Stop), ("ignore", OnStray::Ignore)];
 
 /// A resource that fails to stop could run twice. So by default the guard stops everything on the server, and
 /// the group fails over.
@@ -55,6 +59,7 @@ pub(crate) fn default_policies(is_address: bool) -> PoliciesDraft {
         uptime_threshold: DEFAULT_UPTIME,
         failure_threshold: 0,
         failure_interval: Duration::ZERO,
+        on_stray: None,
     }
 }
 
@@ -69,6 +74,7 @@ pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
             .integer("failure_threshold", 0..=MAX_FAILURE_THRESHOLD)
             .map_or(usual.failure_threshold, Spanned::into_inner),
         failure_interval: time("failure_interval", usual.failure_interval),
+        on_stray: section.choice("on_stray", &ON_STRAY).map(Spanned::into_inner),
     }
 }
 

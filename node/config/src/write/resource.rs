@@ -23,7 +23,7 @@ use crate::{
         definition::{AUTO_START, PLACEMENT, UNIFORM, default_failback},
         exec,
         group::AUTOMATIC,
-        policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, default_start_failure},
+        policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, ON_STRAY, default_start_failure},
         types::is_passed_by_name,
     },
 };
@@ -215,6 +215,9 @@ fn policies(section: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
     section.time_unless_default(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
     section.pair_unless_default("0", "failure_threshold", resource.failure_threshold.to_string());
     section.time_unless_default(Duration::ZERO, "failure_interval", resource.failure_interval);
+    if let Some(response) = resource.on_stray {
+        section.pair_unless_default("", "on_stray", quoted(keyword_for(&ON_STRAY, response)));
+    }
 }
 
 /// Writes the attributes that user types add, from their environment values.

@@ -32,6 +32,7 @@ mod certified;
 mod claims;
 mod cluster;
 mod configuration;
+mod drift;
 mod facts;
 mod failures;
 mod fencing;
