@@ -117,7 +117,11 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             }
         }
         Key::MonitorReports(monitor) => {
-            let reports = state.monitors.get(monitor).into_iter().flat_map(|entry| &entry.reports);
+            let Some(entry) = state.monitors.get(monitor) else { return };
+            // A mirrored disk has alerts of its own.
+            let degrades = state.level() >= crate::registry::Level::MAINTENANCE
+                && !entry.config.value.kind.is_of_mirror();
+            let reports = entry.reports.iter();
             for (server, report) in reports.filter(|(_, report)| is_now(report.modified)) {
                 let detail = &report.value.detail;
                 let text = match report.value.state {
@@ -126,9 +130,20 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                         Err(format!("{monitor} finds nothing wrong on {server} any more"))
                     }
                     MonitorState::Unused => Err(format!("{monitor} does not look on {server} any more")),
+                    MonitorState::Caution if degrades => {
+                        Err(format!("monitor {monitor} no longer reports a failure on {server}"))
+                    }
                     MonitorState::Caution | MonitorState::Unknown => continue,
                 };
-                emit("monitor-error", server, format!("monitor/{monitor}/{server}"), text);
+                let object = format!("monitor/{monitor}/{server}");
+                emit("monitor-error", server, object.clone(), text);
+                let text = match report.value.state {
+                    MonitorState::Caution if degrades => {
+                        Ok(format!("monitor {monitor} is degraded on {server}: {detail}"))
+                    }
+                    _ => Err(format!("monitor {monitor} is no longer degraded on {server}")),
+                };
+                emit("monitor-degraded", server, object, text);
             }
         }
         Key::Fencing(server) => {

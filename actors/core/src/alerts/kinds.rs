@@ -86,6 +86,7 @@ pub const KINDS: &[Kind] = &[
     registry_condition("group-failed", Error, "TSK-1903", true),
     registry_event("resource-failed", Warning, "TSK-1904"),
     registry_condition("monitor-error", Error, "TSK-1905", true),
+    registry_condition("monitor-degraded", Warning, "TSK-1912", true),
     registry_condition("copy-behind", Warning, "TSK-1906", false),
     registry_condition("replicas-differ", Error, "TSK-1911", true),
     registry_condition("fence-failed", Error, "TSK-1736", true),

@@ -142,3 +142,24 @@ fn recipients_are_notified_once_of_alerts_after_their_configuration() {
     fixture.configure(|config| *config.settings.notify = Default::default());
     assert!(fixture.state.alerts.told.is_empty());
 }
+
+#[test]
+fn a_degraded_monitor_has_its_own_alert_from_level_14_on() {
+    use MonitorState::{Caution, Error, Normal};
+    for (level, expected) in [
+        (crate::registry::Level::INTEGRITY, "monitor-error -monitor-error"),
+        (
+            crate::registry::Level::MAINTENANCE,
+            "monitor-error -monitor-error monitor-degraded -monitor-degraded",
+        ),
+    ] {
+        let mut fixture = Fixture::alert();
+        fixture.configure(|config| drop(config.monitors.insert("watch".into(), monitor())));
+        fixture.state.level.as_mut().unwrap().value = level;
+        for state in [Error, Caution, Normal] {
+            let report = MonitorReport { state, detail: "too many clients".into() };
+            fixture.ok(Command::MonitorReport { monitor: "watch".into(), server: "kiki".into(), report });
+        }
+        assert_eq!(fixture.alerts().join(" ").replace(" monitor/watch/kiki", ""), expected);
+    }
+}
