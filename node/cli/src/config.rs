@@ -177,7 +177,9 @@ pub(super) async fn push_file(
     // Load it locally first, so that errors point into the file and relative paths resolve against its
     // directory.
     let loaded = load(context, file)?;
-    let warnings: Vec<Problem> = loaded.warnings.iter().map(|one| rendered_problem(context, one)).collect();
+    let missing_files = tasuki_config::monitor_file_warnings(&loaded.config);
+    let warnings = loaded.warnings.iter().chain(&missing_files);
+    let warnings: Vec<Problem> = warnings.map(|one| rendered_problem(context, one)).collect();
     if !warnings.is_empty() {
         context.out.say(problems_text(&warnings).trim_end_matches('\n'));
         context.out.say("");

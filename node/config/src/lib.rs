@@ -63,7 +63,7 @@ pub use problem::{Code, ConfigErrors, MOST_SHOWN, Problem};
 pub use rewrite::{MOST_KEPT, rewrite};
 pub use scripts::check_scripts;
 pub use spell::nearest;
-pub use warn::{freezer_warning, host_warnings, limits_warning};
+pub use warn::{freezer_warning, host_warnings, limits_warning, monitor_file_warnings};
 pub use write::{resource_keys, to_toml};
 
 use crate::{

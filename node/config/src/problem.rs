@@ -82,6 +82,10 @@ codes! {
     StillNeeded = "1026",
     /// A program that is started through another service manager.
     HandsOver = "1027",
+    /// Warning: a `tcp` monitor at MySQL's port.
+    BlockedByMysql = "1030",
+    /// Warning: a monitor's password or CA file is missing on this machine.
+    MonitorFileMissing = "1031",
     /// Invalid syntax in a placement rule.
     BadRule = "1040",
     /// A requirement that no server's configured attributes meet.
@@ -170,6 +174,8 @@ impl Code {
                 | Self::EvenVoters
                 | Self::NoTieBreak
                 | Self::NoWatchdog
+                | Self::BlockedByMysql
+                | Self::MonitorFileMissing
                 | Self::SlowWatchdog
                 | Self::StaysDown
                 | Self::UnsetAttribute

@@ -2,9 +2,11 @@
 
 mod agents;
 mod limits;
+mod monitors;
 mod quorum_loss;
 
 pub use limits::limits_warning;
+pub use monitors::monitor_file_warnings;
 pub use quorum_loss::freezer_warning;
 
 use std::path::Path;
@@ -37,6 +39,7 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     }
     warnings.extend(no_interconnect(reading, draft));
     warnings.extend(bound_to_servers(reading, draft));
+    warnings.extend(monitors::tcp_at_mysql(reading, draft));
     let last = draft.servers.last().map_or(0..0, |server| server.span.clone());
     warnings.extend(voters(reading, draft, &last));
     warnings.extend(witnesses::unused_warning(reading, draft));
@@ -158,7 +161,7 @@ fn describe_four_voters(draft: &Draft) -> String {
 /// whose guard dies is not provably stopped; a slow one makes takeovers wait (R9).
 #[must_use]
 pub fn host_warnings(config: &ClusterConfig, watchdog: &Path) -> Vec<Problem> {
-    let mut warnings = Vec::new();
+    let mut warnings = monitor_file_warnings(config);
     if !watchdog.exists() && config.runners().len() > 1 {
         let message = format!("this machine has no watchdog ({} is missing)", watchdog.display());
         warnings.push(

@@ -395,7 +395,12 @@ impl FormDocument<'_> {
             ),
             name => {
                 let keys = probe_type(name).map(|probe| probe.keys).unwrap_or_default();
-                keys.iter().map(|row| row_field(row, self.input(row.kind))).collect()
+                let mut fields: Vec<Field> =
+                    keys.iter().map(|row| row_field(row, self.input(row.kind))).collect();
+                if !fields.is_empty() {
+                    fields.extend(documented_fields(title, [("on_degraded", one_of(&monitor::ON_DEGRADED))]));
+                }
+                fields
             }
         };
         let recovery = [
