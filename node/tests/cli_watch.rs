@@ -127,3 +127,24 @@ fn an_invalid_database_name_is_reported_at_once() {
         assert!(done.status.code() == Some(2) && error.contains(expected), "{args:?}: {error}");
     }
 }
+
+#[test]
+fn a_watch_outlasts_a_database_at_its_connection_limit() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let connect = format!("postgresql://{}", listener.local_addr().unwrap());
+    let id = format!("full-{}", std::process::id());
+    let args = ["watch-database", &id, "-d", &connect, "-i", "1", "-c", "1"];
+    let mut watching = program(Path::new(env!("CARGO_BIN_EXE_tasuki")), &args).spawn().unwrap();
+    thread::spawn(move || {
+        for client in listener.incoming() {
+            let mut client = client.unwrap();
+            let _the_client_may_go = client.write_all(b"E\0\0\0\x0CC53300\0\0");
+            let _until_it_goes = client.read_to_end(&mut Vec::new());
+        }
+    });
+    let lines = std::io::BufRead::lines(std::io::BufReader::new(watching.stderr.take().unwrap()));
+    let lines: Vec<String> = lines.take(3).map(Result::unwrap).collect();
+    watching.kill().unwrap();
+    watching.wait().unwrap();
+    assert!(lines.len() == 3 && lines.iter().all(|line| line.ends_with("not counted)")), "{lines:?}");
+}

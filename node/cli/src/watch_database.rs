@@ -159,7 +159,10 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
                 }
                 match found {
                     Ok(()) => bad = 0,
-                    Err(ProbeError::NotRun(why)) => return AppError::Invalid(why),
+                    Err(ProbeError::Degraded(why) | ProbeError::NotRun(why)) => {
+                        bad = 0;
+                        out.say(&format!("{id}: {why} (degraded, not counted)"));
+                    }
                     Err(error) => {
                         bad += 1;
                         out.say(&format!("{id}: {error} ({bad} of {})", retries + 1));
