@@ -24,6 +24,8 @@ nbdsh python3-libnbd
 qemu-io qemu-utils
 fio fio
 pg_ctlcluster postgresql
+pgbouncer pgbouncer
+openssl openssl
 nginx nginx-light
 apache2 apache2
 mariadbd mariadb-server
