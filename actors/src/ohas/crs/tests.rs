@@ -181,3 +181,18 @@ async fn a_monitor_counts_no_failure_while_its_group_applies_a_push() {
     sleep(SECOND * 5).await;
     assert_eq!(machine.done(), ["stop slow", "stop service", "start service"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn restarts_that_do_not_help_slow_down() {
+    let (machine, mut config) = (Machine::new(), watched());
+    let watch = config.monitors.get_mut(&"watch".into()).expect("a monitor");
+    (watch.interval, watch.recovery.restarts) = (SECOND, 1000);
+    let _context = running_as(config, &machine).await;
+    machine.inner().exit_codes.extend([1; 1000]);
+    let restarts = || machine.done().iter().filter(|step| *step == "start service").count();
+    sleep(SECOND * 60).await;
+    assert_eq!(restarts(), 4, "at once, and after 5, 10 and 20 s");
+    machine.inner().exit_codes = [0, 1].into();
+    sleep(SECOND * 4).await;
+    assert_eq!(restarts(), 1, "a new failure is recovered at once");
+}
