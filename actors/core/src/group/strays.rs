@@ -95,7 +95,8 @@ pub fn is_failover(state: &State, group: &GroupName) -> bool {
 /// or its own start if `joins` count.
 #[must_use]
 pub fn awaits_probes(state: &State, group: &GroupName, owner: &ServerName, joins: bool) -> bool {
-    let Some(entry) = state.groups.get(group).filter(|_| is_enabled(state)) else { return false };
+    let are_run = is_enabled(state) && !state.is_unmanaged(group);
+    let Some(entry) = state.groups.get(group).filter(|_| are_run) else { return false };
     let servers = probed_config(entry).into_iter().flat_map(|config| &config.servers);
     servers.filter(|server| *server != owner).any(|server| {
         let Some(presence) = state.presence(server).filter(|presence| presence.up) else { return false };

@@ -50,7 +50,8 @@ pub(super) async fn pass(
             told = Some(stray.resource.clone());
         }
         let outstanding = !is_urgent && awaits_probes(&registry, group, context.me(), is_first);
-        let is_paused = interval > POLL_INTERVALS.0 && registry.is_unmanaged(group);
+        // An administrator who removes the stray during a maintenance expects nothing to start.
+        let is_paused = told.is_some() && registry.is_unmanaged(group);
         if !drift.waits_for_probes(group, outstanding) && stray.is_none() && !is_paused {
             break;
         }

@@ -95,6 +95,7 @@ fn a_push_a_start_and_the_end_of_a_maintenance_ask_for_a_probe() {
     ] {
         momo.cluster.ok(begin);
         assert_eq!(momo.after(PROBE_INTERVAL, Some(true)), []);
+        assert!(!momo.is_awaited(), "no probe would come");
         momo.cluster.ok(end);
         probes_once(&mut momo, "after a maintenance");
     }
