@@ -3,7 +3,6 @@
 
 use tasuki_core::config::Value;
 
-use super::*;
 use crate::dialogue::mock::{self, LIMIT, outcome, seen, serve, text};
 
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
