@@ -18,18 +18,21 @@ use tasuki_system::fence::{FenceError, checked};
 
 use super::{error::Problem, ocf_parameters::mismatches, ports::ResourceCheck};
 
-const METADATA_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long an agent may take for its metadata: at a push, which waits only briefly for each server, and offline.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(4);
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The code of a parameter that contradicts its agent's metadata.
 const MISMATCH: &str = "TSK-1034";
 
 /// The metadata of each installed fence agent, or why it is not known.
 type Catalog<'a> = BTreeMap<&'a Path, Result<AgentMetadata, String>>;
 
-/// The problems of the fencing devices. Those that the `stored` configuration has too are only warnings, so that
-/// they block no unrelated change.
+/// The problems of the fencing devices. At a push, those that the `stored` configuration has too are only warnings,
+/// so that they block no unrelated change.
 pub async fn fence_problems(config: &ClusterConfig, stored: Option<&ClusterConfig>) -> Vec<Problem> {
     let programs: BTreeSet<&Path> = AgentDevice::all(config).map(|device| device.program).collect();
-    let queries: Vec<_> = programs.into_iter().map(query).collect();
+    let limit = if stored.is_some() { PUSH_TIMEOUT } else { OFFLINE_TIMEOUT };
+    let queries: Vec<_> = programs.into_iter().map(|program| query(program, limit)).collect();
     let catalog: Catalog<'_> = join_all(queries).await.into_iter().flatten().collect();
     let known = stored.map(|stored| findings(stored, &catalog)).unwrap_or_default();
     findings(config, &catalog).iter().map(|found| to_problem(found, known.contains(found))).collect()
@@ -48,8 +51,8 @@ pub fn is_about_agent(warning: &Problem) -> bool {
 }
 
 /// `None` if the agent is not installed, which the check of all programs reports.
-async fn query(program: &Path) -> Option<(&Path, Result<AgentMetadata, String>)> {
-    let metadata = match checked::metadata(program, METADATA_TIMEOUT).await {
+async fn query(program: &Path, limit: Duration) -> Option<(&Path, Result<AgentMetadata, String>)> {
+    let metadata = match checked::metadata(program, limit).await {
         Ok(metadata) => metadata.ok_or_else(|| "the agent prints no valid metadata".to_owned()),
         Err(FenceError::NoProgram(_)) => return None,
         Err(error) => Err(error.to_string()),

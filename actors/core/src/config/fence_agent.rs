@@ -119,8 +119,7 @@ impl<'a> AgentDevice<'a> {
     /// The warning for an installed agent whose metadata could not be read.
     #[must_use]
     pub fn unchecked(self, why: &str) -> FenceFinding {
-        let remedy =
-            "make sure that the agent tells the servers apart by `plug`, and that `off` removes the power";
+        let remedy = "run `tasuki fence test`; an agent without metadata must select the server by `plug`";
         self.finding(FenceSeverity::Warning, &format!("its parameters were not checked: {why}"), remedy)
     }
 
