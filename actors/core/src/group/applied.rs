@@ -28,7 +28,8 @@ pub fn is_in_transition(lifecycle: &Lifecycle) -> bool {
 }
 
 /// Whether a group of `server` that the monitor watches or recovers has been applying a change at any time since
-/// `probe_began`. That includes a change in the registry that the group has not seen yet.
+/// `probe_began`. That includes a change in the registry that the group has not seen yet, unless a release or
+/// maintenance defers it, which may last for hours.
 #[must_use]
 pub fn overlaps_change(
     state: &State,
@@ -43,6 +44,7 @@ pub fn overlaps_change(
         (config.modified != applied.revision || applied.at.is_some_and(|at| at >= probe_began))
             && ownership.owner.as_ref() == Some(server)
             && ownership.release.is_none()
+            && !state.is_unmanaged(name)
             && concerns(monitor, name, &config.value)
     })
 }
