@@ -203,7 +203,7 @@ fn lose_one_of_two_groups(kills_node: bool) {
     until(&cluster, "failover", || owner(&cluster, GROUP).is_some_and(|server| server != 0));
     assert_ne!(cluster.activity(0, GROUP, "echo"), Activity::Running);
     assert!(!has_address(&cluster, 0));
-    assert_eq!(cluster.activity(0, "patient", "waits"), Activity::Frozen);
+    assert_eq!(cluster.activity(0, "patient", "waits"), Activity::Frozen, "{}", cluster.last_words(40));
     // Its timer has expired by now, so the shortest thaw would add a tick.
     let ticks = service.ticks("echo", SERVERS[0]);
     reconnect(&cluster, &[0]);

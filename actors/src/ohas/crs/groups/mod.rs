@@ -343,8 +343,10 @@ fn find_survivors(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
 mod tests {
     use tasuki_core::{
         group::isolation::GroupPolicy,
+        ids::Incarnation,
         registry::{
             Command,
+            level::{KNOWN, SupportedVersion},
             state::{GroupState, StartEvent},
         },
     };
@@ -411,6 +413,12 @@ mod tests {
         machine.inner().inherited_policy = Some(IsolationPolicy { groups });
         let (context, groups) = owned(&machine).await;
         assert!(groups.actor(&"web".into(), Epoch(1)).is_none(), "it may have been revoked too");
+        let (server, incarnation) = (context.me().clone(), Incarnation(1));
+        let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
+        for command in [announce, Command::RaiseLevel { level: KNOWN }] {
+            mock::tell(&context, command).await.expect("a level that isolates");
+        }
+        context.incarnation.send_replace(incarnation);
         grant(&context);
         tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         let running: Vec<_> = machine.inner().running.keys().map(|(group, _)| group.to_string()).collect();

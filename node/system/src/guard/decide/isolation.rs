@@ -28,7 +28,7 @@ const ISOLATION_GRACE: Duration = Duration::from_secs(3);
 /// A node whose resources can be isolated may hang for this long: killing it sooner would protect nothing.
 const MIN_HANG_LIMIT: Duration = Duration::from_secs(3);
 /// How long an isolation waits for a new node's first lease. That node may hang before anything watches it.
-pub(super) const SUCCESSOR_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const SUCCESSOR_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Isolation {
