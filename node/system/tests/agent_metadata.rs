@@ -11,6 +11,8 @@ use tasuki_system::{agent_metadata::parse, fence::checked::metadata};
 
 fn entries(dir: &Path) -> Vec<PathBuf> {
     let mut all: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    // Hidden files are shell libraries.
+    all.retain(|path| !path.file_name().unwrap().to_string_lossy().starts_with('.'));
     all.sort();
     all
 }
