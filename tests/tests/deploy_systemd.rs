@@ -13,7 +13,7 @@ use tasuki_tests::{
 const CLUSTER: &str = r#"
 [cluster]
 name = "one"
-detect = "1s"
+detect = "3s"
 
 [[network]]
 name = "public"
@@ -68,7 +68,10 @@ RestartSec=100ms
 WantedBy=multi-user.target
 ";
 
-const DROP_IN: &str = "/run/systemd/system/db.service.d/50-tasuki.conf";
+const DROP_IN: &str = "/run/systemd/system/db.service.d/zz-tasuki.conf";
+
+/// What `systemctl edit` would write to have the service restarted in any case.
+const OVERRIDE: &str = "[Service]\nRestart=always\nRestartForceExitStatus=SIGKILL\n";
 
 /// The service's first process.
 fn main_of(machine: &SystemdContainer) -> String {
@@ -112,6 +115,118 @@ fn cluster_of_one(changes: &Path) -> Option<SystemdContainer> {
     Some(machine)
 }
 
+/// Installs unit files, and pushes the group with these units as its resources.
+fn push(machine: &SystemdContainer, files: &[(&str, &str)], units: &[&str]) -> Result<String, String> {
+    for (name, text) in files {
+        machine.write(&format!("/etc/systemd/system/{name}"), text);
+    }
+    machine.sh("systemctl daemon-reload")?;
+    let mut config = format!("{CLUSTER}[[group]]\nname = \"db\"\nservers = [\"kiki\"]\n");
+    for (number, unit) in units.iter().enumerate() {
+        config +=
+            &format!("[[group.resource]]\nname = \"unit{number}\"\ntype = \"systemd\"\nunit = \"{unit}\"\n");
+    }
+    machine.write("/etc/tasuki/group.toml", &config);
+    machine.sh("tasuki config push /etc/tasuki/group.toml")
+}
+
+fn wait_until_online(machine: &SystemdContainer) {
+    machine.until("the group is online", || {
+        machine.is("tasuki group status db --json | grep -q '^  \"state\": \"online\"'")
+    });
+}
+
+#[test]
+fn a_service_is_not_left_to_an_earlier_start_or_to_its_triggers() {
+    let _turn = turn::beside();
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    let service =
+        "[Unit]\nRequires=db.socket\nWants=db.timer db.path\n[Service]\nExecStart=/bin/sleep 100000\n";
+    machine.write("/etc/systemd/system/db.service", service);
+    machine.write("/etc/systemd/system/db.socket", "[Socket]\nListenFIFO=/run/db.fifo\n");
+    machine.write("/etc/systemd/system/db.timer", "[Timer]\nOnUnitInactiveSec=10ms\nAccuracySec=1ms\n");
+    machine.write("/etc/systemd/system/db.path", "[Path]\nPathChanged=/run/db.wake\n");
+    machine.sh("systemctl daemon-reload; systemctl start db").unwrap();
+    let by_hand = main_of(&machine);
+
+    push(&machine, &[], &["db.service"]).unwrap();
+    wait_until_online(&machine);
+    assert!(serves_by_another_than(&machine, &by_hand));
+    let states = || machine.sh("systemctl is-active db.service db.socket db.timer db.path | xargs").unwrap();
+    assert_eq!(states(), "active active active active");
+
+    machine.sh("tasuki group stop db").unwrap();
+    machine.sh("touch /run/db.wake").unwrap();
+    assert_eq!(states(), "inactive inactive inactive inactive");
+
+    // As at a shutdown, the triggers' stop jobs wait for Tasuki's.
+    machine.sh("tasuki group start db").unwrap();
+    wait_until_online(&machine);
+    machine.sh("timeout 60 systemctl stop tasuki basic.target sockets.target db.socket").unwrap();
+    assert_eq!(states(), "inactive inactive inactive inactive");
+}
+
+#[test]
+fn an_umbrella_is_refused_and_its_instance_may_be_restarted_by_a_package() {
+    let _turn = turn::beside();
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    let files = [
+        (
+            "mail.service",
+            "[Unit]\nWants=mail@-.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n",
+        ),
+        // During a restart it is inactive for as long as `prepare` runs.
+        (
+            "mail@.service",
+            "[Unit]\nPartOf=mail.service\nWants=prepare.service\nAfter=prepare.service\n\
+             [Service]\nExecStart=/bin/sleep 100000\n",
+        ),
+        ("prepare.service", "[Service]\nType=oneshot\nExecStart=/bin/sleep 1\n"),
+    ];
+    let refused = push(&machine, &files, &["mail.service"]).unwrap_err();
+    assert!(refused.contains("write `unit = \"mail@-.service\"`"), "{refused}");
+    push(&machine, &[], &["mail@-.service"]).unwrap();
+    wait_until_online(&machine);
+
+    let has_failed = || machine.is("tasuki group status db | grep -q failed");
+    machine.sh("systemctl restart mail@-").unwrap();
+    assert!(!has_failed());
+    machine.sh("systemctl kill -s KILL mail@-").unwrap();
+    machine.until("a crash still counts", has_failed);
+}
+
+#[test]
+fn units_cause_no_ordering_cycle_and_no_needless_reload() {
+    let _turn = turn::beside();
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    machine.sh("systemctl enable tasuki").unwrap();
+    let files = [
+        ("plain@.service", "[Service]\nExecStart=/bin/sleep 100000\n"),
+        ("late.service", "[Unit]\nAfter=multi-user.target\n[Service]\nExecStart=/bin/sleep 100000\n"),
+    ];
+    push(&machine, &files, &["plain@1.service", "plain@2.service", "plain@3.service", "late.service"])
+        .unwrap();
+    wait_until_online(&machine);
+    assert!(machine.is("journalctl -u tasuki | grep -q 'late.service has `After=multi-user.target`'"));
+
+    let count = |what: &str| -> u32 {
+        let lines = format!("journalctl --sync; journalctl -o cat _PID=1 | grep -c '{what}' || true");
+        machine.sh(&lines).unwrap().parse().unwrap()
+    };
+    let before = count("^Reloading");
+    assert!(before > 0, "systemd logs its reloads");
+    machine.sh("tasuki group stop db && tasuki group start db").unwrap();
+    wait_until_online(&machine);
+    let reloads = count("^Reloading") - before;
+    assert!(reloads <= 2, "{reloads} reloads");
+
+    machine.sh("timeout 60 systemctl stop tasuki multi-user.target late").unwrap();
+    assert_eq!(count("ordering cycle"), 0);
+}
+
 #[test]
 fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
     let _turn = turn::beside();
@@ -148,24 +263,30 @@ fn r10_a_service_of_systemd_is_the_clusters_alone_and_ends_with_the_lease() {
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     machine.write("/etc/systemd/system/db.service", UNIT);
+    machine.write("/etc/systemd/system/db.service.d/override.conf", OVERRIDE);
     machine.write("/etc/tasuki/group.toml", &format!("{CLUSTER}{GROUP}"));
     machine.sh("systemctl daemon-reload; systemctl enable db").unwrap();
 
     // A unit that starts at boot could run on two servers at once.
     let refused = machine.sh("tasuki config push /etc/tasuki/group.toml").unwrap_err();
-    assert!(refused.contains("`systemctl disable db.service`"), "{refused}");
-    machine.sh("systemctl disable db.service").unwrap();
+    assert!(refused.contains("`systemctl disable --now db.service`"), "{refused}");
+    machine.sh("systemctl disable --now db.service").unwrap();
     machine.sh("tasuki config push /etc/tasuki/group.toml").unwrap();
     machine.until("the service is ready", || serves_by_another_than(&machine, ""));
     let drop_in = machine.sh(&format!("cat {DROP_IN}")).unwrap();
     assert!(drop_in.contains("Before=tasuki.service"), "{drop_in}");
     assert_eq!(machine.sh("systemctl show -p Restart --value db").unwrap(), "no");
+    assert_eq!(machine.sh("systemctl show -p RestartForceExitStatus --value db").unwrap(), "");
 
-    // The service survives the node's exit.
+    // The service survives the node's exit, and the next node replaces an earlier version's drop-in.
+    let former = DROP_IN.replace("zz-", "50-");
+    machine.sh(&format!("mv {DROP_IN} {former}; systemctl daemon-reload")).unwrap();
     let (service, node) = (main_of(&machine), node_of(&machine));
     machine.sh(&format!("kill -KILL {node}")).unwrap();
     machine.until("another node", || node_of(&machine) != node && machine.is("tasuki cluster status"));
     machine.until("it knows the group", || machine.is("tasuki group status db | grep -qi online"));
+    machine.until("the drop-in holds", || machine.is("systemctl show -p Restart db | grep -qx Restart=no"));
+    assert!(!machine.is(&format!("test -e {former}")));
     assert_eq!(main_of(&machine), service);
 
     // The cluster, not systemd, detects the exit and restarts the service.
