@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 const DETECT: Duration = Duration::from_secs(1);
 /// Longer than any recovery or failover takes.
-const LONG: Duration = Duration::from_secs(10);
+const LONG: Duration = Duration::from_secs(5);
 
 /// `web` has `service`, which is checked and monitored, `front`, which depends on it, and `other`. `mail` has `post`.
 fn two_groups() -> ClusterConfig {
