@@ -47,7 +47,10 @@ try:
 except TimeoutError:
     sys.exit()
 while rest:
-    head = rest.index(0) + 11
+    at = 0
+    while 0 < rest[at] < 64:
+        at += rest[at] + 1
+    head = at + (12 if rest[at] else 11)  # a name ends with a compression pointer or an empty label
     end = head + int.from_bytes(rest[head - 2:head], "big")
     print(socket.inet_ntoa(rest[head:end]))
     rest = rest[end:]
