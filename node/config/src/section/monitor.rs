@@ -18,7 +18,7 @@
 //! | `command` | For `exec`: the program and its arguments | required |
 //! | `user` | For `exec`: the user that runs the command | Tasuki's own |
 //! | `directory` | For `exec`: the working directory | Tasuki's own |
-//! | `on_degraded` | For the types below: `alert` if a [degraded check](monitors.md#healthy-failed-or-degraded) only raises an alert, or `fail` if it counts as a failed check | `alert` |
+//! | `on_degraded` | For the types below: `alert` if a degraded check (a connection limit, a refused login, no name server) only raises an alert, or `fail` if it counts as a failed check | `alert` |
 //! | `recovery` | `{ target, restarts, failovers, final }`; see below | required, except for `mirror` and `mirror_link` |
 //!
 //! `recovery.target` is a resource, a group, or `cluster` for every group on the server where the check failed. The
