@@ -134,6 +134,8 @@ fn r39_a_foreign_claim_raises_an_alert_and_a_group_that_was_moved_meanwhile_retu
     assert!(alerts.contains(&format!("{mac} also claims {}", cluster.address())), "{alerts}");
     assert!(has(&cluster, owner, cluster.address()) && !alerts.contains("TSK-1904"), "{alerts}");
     assert_eq!(cluster.active_and_leader().unwrap().0, owner);
+    let checked = String::from_utf8(cluster.tasuki(0, &["check"]).unwrap().stdout).unwrap();
+    assert!(checked.contains(&format!("TSK-1540: {mac}")), "{checked}");
 
     // No server can start the address, so the group fails everywhere.
     cluster.calls().move_group(&cluster.data(0), GROUP, SERVERS[(owner + 1) % 3]).unwrap();
