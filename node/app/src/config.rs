@@ -5,6 +5,7 @@ pub(super) mod text;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::future::join;
 use serde::{Deserialize, Serialize};
 use tasuki_config::MOST_SHOWN;
 use tasuki_core::{
@@ -255,19 +256,21 @@ impl App {
         }
         let mut problems = missing_scripts(&mine, &self.scripts);
         let stored = self.applied().config();
-        let (mut warnings, refused): (Vec<_>, Vec<_>) =
-            fence_problems(config, stored.as_ref()).await.into_iter().partition(|found| found.warning);
+        let resources = async {
+            let Some(check) = &self.resources else { return (Vec::new(), Vec::new()) };
+            let new = new_requirements(&self.applied(), mine.clone(), &here);
+            let (mut unfit, mismatches) =
+                join(check.unfit(&mine.groups), ocf_warnings(&**check, &new.groups)).await;
+            unfit.extend(check.lacks(new).await);
+            (unfit, mismatches)
+        };
+        let (fences, (unfit, mismatches)) = join(fence_problems(config, stored.as_ref()), resources).await;
+        let (mut warnings, refused): (Vec<_>, Vec<_>) = fences.into_iter().partition(|found| found.warning);
         problems.extend(
             refused.iter().map(|found| format!("{} ({}); {}", found.message, found.code, found.remedy)),
         );
-        if let Some(check) = &self.resources {
-            let new = new_requirements(&self.applied(), mine.clone(), &here);
-            let (unfit, mismatches) =
-                futures::future::join(check.unfit(&mine.groups), ocf_warnings(&**check, &new.groups)).await;
-            problems.extend(unfit);
-            warnings.extend(mismatches);
-            problems.extend(check.lacks(new).await);
-        }
+        problems.extend(unfit);
+        warnings.extend(mismatches);
         (problems, warnings)
     }
 

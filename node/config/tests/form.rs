@@ -79,7 +79,7 @@ fn every_field_of_every_type_can_be_set_read_back_and_taken_out() {
         for one in types {
             let text = now(&text).set(section_ref, &of_type, &one.word);
             let count = each_field_of(&text, section_ref);
-            assert!(count > 3 || one.word == "ocf:heartbeat:", "{} has no fields of its own", one.word);
+            assert!(count > 3 || one.word.ends_with(':'), "{} has no fields of its own", one.word);
             fields += count;
         }
     }
