@@ -196,3 +196,27 @@ async fn restarts_that_do_not_help_slow_down() {
     sleep(SECOND * 4).await;
     assert_eq!(restarts(), 1, "a new failure is recovered at once");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_maintenance_defers_silences_no_monitor() {
+    let machine = Machine::new();
+    let context = running(&machine).await;
+    let mut config = watched();
+    config.monitors.get_mut(&"watch".into()).expect("a monitor").recovery.target = RecoveryTarget::Cluster;
+    let mut mail = config.groups[&"web".into()].clone();
+    let service = mail.resources[&"service".into()].clone();
+    mail.resources = BTreeMap::from([("post".into(), service.clone())]);
+    config.groups.insert("mail".into(), mail.clone());
+    mock::tell(&context, Command::SetConfig { config: config.clone() }).await.expect("a push");
+    sleep(SECOND * 15).await;
+    assert_eq!(machine.done(), ["start post"]);
+
+    let begin = Command::BeginMaintenance { group: "mail".into(), until: None };
+    mock::tell(&context, begin).await.expect("maintenance");
+    mail.resources.insert("filter".into(), service);
+    config.groups.insert("mail".into(), mail);
+    mock::tell(&context, Command::SetConfig { config }).await.expect("a push");
+    machine.inner().exit_codes.push_back(1);
+    sleep(SECOND * 15).await;
+    assert_eq!(machine.done(), ["stop service", "start service"]);
+}
