@@ -220,3 +220,17 @@ async fn a_change_that_maintenance_defers_silences_no_monitor() {
     sleep(SECOND * 15).await;
     assert_eq!(machine.done(), ["stop service", "start service"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_no_watch_has_seen_is_found_when_a_timed_maintenance_ends() {
+    let machine = Machine::new();
+    let context = running_as(mock::with_a_group(), &machine).await;
+    let until = Some(WallTime(context.ports.clock.wall().0 + 20_000));
+    mock::tell(&context, Command::BeginMaintenance { group: "web".into(), until }).await.expect("it begins");
+    machine.inner().running.clear();
+    sleep(SECOND * 15).await;
+    assert_eq!(machine.done(), [""; 0]);
+    sleep(SECOND * 15).await;
+    assert_eq!(machine.done(), ["start service"]);
+    assert_eq!(context.state().groups[&"web".into()].failures.value, Default::default());
+}

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tasuki_core::{group::lifecycle::Event, ids::ResourceName, time::Timestamp, types::Rank};
+use tasuki_core::{group::lifecycle::Event, ids::ResourceName, time::Timestamp};
 
 use super::{GroupMsg, State};
 use crate::{
@@ -83,14 +83,8 @@ impl State {
             }
         }
         if self.is_suspended() {
-            // The guard removes the addresses of programs that it only freezes, so those return with them.
-            let resources = &self.lifecycle.config().resources;
-            let exits: BTreeSet<ResourceName>;
-            (stopped, exits) = stopped.into_iter().partition(|name| {
-                resources.get(name).is_some_and(|resource| resource.kind.facts().rank == Rank::Address)
-            });
-            self.suspended_exits
-                .extend(exits.into_iter().map(|resource| (resource, "the lease expired".to_owned())));
+            let exits = std::mem::take(&mut stopped).into_iter();
+            self.suspended_exits.extend(exits.map(|resource| (resource, "the lease expired".to_owned())));
         }
         self.on_event(Event::Resumed { stopped, isolated_for });
         self.reconcile();
