@@ -9,6 +9,7 @@
 //! member's own data directory, such as its profile and backups.
 
 pub mod access;
+mod address_conflicts;
 pub mod agent_check;
 pub mod alerts;
 mod backups;

@@ -305,6 +305,7 @@ pub(super) fn cluster_with_cache(
             .chain(feature_level_warning(state))
             .chain(outdated)
             .chain(leftover_warnings(state))
+            .chain(super::address_conflicts::warnings(state))
             .chain(super::drift::warnings(state))
             .chain(super::rules::warnings(state))
             .chain(difference_warnings(state))
