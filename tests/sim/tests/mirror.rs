@@ -460,6 +460,7 @@ async fn r46_a_new_node_adopts_the_open_volume_and_restarts_nothing() {
             cluster.boot(&server).await;
             client.await_progress().await;
             until_good(&cluster, &["kiki", "lala"]).await;
+            // The previous node's lease expires meanwhile.
             tokio::time::sleep(2 * DETECT).await;
         }
         assert_eq!(cluster.machine(&kiki()).starts(), starts, "no resource is restarted");
