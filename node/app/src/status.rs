@@ -202,6 +202,281 @@ pub struct PathStatus {
     pub too_tight: Option<String>,
 }
 
+/// One group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupStatus {
+    pub name: GroupName,
+    pub state: GroupState,
+    /// Its desired state.
+    pub target: Target,
+    /// Its owner.
+    pub server: Option<ServerName>,
+    /// Since when it is in this state.
+    pub since: WallTime,
+    /// The epoch of its current or last ownership.
+    pub epoch: Epoch,
+    /// The first server in its list.
+    pub home: Option<ServerName>,
+    /// The owner is asked to stop it.
+    pub releasing: bool,
+    /// Its next owner, if one was chosen.
+    pub next: Option<ServerName>,
+    /// The reason for its placement, or for having no owner.
+    pub reason: Option<String>,
+    /// Its resources by name.
+    pub resources: Vec<ResourceStatus>,
+    /// The monitors of its resources. Empty in the cluster's status, which lists all monitors itself.
+    pub monitors: Vec<MonitorStatus>,
+    /// The times of its resources' recorded failures, oldest first.
+    #[serde(default)]
+    pub failed_at: Vec<WallTime>,
+    /// How long it waits for a server whose lease has expired. `None` below feature level 12, and if it is exempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_delay_ms: Option<u64>,
+    /// It needs no lease, and is never taken from a silent server (R44).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exempt: bool,
+    /// Its owner is silent, and the failover waits for a delay, an announced pause or a fencing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_server: bool,
+    /// The server that is down, and on which it may still be running (R44).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained_on: Option<ServerName>,
+    /// It is in maintenance, so its state is the one last seen.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub maintenance: bool,
+    /// The end of its maintenance; `None` means until it is ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance_until: Option<WallTime>,
+    /// The member whose requested restart is not finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarting: Option<ResourceName>,
+}
+
+/// One resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceStatus {
+    pub name: ResourceName,
+    /// Its type, as in the configuration.
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub state: ResourceState,
+    pub detail: String,
+    /// The time of its last state change.
+    pub since: Option<WallTime>,
+    /// The action when its server's lease expires. `None` below feature level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_lease_end: Option<AtLeaseEnd>,
+}
+
+/// `confirmed` says whether `state` comes from a quorum read.
+#[must_use]
+pub fn cluster(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> ClusterStatus {
+    cluster_with_cache(state, view, node, confirmed.then(StrandedCache::always_waiting).as_ref())
+}
+
+/// Like [`cluster`], with a cache of the stranded groups. `last` is `None` without quorum.
+#[must_use]
+pub(super) fn cluster_with_cache(
+    state: &State,
+    view: &View,
+    node: &NodeStatus,
+    last: Option<&StrandedCache>,
+) -> ClusterStatus {
+    let confirmed = last.is_some();
+    let servers = servers(state, view, node, confirmed);
+    let groups = state.groups.iter().map(|(name, entry)| group_in(state, name, entry));
+    let groups: Vec<GroupStatus> =
+        groups.map(|group| if confirmed { group.with_wait(state, view, node) } else { group }).collect();
+    let (survival, outdated) = survival::survival(state, view, node, &servers, last);
+    ClusterStatus {
+        cluster: state.settings.as_ref().map_or_else(String::new, |s| s.value.name.clone()),
+        lineage: state.lineage.clone(),
+        revision: state.revision,
+        mode: state.cluster_mode().into(),
+        confirmed,
+        seen_from: node.server.clone(),
+        leader: node.raft.leader.clone().filter(|_| confirmed),
+        term: node.raft.term,
+        survival,
+        warnings: servers
+            .iter()
+            .flat_map(|server| &server.paths)
+            .filter_map(|p| p.too_tight.clone())
+            .chain(one_way_warnings(state, view))
+            .chain(latency_warnings(state, view))
+            .chain(feature_level_warning(state))
+            .chain(outdated)
+            .chain(leftover_warnings(state))
+            .chain(super::address_conflicts::warnings(state))
+            .chain(super::drift::warnings(state))
+            .chain(super::rules::warnings(state))
+            .chain(difference_warnings(state))
+            .collect(),
+        level: state.level(),
+        servers,
+        groups,
+        monitors: monitors::all(state),
+    }
+}
+
+/// One warning for each server that could not stop a resource (R42).
+fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
+    state.servers.keys().filter_map(|server| {
+        let left = Some(&state.presence(server)?.leftovers).filter(|left| !left.is_empty())?;
+        Some(format!(
+            "TSK-1506: {server} could not stop {}",
+            tasuki_core::registry::leftovers::describe(left)
+        ))
+    })
+}
+
+/// One warning for each mirrored disk whose replicas are known to differ.
+fn difference_warnings(state: &State) -> impl Iterator<Item = String> {
+    differing_disks(state).map(|(disk, _)| {
+        format!("TSK-1911: the replicas of {disk} differ; see `tasuki mirror status {disk}`")
+    })
+}
+
+/// Heartbeat paths that work in one direction only.
+fn one_way_warnings(state: &State, view: &View) -> Vec<String> {
+    let port = state.settings.as_ref().map_or(0, |settings| settings.value.heartbeat_port);
+    let paths =
+        view.peers.iter().flat_map(|(server, peer)| peer.paths.iter().map(move |path| (server, path)));
+    let one_way = paths.filter(|(_, (_, path))| path.one_way);
+    one_way.map(|(server, (network, _))| one_way_sentence(server, network, port)).collect()
+}
+
+/// Warnings for voters whose latency on every path is too high for `detect`.
+fn latency_warnings(state: &State, view: &View) -> Vec<String> {
+    let detect = state.timing().map_or(Duration::ZERO, |timing| timing.detect);
+    let far = view.peers.iter().filter_map(|(server, peer)| Some((server, peer.far()?)));
+    far.map(|(server, (network, far))| far.sentence(server, network, detect)).collect()
+}
+
+/// A warning that names the members that hold the feature level back. Omits those that have just started and
+/// are about to report.
+fn feature_level_warning(state: &State) -> Option<String> {
+    let highest = state.highest_spoken();
+    let held = state.below(highest).into_iter().filter_map(|name| {
+        let presence = state.presence(&name)?;
+        match &presence.speaks {
+            Some(supported) => Some(format!("{name} ({}) reads {}", supported.version, supported.level)),
+            None if presence.up => None,
+            None => Some(format!("{name} has not started since")),
+        }
+    });
+    let held: Vec<String> = held.collect();
+    let level = state.level();
+    (highest > level && !held.is_empty()).then(|| {
+        format!("TSK-1843: the registry is at level {level} and not at {highest}: {}", held.join(", "))
+    })
+}
+
+/// Servers by number.
+#[must_use]
+pub fn servers(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> Vec<ServerStatus> {
+    let mut servers: Vec<ServerStatus> =
+        state.servers.keys().map(|name| server_status(state, view, node, confirmed, name)).collect();
+    servers.sort_by_key(|server| server.number);
+    servers
+}
+
+fn server_status(
+    state: &State,
+    view: &View,
+    node: &NodeStatus,
+    confirmed: bool,
+    name: &ServerName,
+) -> ServerStatus {
+    let presence = state.presence(name);
+    let peer = view.peers.get(name);
+    let here = *name == node.server;
+    let kind = state.servers.get(name).map_or(MemberKind::Server, |s| s.config.value.role.into());
+    let witness = presence.and_then(|_| witness_state(state, kind, name, peer, node));
+    ServerStatus {
+        kind,
+        name: name.clone(),
+        number: state.servers.get(name).map_or(0, |entry| entry.config.value.number),
+        state: match presence {
+            Some(_) if let Some((state, _)) = &witness => *state,
+            None => ServerState::NotJoined,
+            Some(p) if !p.up => ServerState::Down,
+            Some(p) if p.mode != ServerMode::Active => ServerState::Leaving,
+            Some(_) => ServerState::Up,
+        },
+        because: match witness {
+            Some((_, because)) => because,
+            None => presence.and_then(|p| p.down_because.as_ref()).map(ToString::to_string),
+        },
+        version: presence.and_then(|p| Some(p.speaks.as_ref()?.version.clone())),
+        level: presence.and_then(|p| Some(p.speaks.as_ref()?.level)),
+        attributes: state.attributes_of(name),
+        standby: state.standby(name).is_some(),
+        standby_until: state.standby(name).and_then(|standby| standby.until),
+        paused_until: presence.and_then(|p| p.paused_until).filter(|until| *until > wall_now()),
+        incarnation: presence.map_or(Incarnation(0), |p| p.incarnation),
+        voter: node.raft.voters.contains(name),
+        leader: confirmed && node.raft.leader.as_ref() == Some(name),
+        silent: !here && peer.is_none_or(|peer| peer.is_silent()),
+        caution: !here
+            && presence.is_some_and(|presence| presence.up)
+            && peer.is_some_and(|peer| !peer.is_silent() && peer.has_bad_path()),
+        gossip: peer.filter(|_| !here).map(|peer| peer.gossip),
+        lease_left_ms: node
+            .lease_end
+            .filter(|_| here)
+            .map(|end| u64::try_from(end.since(node.now).as_millis()).unwrap_or(u64::MAX)),
+        paths: peer.filter(|_| !here).map_or_else(Vec::new, |peer| {
+            peer.paths.iter().map(|(network, path)| path_status(state, node, name, network, path)).collect()
+        }),
+        groups: state.owned_by(name).map(|(group, _)| group.clone()).collect(),
+    }
+}
+
+fn path_status(
+    state: &State,
+    node: &NodeStatus,
+    server: &ServerName,
+    network: &NetworkName,
+    path: &PathView,
+) -> PathStatus {
+    let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
+    let detect = state.timing().map_or(Duration::ZERO, |timing| timing.detect);
+    PathStatus {
+        network: network.clone(),
+        state: path.state,
+        latency_us: micros(path.latency),
+        loss_percent: path.loss_percent,
+        state_for_ms: micros(node.now.since(path.since)) / 1000,
+        jitter_us: micros(path.jitter),
+        too_tight: path.tight.map(|tight| tight.sentence(server, network, detect)),
+    }
+}
+
+/// A witness's state. The registry does not track whether a witness is up.
+fn witness_state(
+    state: &State,
+    kind: MemberKind,
+    name: &ServerName,
+    peer: Option<&PeerView>,
+    node: &NodeStatus,
+) -> Option<(ServerState, Option<String>)> {
+    let asked = state.settings.as_ref().is_some_and(
+        |settings| matches!(&settings.value.votes.tie_break, TieBreak::Witness { witness } if witness == name),
+    );
+    match (kind, peer, node.tie_break.as_ref().filter(|_| asked)) {
+        (MemberKind::Server, ..) => None,
+        (MemberKind::Voter, None, _) | (MemberKind::Register, _, None) => Some((ServerState::Joined, None)),
+        (MemberKind::Voter, Some(peer), _) if peer.is_silent() => Some((ServerState::NotHeard, None)),
+        (MemberKind::Voter, Some(_), _) => Some((ServerState::Heard, None)),
+        (MemberKind::Register, _, Some(seen)) => Some(match &seen.problem {
+            Some(problem) => (ServerState::NotHeard, Some(problem.clone())),
+            None => (ServerState::Heard, None),
+        }),
+    }
+}
+
 /// Whether a server responds.
 pub(super) fn is_responsive(server: &ServerStatus) -> bool {
     match server.state {
