@@ -46,7 +46,7 @@ pub struct Survival {
 /// The lifetime of a cached result, which also depends on the age of past failures.
 const CACHE_LIFETIME: Duration = Duration::from_secs(10);
 /// With more groups, the simulation runs on its own thread, and the status waits at most [`MAX_WAIT`] for it.
-const BACKGROUND_ABOVE_GROUPS: usize = 200;
+const BACKGROUND_ABOVE_GROUPS: usize = 50;
 const MAX_WAIT: Duration = Duration::from_millis(200);
 /// The code of the warning that [`Survival::stranded`] is outdated.
 pub(crate) const OUTDATED_FORECAST: &str = "TSK-1545";
