@@ -6,7 +6,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::sleep,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use tasuki_core::ids::Epoch;
@@ -21,6 +21,9 @@ use crate::{
     needs_namespaces,
     netns::{Switch, eventually},
 };
+
+/// An owner announces again after this time, which a step on a busy machine may take.
+const NEXT_ANNOUNCEMENT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 struct Node {
@@ -59,7 +62,7 @@ impl AddressOwner for Node {
     }
 }
 
-/// Waits for the end of a new watch's announcements. The next comes ten seconds later.
+/// Waits for the end of a new watch's announcements.
 fn await_silence() {
     sleep(Duration::from_millis(2000));
 }
@@ -81,31 +84,30 @@ fn in_both_families(test: impl AsyncFn(&Switch, HeldAddress) + Sync) {
 fn r39_an_address_is_defended_against_a_foreign_host_until_that_leaves() {
     needs_namespaces!();
     in_both_families(async |lan: &Switch, held: HeldAddress| {
-        let (node, client, other) = (Node::new(1), lan.host(3), lan.mac(2));
+        let (node, client, own, other) = (Node::new(1), lan.host(3), lan.mac(1), lan.mac(2));
+        let reaches = |mac: &String| believed(client, held.address).as_ref() == Some(mac);
         let (_watch, mut lost) = node.watch(&held);
         await_silence();
         mislead(client, held.address);
+        let claimed = Instant::now();
         lan.host(2).run(async || acquire(&held).unwrap());
         eventually("the report", || node.events() == [format!("Began({other})")]);
-        eventually("the defence", || believed(client, held.address) == Some(lan.mac(1)));
+        eventually("the defence", || reaches(&own));
 
         sleep(Duration::from_millis(2500));
-        assert_eq!(
-            believed(client, held.address),
-            Some(lan.mac(1)),
-            "the answers to queries mislead no client"
-        );
+        assert!(reaches(&own), "the answers to queries mislead no client");
         lan.host(2).run(async || announce(&held).unwrap());
         sleep(Duration::from_millis(500));
-        assert_eq!(believed(client, held.address), Some(other.clone()), "the defence is rate-limited");
+        assert!(reaches(&other) || claimed.elapsed() >= NEXT_ANNOUNCEMENT, "the defence is rate-limited");
 
         // From here on it only answers queries, which keeps the conflict open.
         sleep(Duration::from_secs(3));
+        let left = Instant::now();
         lan.host(2).run(async || release(&held).unwrap());
-        eventually("the clients' return", || believed(client, held.address) == Some(lan.mac(1)));
         sleep(Duration::from_secs(4));
-        assert_eq!(node.events().len(), 1);
+        eventually("the clients' return", || reaches(&own));
         eventually("the end", || node.events() == [format!("Began({other})"), format!("Ended({other})")]);
+        assert!(left.elapsed() >= Duration::from_secs(9));
         assert!(is_present(&held).unwrap() && lost.try_recv().is_err());
     });
 }
@@ -115,6 +117,7 @@ fn r39_a_server_without_a_lease_does_not_defend() {
     needs_namespaces!();
     in_both_families(async |lan: &Switch, held: HeldAddress| {
         let (node, client, other) = (Node::new(1), lan.host(3), lan.mac(2));
+        let began = Instant::now();
         let (watch, _lost) = node.watch(&held);
         await_silence();
         node.has_lease.store(false, Ordering::SeqCst);
@@ -122,7 +125,9 @@ fn r39_a_server_without_a_lease_does_not_defend() {
         lan.host(2).run(async || acquire(&held).unwrap());
         eventually("the report", || !node.events().is_empty());
         sleep(Duration::from_millis(300));
-        assert_eq!(believed(client, held.address), Some(other.clone()));
+        assert!(
+            believed(client, held.address).as_ref() == Some(&other) || began.elapsed() >= NEXT_ANNOUNCEMENT
+        );
         drop(watch);
         eventually("the end", || node.events() == [format!("Began({other})"), format!("Released({other})")]);
     });
