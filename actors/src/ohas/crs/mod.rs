@@ -4,6 +4,7 @@
 pub mod agents;
 pub mod claims;
 mod claims_actor;
+mod drift_actor;
 pub mod groups;
 pub mod monitors;
 pub mod placement_actor;
@@ -14,6 +15,7 @@ use self::{
     agents::Agents,
     claims::Claims,
     claims_actor::ClaimsActor,
+    drift_actor::DriftActor,
     groups::{Groups, GroupsActor},
     monitors::Monitors,
     placement_actor::PlacementActor,
@@ -46,6 +48,11 @@ impl Parts {
     }
 }
 
+fn drift_child(context: &Arc<Context>, agents: &Agents) -> Child {
+    let (context, drift) = (context.clone(), agents.drift.clone());
+    Child::worker("drift", move || (DriftActor, (context.clone(), drift.clone())))
+}
+
 /// The supervisor spec.
 pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     let (a, b, c, d) = (context.clone(), context.clone(), context.clone(), context.clone());
@@ -59,7 +66,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
         children: vec![
             Child::worker("placement", move || (PlacementActor, a.clone())),
             Child::supervisor("agents", move || agents::children(&b, &agents)),
-            parts.agents.drift_child(context),
+            drift_child(context, &parts.agents),
             Child::supervisor("groups", move || groups::children(&c, &groups)),
             Child::worker("groups_keeper", move || (GroupsActor, (d.clone(), owned.clone()))),
             Child::supervisor("monitors", move || monitors::children(&e, &monitors))

@@ -21,16 +21,16 @@ use tokio::{sync::watch, time::Instant};
 use crate::{context::Context, ports::ResourceRequest};
 
 /// The longest that the starts of one group wait for the other servers' probes.
-pub(super) const MAX_PROBE_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const MAX_PROBE_WAIT: Duration = Duration::from_secs(10);
 /// A wait that began longer ago belongs to an earlier start of the group.
 const WAIT_EXPIRY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct LocalDrift {
     /// The findings about the resources that this server owns.
-    pub(super) owned: watch::Sender<BTreeMap<(GroupName, ResourceName), Drift>>,
+    pub(crate) owned: watch::Sender<BTreeMap<(GroupName, ResourceName), Drift>>,
     /// Changes when a maintenance begins or ends.
-    pub(super) maintenance: watch::Sender<()>,
+    pub(crate) maintenance: watch::Sender<()>,
     /// The resources whose stray is being stopped here.
     stopping: watch::Sender<BTreeSet<ResourceName>>,
     /// Since when each group's starts have been waiting for probes.
@@ -38,7 +38,7 @@ pub struct LocalDrift {
 }
 
 /// Keeps this server's resource actors away from a resource while its stray is being stopped.
-pub(super) struct StrayStop<'a>(&'a LocalDrift, ResourceName);
+pub(crate) struct StrayStop<'a>(&'a LocalDrift, ResourceName);
 
 impl Drop for StrayStop<'_> {
     fn drop(&mut self) {
@@ -49,18 +49,18 @@ impl Drop for StrayStop<'_> {
 impl LocalDrift {
     /// `None` if it is being stopped already. Check the ownership afterwards: a resource actor sees its ownership
     /// first and this second, so one of the two gives way.
-    pub(super) fn begin_stop(&self, resource: &ResourceName) -> Option<StrayStop<'_>> {
+    pub(crate) fn begin_stop(&self, resource: &ResourceName) -> Option<StrayStop<'_>> {
         let is_new = self.stopping.send_if_modified(|stopping| stopping.insert(resource.clone()));
         is_new.then(|| StrayStop(self, resource.clone()))
     }
 
-    pub(super) async fn until_stray_has_stopped(&self, resource: &ResourceName) {
+    pub(crate) async fn until_stray_has_stopped(&self, resource: &ResourceName) {
         let mut stopping = self.stopping.subscribe();
         let _never_closed = stopping.wait_for(|all| !all.contains(resource)).await.is_ok();
     }
 
     /// Whether a start of the group should go on waiting, given that probes are `outstanding`.
-    pub(super) fn waits_for_probes(&self, group: &GroupName, outstanding: bool) -> bool {
+    pub(crate) fn waits_for_probes(&self, group: &GroupName, outstanding: bool) -> bool {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if !outstanding {
             waiting.remove(group);
@@ -75,7 +75,7 @@ impl LocalDrift {
 }
 
 /// The request with which this server probes or stops an instance that it did not start.
-pub(super) fn stray_request(
+pub(crate) fn stray_request(
     context: &Context,
     registry: &State,
     group: &GroupName,

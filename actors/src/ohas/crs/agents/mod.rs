@@ -2,8 +2,7 @@
 
 pub mod check;
 mod confinement;
-mod drift;
-mod drift_actor;
+pub(super) mod drift;
 mod notify;
 pub mod resource_actor;
 mod start_gate;
@@ -64,7 +63,7 @@ pub type ResourceKey = (GroupName, ResourceName);
 #[derive(Default)]
 pub struct Agents {
     start_limiter: Arc<StartLimiter>,
-    drift: Arc<LocalDrift>,
+    pub(super) drift: Arc<LocalDrift>,
     supervisor: Slot<SupervisorMsg>,
     roles: Mutex<BTreeMap<Role, Slot<SupervisorMsg>>>,
     resources: Mutex<BTreeMap<ResourceKey, Resource>>,
@@ -116,12 +115,6 @@ impl Agents {
         if let Some(supervisor) = supervisor {
             supervisor.cast(SupervisorMsg::Remove(name_of(key)));
         }
-    }
-
-    /// The child that probes the resources which this server does not own.
-    pub fn drift_child(&self, context: &Arc<Context>) -> Child {
-        let (context, drift) = (context.clone(), self.drift.clone());
-        Child::worker("drift", move || (drift_actor::DriftActor, (context.clone(), drift.clone())))
     }
 
     fn role_child(self: &Arc<Self>, context: &Arc<Context>, role: Role) -> Child {

@@ -12,7 +12,6 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-use super::Groups;
 use crate::context::Context;
 
 /// Written by the group actors.
@@ -42,12 +41,6 @@ impl AppliedConfigs {
         self.lock().remove(group);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupName, AppliedConfig>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Groups {
     /// Whether a probe that began at this time ran while one of the monitor's groups was applying a change.
     pub(crate) fn overlaps_change(
         &self,
@@ -56,6 +49,10 @@ impl Groups {
         began: Timestamp,
     ) -> bool {
         let registry = context.state();
-        overlaps_change(&registry, context.me(), &self.shared.live.applied.lock(), monitor, began)
+        overlaps_change(&registry, context.me(), &self.lock(), monitor, began)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupName, AppliedConfig>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

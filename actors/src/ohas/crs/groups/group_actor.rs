@@ -5,6 +5,7 @@
 
 mod isolation;
 mod maintenance;
+mod operator_state;
 mod outcomes;
 mod reporting;
 pub(super) mod requests;
@@ -37,10 +38,9 @@ use tasuki_core::{
 pub(super) use self::reporting::clean_up;
 use self::{
     isolation::Interruptions,
-    maintenance::Management,
+    operator_state::{Management, RestartProgress},
     reporting::{PrerequisiteReporting, Release, Reporting},
     requests::{PendingRequest, RequestKind},
-    restart::RestartProgress,
 };
 use super::{
     group_slot::{GroupSlot, GroupSlots},

@@ -26,6 +26,7 @@ use tokio::sync::watch;
 
 pub use self::live::{Live, LiveMap, Runs};
 use self::{
+    applied::AppliedConfigs,
     availability::AvailabilityChecks,
     group_actor::{GroupActor, GroupMsg, Shared},
     recover_commands::RecoverCommands,
@@ -75,6 +76,10 @@ impl Groups {
     pub fn actor(&self, group: &GroupName, epoch: Epoch) -> Option<ActorRef<GroupMsg>> {
         let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.get(&(group.clone(), epoch))?.get()
+    }
+
+    pub(super) fn applied(&self) -> &AppliedConfigs {
+        &self.shared.live.applied
     }
 
     /// Watches the runs of one resource on this server.

@@ -191,7 +191,11 @@ impl Actor for MonitorActor {
             WatchMsg::Answer(number, seen)
                 if number == state.probe_number
                     && seen != ProbeOutcome::Judged(Ok(()))
-                    && state.groups.overlaps_change(&state.context, &state.config, state.probe_began) =>
+                    && state.groups.applied().overlaps_change(
+                        &state.context,
+                        &state.config,
+                        state.probe_began,
+                    ) =>
             {
                 state.is_probing = false;
                 state.on_event(Event::Discarded);

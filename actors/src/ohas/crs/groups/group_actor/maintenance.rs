@@ -9,25 +9,9 @@ use tasuki_core::{
     group::lifecycle::Event,
     ids::ResourceName,
     registry::{State as Registry, state::ResourceState},
-    time::Timestamp,
 };
 
-use super::{State, requests::RequestKind};
-
-/// Whether the group is being left alone, as far as this actor has noticed.
-#[derive(Default)]
-pub(super) enum Management {
-    #[default]
-    Managed,
-    Paused {
-        since: Timestamp,
-    },
-    /// The pause is over, and these resources have not answered their probe.
-    Probing {
-        since: Timestamp,
-        unanswered: BTreeSet<ResourceName>,
-    },
-}
+use super::{State, operator_state::Management, requests::RequestKind};
 
 impl State {
     /// Whether checks, monitors and exits are to have no effect now.

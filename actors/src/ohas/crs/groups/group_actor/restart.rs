@@ -5,24 +5,14 @@ use std::time::Duration;
 
 use tasuki_core::{
     group::lifecycle::Event,
-    ids::Revision,
     registry::{Author, Command, State as Registry, state::GroupState},
-    time::Timestamp,
 };
 
-use super::State;
+use super::{State, operator_state::RestartProgress};
 use crate::{propose::propose, task};
 
 /// Delay before the end of a restart is proposed again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The last restart that this actor has begun.
-#[derive(Default)]
-pub(super) struct RestartProgress {
-    request: Revision,
-    /// When its end was last proposed.
-    reported: Option<Timestamp>,
-}
 
 impl State {
     pub(super) fn follow_restart(&mut self, registry: &Registry) {

@@ -18,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::drift::{LocalDrift, stray_request};
+use super::agents::drift::{LocalDrift, stray_request};
 use crate::{
     context::Context,
     follow::{TaskGuard, until_beat},
