@@ -77,7 +77,7 @@ fn distance(a: &str, b: &str) -> usize {
 }
 
 /// The most words that [`one_of`] lists; the rest are counted.
-const MAX_LISTED: usize = 40;
+const MAX_LISTED: usize = 50;
 
 /// "`a`, `b` or `c`"
 #[must_use]
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(one_of(["a"]), "`a`");
         assert_eq!(one_of(["a", "b", "c"]), "`a`, `b` or `c`");
         let many = one_of(["a"; 5000]);
-        assert!(many.ends_with("`a` or one of 4960 more") && many.len() < 300, "{many}");
+        assert!(many.ends_with("`a` or one of 4950 more") && many.len() < 300, "{many}");
     }
 
     #[test]

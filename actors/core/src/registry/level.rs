@@ -58,7 +58,7 @@ impl Level {
     pub const ISOLATION: Self = Self(12);
     /// The results of verifying a mirrored volume, its `verify_every` and its `disk_timeout`.
     pub const INTEGRITY: Self = Self(13);
-    /// Maintenance and restarts of groups, degraded health checks, and server attributes.
+    /// Maintenance and restarts of groups, strays, degraded health checks, server attributes, init scripts and fabric fencing.
     pub const MAINTENANCE: Self = Self(14);
 }
 

@@ -52,6 +52,7 @@ fn the_pairs_of_the_reference_come_in_name_order() {
             "floating_ip=cluster_resource",
             "listener=local_resource",
             "local_resource=resource",
+            "lsb=cluster_resource",
             "mirror_disk=cluster_resource",
             "network=local_resource",
             "ocf=cluster_resource",
