@@ -39,6 +39,7 @@ pub fn overlaps_change(
     probe_began: Timestamp,
 ) -> bool {
     applied.iter().any(|(name, applied)| {
+        let name = state.current_name(name);
         let Some(group) = state.groups.get(name) else { return false };
         let (Some(config), ownership) = (&group.config, &group.ownership.value) else { return false };
         (config.modified != applied.revision || applied.at.is_some_and(|at| at >= probe_began))

@@ -26,6 +26,7 @@ pub const ISOLATION_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// The policy of one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsolationPolicy {
+    /// By their [original names](State::original_name).
     pub groups: BTreeMap<GroupName, GroupPolicy>,
 }
 
@@ -62,9 +63,9 @@ impl IsolationPolicy {
     /// The policy for the groups that `server` owns. `None` below the level at which every leader honours it.
     #[must_use]
     pub fn of(state: &State, server: &ServerName) -> Option<Self> {
-        let groups = state
-            .owned_by(server)
-            .filter_map(|(name, entry)| Some((name.clone(), GroupPolicy::of(state, entry)?)));
+        let groups = state.owned_by(server).filter_map(|(name, entry)| {
+            Some((state.original_name(name).clone(), GroupPolicy::of(state, entry)?))
+        });
         (state.level() >= Level::ISOLATION).then(|| Self { groups: groups.collect() })
     }
 
@@ -101,7 +102,7 @@ impl IsolationPolicy {
     /// The groups of this policy that `server` no longer owns in the same epoch.
     #[must_use]
     pub fn lost(&self, state: &State, server: &ServerName) -> Vec<GroupName> {
-        let owner = |name| state.groups.get(name).map(|entry| &entry.ownership.value);
+        let owner = |name| state.group_created_as(name).map(|entry| &entry.ownership.value);
         let is_kept = |name, epoch| {
             owner(name).is_some_and(|now| now.owner.as_ref() == Some(server) && now.epoch == epoch)
         };

@@ -289,7 +289,8 @@ impl StraySearch {
         let strays = self.groups.iter().flat_map(|(group, watch)| {
             watch.found.iter().map(move |(resource, drift)| ((group, resource), *drift))
         });
-        let owned = owned.iter().map(|((group, resource), drift)| ((group, resource), *drift));
+        let owned =
+            owned.iter().map(|((group, resource), drift)| ((state.current_name(group), resource), *drift));
         let found: BTreeMap<(&GroupName, &ResourceName), Drift> = strays.chain(owned).collect();
         let new =
             found.iter().filter(|((group, resource), drift)| report.of(group, resource) != Some(**drift));

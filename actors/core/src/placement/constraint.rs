@@ -277,8 +277,9 @@ fn lease_renewed(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), R
 }
 
 fn no_leftovers(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    let name = || board.snapshot.state.original_name(board.snapshot.units[unit].name);
     match board.snapshot.servers[server].presence {
-        Some(presence) if presence.leftovers.contains_key(board.snapshot.units[unit].name) => {
+        Some(presence) if !presence.leftovers.is_empty() && presence.leftovers.contains_key(name()) => {
             Err(Rejection::Leftover)
         }
         _ => Ok(()),

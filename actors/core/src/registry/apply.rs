@@ -37,6 +37,7 @@ mod operators;
 mod ownership;
 mod passwords;
 mod pools;
+mod rename;
 mod reports;
 mod restore;
 mod roles;
@@ -213,6 +214,9 @@ impl Change<'_> {
             }
             Command::BeginMaintenance { group, until } => self.begin_maintenance(group, *until),
             Command::EndMaintenance { group } => self.end_maintenance(group),
+            Command::RenameGroup { group, name, config, text } => {
+                self.rename_group((group, name), config, text, &proposal.author)
+            }
             Command::ResetFailures { group } => self.reset_failures(group),
             Command::FillPools { members } => self.fill_pools(members),
             Command::Assign { group, server, epoch, event } => {

@@ -236,6 +236,15 @@ pub enum Command {
     },
     /// A group in maintenance is managed again. Needs level 14.
     EndMaintenance { group: GroupName },
+    /// Gives a group another name, in the same ownership. Needs level 14.
+    RenameGroup {
+        group: GroupName,
+        name: GroupName,
+        /// The configuration with the new name.
+        config: ClusterConfig,
+        /// The operator's file with it, as in [`Command::PushConfig`].
+        text: String,
+    },
     /// Placement assigns an unowned group to a server.
     Assign {
         group: GroupName,
@@ -551,6 +560,7 @@ impl fmt::Display for Command {
                 until.map_or(Ok(()), |until| write!(f, " until {until}"))
             }
             Self::EndMaintenance { group } => write!(f, "group {group} leaves maintenance"),
+            Self::RenameGroup { group, name, .. } => write!(f, "rename group {group} to {name}"),
             Self::StopGroup { group, .. } => write!(f, "stop {group}"),
             Self::MoveGroup { group, to: Some(server), .. } => write!(f, "move {group} to {server}"),
             Self::MoveGroup { group, to: None, .. } => write!(f, "move {group}"),

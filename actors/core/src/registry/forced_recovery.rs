@@ -231,6 +231,8 @@ fn keep_desired_state(state: &mut State, old: &State, me: &ServerName) {
     for (name, entry) in &mut state.monitors {
         entry.suspended = old.monitors.get(name).and_then(|before| before.suspended.clone());
     }
+    state.renamed.clone_from(&old.renamed);
+    state.renamed.retain(|_, group| state.groups.contains_key(&*group));
     state.maintenance.clone_from(&old.maintenance);
     state.maintenance.retain(|group, _| state.groups.contains_key(group));
     state.alerts.clone_from(&old.alerts);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::State;
 use crate::ids::{GroupName, ResourceName, ServerName};
 
-/// For each group, the resources that may still be active on a server, each with the reason.
+/// For each group, by its original name, the resources that may still be active on a server, each with the reason.
 pub type Leftovers = BTreeMap<GroupName, BTreeMap<ResourceName, String>>;
 
 /// A description names this many resources and counts the rest.
@@ -30,6 +30,7 @@ impl State {
     /// Whether `server` has reported that a resource of `group` may still be active on it.
     #[must_use]
     pub fn has_leftover(&self, server: &ServerName, group: &GroupName) -> bool {
-        self.presence(server).is_some_and(|presence| presence.leftovers.contains_key(group))
+        self.presence(server)
+            .is_some_and(|presence| presence.leftovers.contains_key(self.original_name(group)))
     }
 }

@@ -58,7 +58,8 @@ impl Level {
     pub const ISOLATION: Self = Self(12);
     /// The results of verifying a mirrored volume, its `verify_every` and its `disk_timeout`.
     pub const INTEGRITY: Self = Self(13);
-    /// Maintenance and restarts of groups, strays, degraded health checks, server attributes, init scripts and fabric fencing.
+    /// Maintenance, restarts and renames of groups, strays, degraded health checks, server attributes, init scripts
+    /// and fabric fencing.
     pub const MAINTENANCE: Self = Self(14);
 }
 
@@ -178,6 +179,7 @@ fn of_command(command: &Command) -> Level {
         | Command::Restarted { .. }
         | Command::BeginMaintenance { .. }
         | Command::EndMaintenance { .. } => Level::MAINTENANCE,
+        Command::RenameGroup { config, .. } => of_config(config).max(Level::MAINTENANCE),
         Command::Volume { command, .. } => of_volume(command),
     }
 }

@@ -28,6 +28,7 @@ pub mod parts;
 pub mod passwords;
 pub mod query;
 pub mod refusal;
+mod renames;
 pub mod reply_cache;
 pub mod roles;
 pub mod shared;

@@ -184,6 +184,15 @@ pub enum Refusal {
     /// Needs level 14.
     #[error("group {0} could not start again on its server, so it is not stopped")]
     CannotRestart(GroupName),
+    /// Needs level 14.
+    #[error("a group is already called {0}")]
+    GroupExists(GroupName),
+    /// Needs level 14.
+    #[error("the name {name} is reserved: it is the original name of group {group}")]
+    NameReserved { name: GroupName, group: GroupName },
+    /// Needs level 14.
+    #[error("group {0} is neither online nor stopped")]
+    NotSettled(GroupName),
     #[error("monitor {0} is suspended")]
     MonitorSuspended(MonitorName),
     #[error("monitor {0} is not suspended")]

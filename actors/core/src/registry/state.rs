@@ -138,6 +138,9 @@ pub struct State {
     /// What each server has found running where or how it should not. Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drift: BTreeMap<ServerName, Arc<DriftReport>>,
+    /// The current name of each renamed group, by its [original name](State::original_name). Needs level 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub renamed: BTreeMap<GroupName, GroupName>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.

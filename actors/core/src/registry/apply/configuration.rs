@@ -42,13 +42,23 @@ impl Change<'_> {
         text: Option<&str>,
         author: &Author,
     ) -> Result<(), Refusal> {
-        self.check_no_member_omitted(config, None)?;
+        self.check_config(config, None)?;
         self.set_config(config, text, author);
         Ok(())
     }
 
+    /// What the runtime state demands of a new configuration.
+    pub(super) fn check_config(
+        &self,
+        config: &ClusterConfig,
+        removed: Option<&ServerName>,
+    ) -> Result<(), Refusal> {
+        self.check_names_free(config.groups.keys())?;
+        self.check_servers_kept(config, removed)
+    }
+
     /// No member may be omitted, except the one that is being removed.
-    pub(super) fn check_no_member_omitted(
+    pub(super) fn check_servers_kept(
         &self,
         config: &ClusterConfig,
         removed: Option<&ServerName>,

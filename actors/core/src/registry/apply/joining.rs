@@ -87,7 +87,7 @@ impl Change<'_> {
         if let Some((group, _)) = self.state.owned_by(server).next() {
             return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
         }
-        self.check_no_member_omitted(config, Some(server))?;
+        self.check_config(config, Some(server))?;
         self.end_exemptions_of(server);
         self.touch(Key::Presence(server.clone()));
         if let Some(entry) = self.state.servers.get_mut(server) {

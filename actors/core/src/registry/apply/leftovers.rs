@@ -18,7 +18,8 @@ impl Change<'_> {
         self.change_presence(server, |presence| presence.leftovers.clone_from(leftovers));
         for group in leftovers.keys() {
             if let Some(report) = self.blocked_report(server, group, leftovers) {
-                self.report(group, &report)?;
+                let group = self.state.current_name(group).clone();
+                self.report(&group, &report)?;
             }
         }
         Ok(())
@@ -27,7 +28,7 @@ impl Change<'_> {
     /// A blocked group has no actor on its owner, so its last report would keep saying Online. The report
     /// names no failed resource: the owner cannot release the group, so no recovery action would help.
     fn blocked_report(&self, server: &ServerName, group: &GroupName, all: &Leftovers) -> Option<GroupReport> {
-        let (entry, left) = (self.state.groups.get(group)?, all.get(group)?);
+        let (entry, left) = (self.state.group_created_as(group)?, all.get(group)?);
         let ownership = Some(&entry.ownership.value).filter(|it| it.owner.as_ref() == Some(server))?;
         let configured = entry.config.iter().flat_map(|config| config.value.resources.keys());
         let resources = configured.map(|name| {

@@ -38,6 +38,7 @@ impl Change<'_> {
         }
         let volume = match command {
             VolumeCommand::Form { group, server, group_epoch, size, good } => {
+                let group = &self.state.current_name(group).clone(); // mirror rules have the original name
                 self.check_owner(group, server, *group_epoch)?;
                 self.form_volume(name, group, *size, good)?
             }

@@ -20,7 +20,7 @@ impl Change<'_> {
         desired: &DesiredState,
         author: &Author,
     ) -> Result<(), Refusal> {
-        self.check_no_member_omitted(config, None)?;
+        self.check_config(config, None)?;
         // First, because restored groups start from this epoch.
         self.state.retired_epoch = self.state.retired_epoch.max(desired.epoch);
         self.set_config(config, Some(text), author);

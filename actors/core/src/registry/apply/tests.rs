@@ -50,6 +50,7 @@ mod ownership;
 mod passwords;
 mod pools;
 mod reads;
+mod rename;
 mod repeated;
 mod restore;
 mod roles;
@@ -125,6 +126,14 @@ fn definition(cardinality: Cardinality) -> ResourceDefinition {
         start: Vec::new(),
         stop: Vec::new(),
     }
+}
+
+fn rename(state: &State, old: &str, new: &str) -> Command {
+    let (group, name) = (GroupName::from(old), GroupName::from(new));
+    let mut config = state.config().unwrap();
+    let moved = config.groups.remove(&group).unwrap();
+    config.groups.insert(name.clone(), moved);
+    Command::RenameGroup { group, name, config, text: String::new() }
 }
 
 fn web() -> GroupName {

@@ -81,6 +81,7 @@ impl Change<'_> {
     /// Deletes an unowned group that is no longer configured, and retires its epochs (R35).
     pub(super) fn retire(&mut self, group: &GroupName) {
         self.state.lacking.remove(group);
+        self.state.renamed.retain(|_, current| current != group);
         self.forget_requests(group);
         if let Some(entry) = self.state.groups.remove(group) {
             self.state.retired_epoch = self.state.retired_epoch.max(entry.ownership.value.epoch);

@@ -248,3 +248,15 @@ fn a_known_difference_is_an_alert_until_it_is_cleared() {
     fixture.volume(verified(&[], true)).unwrap();
     assert_eq!(resolved(&fixture), [false, true]);
 }
+
+#[test]
+fn an_open_volume_stays_open_when_its_group_is_renamed() {
+    let mut fixture = Fixture::data_on_kiki();
+    fixture.raise_to_newest_level();
+    fixture.ok(report(1, "kiki", GroupState::Online));
+    let mut expected = fixture.state.volumes[&data()].clone();
+    expected.value.group = "site".into();
+    fixture.ok(rename(&fixture.state, "web", "site"));
+    assert_eq!(fixture.state.volumes[&data()], expected);
+    assert!(fixture.state.is_open(&expected.value));
+}
