@@ -13,7 +13,7 @@ use std::{
 use tasuki_core::{
     config::{ClusterConfig, Role, profile::Profile},
     group::isolation::IsolationStatus,
-    ids::{BootId, Incarnation, Lineage, RaftId, ServerName, Term},
+    ids::{BootId, GroupName, Incarnation, Lineage, RaftId, ServerName, Term},
     membership::{
         adaptive_detect,
         flap_damping::{Wanted, workers},
@@ -172,6 +172,12 @@ pub struct Context {
 }
 
 impl Context {
+    /// The current name of the group that this server knows by its original one.
+    #[must_use]
+    pub(crate) fn current_name(&self, original: &GroupName) -> GroupName {
+        self.state().current_name(original).clone()
+    }
+
     /// `registry` is the channel on which the locally applied state will be published.
     #[must_use]
     pub fn new(

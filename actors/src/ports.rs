@@ -175,6 +175,7 @@ pub trait Guard: Send + Sync + 'static {
 /// The parameters of a resource operation.
 #[derive(Clone, Debug)]
 pub struct ResourceRequest {
+    /// The group's original name, which a rename does not change.
     pub group: GroupName,
     pub resource: ResourceName,
     /// The group's ownership epoch.

@@ -354,7 +354,9 @@ pub(super) fn is_busy(view: &VolumeView) -> bool {
 fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> MirrorView {
     let registry = context.state();
     let facts = registry.volumes.get(volume).map(|item| item.value.clone());
-    let group = configured(&registry, context.me()).remove(volume).map(|it| it.rules.group);
+    let group = configured(&registry, context.me())
+        .remove(volume)
+        .map(|it| registry.current_name(&it.rules.group).clone());
     let mut path = volume_slot.path().map(|path| path.view());
     let inner = volume_slot.inner();
     let seen = path.iter_mut().flat_map(|path| &mut path.peers);

@@ -211,7 +211,7 @@ impl State {
         self.update_addresses();
         let Some(group) = self.config.as_ref().map(|config| config.rules.group.clone()) else { return };
         let facts = registry.volumes.get(&self.volume);
-        let ownership = registry.groups.get(&group).map(|entry| &entry.ownership.value);
+        let ownership = registry.group_created_as(&group).map(|entry| &entry.ownership.value);
         let owner = ownership.and_then(|ownership| Some((ownership.owner.clone()?, ownership.epoch)));
         let volume = facts.map(|item| (item.value.clone(), item.modified));
         self.on_event(Event::Registry { volume, owner });

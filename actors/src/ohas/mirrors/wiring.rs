@@ -47,7 +47,7 @@ pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, Rep
         for (resource, config_of) in &config.resources {
             if let ResourceKind::MirrorDisk(disk) = &config_of.kind {
                 let volume = VolumeName::from(resource.as_str());
-                let rules = rules(&volume, group, me, &config.servers, disk);
+                let rules = rules(&volume, registry.original_name(group), me, &config.servers, disk);
                 found.insert(volume, ReplicaConfig { rules, disk: disk.clone() });
             }
         }

@@ -43,7 +43,8 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
     let (mut was_online, mut late, mut recovered) = (false, false, None);
     loop {
         // No checks run during maintenance or while the cluster is suspended.
-        let should_probe = !context.state().is_unmanaged(&request.group) && !changes_role();
+        let should_probe =
+            !context.state().is_unmanaged(&context.current_name(&request.group)) && !changes_role();
         let answer = if should_probe {
             Some(context.undisturbed(|| context.ports.prober.look(&probe)).await)
         } else {

@@ -56,7 +56,7 @@ pub(super) async fn watch(
     // A running resource keeps its configuration, but `only_configures` ends a finding at once.
     let is_exempt = || {
         let registry = context.state();
-        let config = registry.groups.get(group).and_then(|entry| entry.config.as_ref());
+        let config = registry.group_created_as(group).and_then(|entry| entry.config.as_ref());
         let wanted = config.and_then(|config| config.value.resources.get(resource));
         wanted.is_some_and(|wanted| ExpectedProcesses::of(&wanted.kind).is_none())
     };
@@ -73,6 +73,7 @@ pub(super) async fn watch(
     let (finding, mut maintenance) = (Finding(drift, request), drift.maintenance.subscribe());
     loop {
         context.until_resumed().await;
+        let group = &context.current_name(group);
         if is_exempt() {
             finding.set(None);
         } else if context.state().is_unmanaged(group) {

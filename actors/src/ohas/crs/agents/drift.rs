@@ -85,7 +85,7 @@ pub(crate) fn stray_request(
     let (config, epoch) = (&entry.config.as_ref()?.value, entry.ownership.value.epoch);
     let kind = config.resources.get(resource)?.kind.on(server);
     let environment = variables(&CallContext {
-        group,
+        group: registry.original_name(group),
         config,
         resource,
         server,
@@ -100,7 +100,7 @@ pub(crate) fn stray_request(
         addresses: addresses_of(registry, group, server),
     });
     Some(ResourceRequest {
-        group: group.clone(),
+        group: registry.original_name(group).clone(),
         resource: resource.clone(),
         epoch,
         at_lease_end: config.on_quorum_loss.of(kind.only_reads()),

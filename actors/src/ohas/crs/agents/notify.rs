@@ -59,7 +59,7 @@ pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> Infallibl
                     )
                 }
             };
-            context.tell("resource-warning", format!("group/{}", request.group), text);
+            context.tell("resource-warning", format!("group/{}", context.current_name(&request.group)), text);
             if follows {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
@@ -110,7 +110,7 @@ pub async fn before(context: &Context, request: &ResourceRequest, starts: bool) 
     if timeout(NOTIFY_TIMEOUT, all).await.is_err() {
         let text =
             format!("{resource}: timed out notifying all agents that it is about to {}", operation.word());
-        context.tell("resource-warning", format!("group/{}", request.group), text);
+        context.tell("resource-warning", format!("group/{}", context.current_name(&request.group)), text);
     }
 }
 
@@ -127,7 +127,7 @@ pub async fn recover(context: &Context, request: &ResourceRequest, has_role: boo
     });
     if recovered {
         let text = format!("{resource}: failed, and its agent recovered it in place");
-        context.tell("resource-warning", format!("group/{}", request.group), text);
+        context.tell("resource-warning", format!("group/{}", context.current_name(&request.group)), text);
     }
     recovered
 }

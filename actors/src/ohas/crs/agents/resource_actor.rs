@@ -205,7 +205,11 @@ impl Actor for ResourceActor {
                     ResourceMsg::Reload(request) => {
                         let taken = agent.reload(&request).await.unwrap_or_else(|error| {
                             let text = format!("{}: cannot be reloaded: {error}", request.resource);
-                            context.tell("resource-warning", format!("group/{}", request.group), text);
+                            context.tell(
+                                "resource-warning",
+                                format!("group/{}", context.current_name(&request.group)),
+                                text,
+                            );
                             Reload::NotTaken
                         });
                         report(Outcome::Reloaded(taken, Box::new(request.kind)));
@@ -245,7 +249,7 @@ fn emit_warnings(context: &Context, request: &ResourceRequest) {
     for remark in context.ports.agent.remarks(&request.group, &request.resource) {
         context.tell(
             "resource-warning",
-            format!("group/{}", request.group),
+            format!("group/{}", context.current_name(&request.group)),
             format!("{}: {remark}", request.resource),
         );
     }

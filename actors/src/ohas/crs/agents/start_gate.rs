@@ -35,10 +35,11 @@ pub(super) async fn pass(
 ) -> Result<(), AgentError> {
     let ResourceRequest { group, resource, .. } = request;
     // A failover acts on what is known, and runs no probe of its own.
-    let is_urgent = is_first && is_failover(&context.state(), group);
+    let is_urgent = is_first && is_failover(&context.state(), &context.current_name(group));
     let (mut interval, mut excused, mut told) = (POLL_INTERVALS.0, Vec::new(), None);
     loop {
         let registry = context.state();
+        let group = &registry.current_name(group).clone();
         let strays = registry.strays_against(group, resource);
         let stray = strays.into_iter().find(|stray| !excused.contains(stray.resource));
         if let Some(stray) = stray.filter(|stray| told.as_ref() != Some(stray.resource)) {
@@ -59,6 +60,7 @@ pub(super) async fn pass(
         sleep(interval).await;
         interval = (interval * 2).min(POLL_INTERVALS.1);
     }
+    let group = &context.current_name(group);
     let is_known =
         context.state().drift.get(context.me()).is_some_and(|mine| mine.of(group, resource).is_some());
     if is_urgent && !is_known { Ok(()) } else { stop_local_instance(context, request).await }
@@ -89,6 +91,7 @@ async fn also_runs_here(
 async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Result<(), AgentError> {
     let ResourceRequest { group, resource, kind, .. } = request;
     let (registry, server) = (context.state(), context.me());
+    let group = registry.current_name(group);
     let config = registry.groups.get(group).and_then(|entry| entry.config.as_ref());
     let is_program = config.and_then(|config| config.value.resources.get(resource)).is_some_and(is_probed)
         && !kind.has_agent()

@@ -109,6 +109,7 @@ pub struct State {
     me: ActorRef<GroupMsg>,
     /// The resource actors' callback, which stays valid across restarts of this actor.
     sink: NoticeSink,
+    /// The original name. The registry knows the group by its [current one](State::name).
     group: GroupName,
     epoch: Epoch,
     lifecycle: Lifecycle,
@@ -149,7 +150,8 @@ impl Actor for GroupActor {
         (context, shared, group, epoch, slot): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let registry = context.state();
-        let entry = registry.groups.get(&group).ok_or("the group is gone")?;
+        let entry = registry.group_created_as(&group).ok_or("the group is gone")?;
+        let name = registry.current_name(&group);
         // A group removed from the configuration is stopped using the configuration in memory. An actor that
         // starts after the removal knows only what is running, and cleans that up before the release.
         let config = entry.config.as_ref().map_or_else(empty_config, |config| config.value.clone());
@@ -168,10 +170,10 @@ impl Actor for GroupActor {
         );
         let counters = entry.failures.clone();
         let configured = entry.config.as_ref().map_or(Revision(0), |config| config.modified);
-        let replaces = registry.revision_of(&Key::Report(group.clone()));
+        let replaces = registry.revision_of(&Key::Report(name.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
         // A missing prerequisite reported by an earlier incarnation may be back by now.
-        let has_report = registry.lacking.get(&group).is_some_and(|missing| missing.value.epoch == epoch);
+        let has_report = registry.lacking.get(name).is_some_and(|missing| missing.value.epoch == epoch);
         let reported = (!has_report).then_some(None);
         shared.live.set(&group, std::iter::empty());
         slot.set(me.clone());
@@ -289,6 +291,11 @@ impl Actor for GroupActor {
 }
 
 impl State {
+    /// The group's current name, for commands and events.
+    fn name(&self) -> GroupName {
+        self.context.current_name(&self.group)
+    }
+
     /// Tells the monitors once a new configuration is in effect.
     fn publish_applied_config(&self) {
         let reloads = || self.pending.values().any(|pending| pending.ask == RequestKind::Reload);
@@ -300,7 +307,8 @@ impl State {
     /// group.
     fn reconcile(&mut self) {
         let registry = self.context.state();
-        let Some(entry) = registry.groups.get(&self.group) else { return };
+        let Some(entry) = registry.group_created_as(&self.group) else { return };
+        let name = registry.current_name(&self.group).clone();
         let ownership = &entry.ownership.value;
         if ownership.epoch != self.epoch || ownership.owner.as_ref() != Some(self.context.me()) {
             return; // the reconciler stops this actor
@@ -312,7 +320,7 @@ impl State {
             && self.begun
             && self.releasing.is_none()
             && !self.is_suspended()
-            && !registry.is_elsewhere(&self.group, &config.value, self.context.me())
+            && !registry.is_elsewhere(&name, &config.value, self.context.me())
         {
             self.config_revision = config.modified;
             self.group_slot.add_resources(config.value.resources.keys());
@@ -322,7 +330,7 @@ impl State {
             && self.releasing.is_none()
             && !self.is_probing_after_pause()
             // Dependent groups stop first; this is re-evaluated when they have.
-            && waits_for(&registry, &self.group).is_empty()
+            && waits_for(&registry, &name).is_empty()
         {
             self.releasing = Some(release.reason.clone());
             self.on_event(Event::Release);
@@ -400,7 +408,7 @@ impl State {
     }
 
     fn emit_event(&self, kind: &str, text: String) {
-        self.context.tell(kind, format!("group/{}", self.group), text);
+        self.context.tell(kind, format!("group/{}", self.name()), text);
     }
 
     // --- effects, and no decisions ------------------------------------------------------------
@@ -422,24 +430,24 @@ impl State {
             }
             Action::CountRetry(resource, kind) => {
                 let (server, why) = (self.context.me().clone(), self.failure_reason([&resource]));
-                let (group, epoch) = (self.group.clone(), self.epoch);
+                let (group, epoch) = (self.name(), self.epoch);
                 self.propose_in_background(Command::CountRetry { group, epoch, resource, server, kind }, why);
             }
             Action::CountRestart { monitor, resource } => {
                 let (server, why) = (self.context.me().clone(), self.failure_reason([&resource]));
-                let (group, epoch) = (self.group.clone(), self.epoch);
+                let (group, epoch) = (self.name(), self.epoch);
                 self.propose_in_background(
                     Command::CountRestart { group, epoch, monitor, resource, server },
                     why,
                 );
             }
             Action::Steady { resource, monitors } => {
-                let (group, epoch) = (self.group.clone(), self.epoch);
+                let (group, epoch) = (self.name(), self.epoch);
                 self.propose_in_background(Command::Steady { group, epoch, resource, monitors }, None);
             }
             Action::ClimbAnew(resource) => {
                 self.emit_event("group-tried-again", format!("{resource} will be retried on every server"));
-                let (group, epoch) = (self.group.clone(), self.epoch);
+                let (group, epoch) = (self.name(), self.epoch);
                 self.propose_in_background(Command::ClimbAnew { group, epoch, resource }, None);
             }
             Action::Lacks(..) => self.report_missing_prerequisite(),

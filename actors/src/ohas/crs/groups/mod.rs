@@ -1,4 +1,6 @@
 //! Runs one actor for each group that the registry assigns to this server.
+//!
+//! Groups are known here by their [original names](Registry::original_name), so a rename replaces no actor.
 
 mod applied;
 mod availability;
@@ -245,10 +247,11 @@ impl State {
         } else if self.inherited.is_some() {
             return; // an adopted address would return after an isolation, even if its group was revoked
         }
-        let mine: Vec<(GroupName, Epoch)> = registry
+        let mut mine: Vec<(GroupName, Epoch)> = registry
             .owned_by(context.me())
-            .map(|(name, entry)| (name.clone(), entry.ownership.value.epoch))
+            .map(|(name, entry)| (registry.original_name(name).clone(), entry.ownership.value.epoch))
             .collect();
+        mine.sort();
         let mut owned = groups.owned.lock().unwrap_or_else(PoisonError::into_inner);
         // The guard's report may still be on its way.
         let has_revocation =
@@ -307,16 +310,16 @@ impl State {
         }
         let registry = self.context.state();
         let mine = |group: &GroupName, epoch: Epoch| {
-            registry
-                .owned_by(self.context.me())
-                .any(|(name, entry)| name == group && entry.ownership.value.epoch == epoch)
+            registry.owned_by(self.context.me()).any(|(name, entry)| {
+                registry.original_name(name) == group && entry.ownership.value.epoch == epoch
+            })
         };
         for ((group, resource), epoch) in std::mem::take(&mut self.survivors) {
             if mine(&group, epoch) {
                 continue;
             }
             // This server owns the group in a later epoch, whose start first stops what it finds.
-            if registry.owned_by(self.context.me()).any(|(name, _)| *name == group) {
+            if registry.owned_by(self.context.me()).any(|(name, _)| *registry.original_name(name) == group) {
                 continue;
             }
             let context = self.context.clone();

@@ -39,7 +39,10 @@ impl RecoverCommands {
         let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, entry) in &registry.groups {
             let turn = turn(entry, context.me());
-            if turn == RecoverStatus::Open || !handled.insert(group.clone()) || turn == RecoverStatus::None {
+            if turn == RecoverStatus::Open
+                || !handled.insert(registry.original_name(group).clone())
+                || turn == RecoverStatus::None
+            {
                 continue;
             }
             for command in recover_commands(context, registry, group) {
@@ -58,7 +61,7 @@ fn recover_commands(context: &Context, registry: &State, group: &GroupName) -> V
     let ownership = &entry.ownership.value;
     let to_request = |(resource, exec, command): (_, &ExecConfig, &Vec<String>)| {
         let mut environment = variables(&CallContext {
-            group,
+            group: registry.original_name(group),
             config,
             resource,
             server: context.me(),

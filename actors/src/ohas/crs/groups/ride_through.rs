@@ -112,7 +112,7 @@ impl RideThrough {
             registry.owned_by(context.me()).filter(|(_, entry)| entry.ownership.value.exempt)
         {
             let epoch = entry.ownership.value.epoch;
-            if policy.groups.get(group).is_some_and(|policy| !policy.exempt)
+            if policy.groups.get(registry.original_name(group)).is_some_and(|policy| !policy.exempt)
                 && proposed.insert((group.clone(), epoch))
             {
                 let key = Key::GroupConfig(group.clone());

@@ -426,7 +426,7 @@ impl State {
         let concerned = concerns(&registry, &self.config, self.context.me());
         for (group, resources) in concerned.into_iter().filter(|(group, _)| which(group)) {
             let epoch = registry.groups.get(&group).map(|entry| entry.ownership.value.epoch);
-            let actor = epoch.and_then(|epoch| self.groups.actor(&group, epoch));
+            let actor = epoch.and_then(|epoch| self.groups.actor(registry.original_name(&group), epoch));
             if let Some(actor) = actor {
                 let _ = actor.cast(make(resources, &self.config, self.name.clone())); // found again later
             }

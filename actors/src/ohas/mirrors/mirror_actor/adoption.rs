@@ -14,8 +14,11 @@ impl State {
         let (Some(spec), Some(machine)) = (path.adopted(), &mut self.machine) else { return };
         let view = path.view();
         let (adoption, actions) = machine.adopt(&view);
-        let group_epoch =
-            self.context.state().groups.get(&machine.rules.group).map(|entry| entry.ownership.value.epoch);
+        let group_epoch = self
+            .context
+            .state()
+            .group_created_as(&machine.rules.group)
+            .map(|entry| entry.ownership.value.epoch);
         tracing::info!(volume = %self.volume, ?adoption, role = %view.role, "the mirror process has this replica open");
         if let Some(opened_as) = &mut self.volume_slot.inner().opened_as {
             (opened_as.disk, opened_as.rules.peers) = (spec.config, spec.peers);

@@ -16,7 +16,9 @@ use super::{State, operator_state::Management, requests::RequestKind};
 impl State {
     /// Whether checks, monitors and exits are to have no effect now.
     pub(super) fn is_suspended(&self) -> bool {
-        !matches!(self.management, Management::Managed) || self.context.state().is_unmanaged(&self.group)
+        let registry = self.context.state();
+        !matches!(self.management, Management::Managed)
+            || registry.is_unmanaged(registry.current_name(&self.group))
     }
 
     pub(super) fn is_probing_after_pause(&self) -> bool {
@@ -25,7 +27,7 @@ impl State {
 
     pub(super) fn follow_maintenance(&mut self, registry: &Registry) {
         let now = self.context.ports.clock.now();
-        let is_unmanaged = registry.is_unmanaged(&self.group);
+        let is_unmanaged = registry.is_unmanaged(registry.current_name(&self.group));
         let was_paused = !matches!(self.management, Management::Managed);
         let (since, mut unanswered) = match std::mem::take(&mut self.management) {
             Management::Paused { since } if !is_unmanaged => (since, self.probe_after_pause()),

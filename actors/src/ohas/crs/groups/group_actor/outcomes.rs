@@ -114,8 +114,11 @@ impl State {
                 && (config.servers.is_empty() || config.servers.contains(me))
         };
         let mut monitors = registry.monitors.values().map(|entry| &entry.config.value).filter(|c| watches(c));
-        let recovers_group =
-            |config| concerns(&registry, config, me).iter().any(|(group, _)| *group == self.group);
+        let recovers_group = |config| {
+            concerns(&registry, config, me)
+                .iter()
+                .any(|(group, _)| *registry.original_name(group) == self.group)
+        };
         let by_a_monitor = monitors.any(recovers_group);
         self.shared.live.record_exit(&(self.group.clone(), resource.clone()), how.clone());
         // Monitors cover running resources, not starting ones.
@@ -138,6 +141,6 @@ impl State {
             return;
         }
         self.emit_event("resource-stopped", format!("{resource}: {why}"));
-        self.propose_in_background(Command::StopGroup { group: self.group.clone(), force: true }, None);
+        self.propose_in_background(Command::StopGroup { group: self.name(), force: true }, None);
     }
 }

@@ -70,7 +70,7 @@ impl State {
                 GroupState::Error => "has failed",
                 GroupState::Unknown => "is being probed",
             };
-            self.emit_event(event_kind(report.state), format!("{} {text}", self.group));
+            self.emit_event(event_kind(report.state), format!("{} {text}", self.name()));
         }
         let failed = |name: &&ResourceName| {
             let is_bad =
@@ -83,8 +83,9 @@ impl State {
         self.reporting.last = Some(report.clone());
         self.reporting.under_way = true;
         let (context, me) = (self.context.clone(), self.me.clone());
-        let read = vec![(Key::Report(self.group.clone()), self.reporting.replaces)];
-        let command = Command::Report { group: self.group.clone(), report };
+        let group = self.name();
+        let read = vec![(Key::Report(group.clone()), self.reporting.replaces)];
+        let command = Command::Report { group, report };
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = propose(&context, author, command, why, read).await;
@@ -109,7 +110,8 @@ impl State {
                 (reporting.replaces, reporting.confirmed) = (now, None);
                 (reporting.unclear, reporting.due) = (true, true);
             }
-            Err(RegistryError::Refused(_)) => return, // no longer ours to report
+            // No longer ours to report, unless the group was only renamed.
+            Err(RegistryError::Refused(refusal)) if !matches!(refusal, Refusal::NoSuchGroup(_)) => return,
             Err(_) => {
                 (reporting.unclear, reporting.due) = (true, true); // repeated at the next tick
                 return;
@@ -137,7 +139,7 @@ impl State {
         self.prerequisite_reporting.under_way = true;
         let (context, me) = (self.context.clone(), self.me.clone());
         let (server, what) = (context.me().clone(), missing.as_ref().map(|(_, what)| what.clone()));
-        let command = Command::Lacks { group: self.group.clone(), epoch: self.epoch, resource, server, what };
+        let command = Command::Lacks { group: self.name(), epoch: self.epoch, resource, server, what };
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = propose(&context, author, command, None, Vec::new()).await;
@@ -204,13 +206,13 @@ impl State {
         if self.lifecycle.failed()?.kind == FailureKind::Misconfigured {
             return Some(format!(
                 "not retried on any server until its configuration changes, or `tasuki group reset {}`",
-                self.group
+                self.name()
             ));
         }
         let after = self.lifecycle.next_try()?.since(self.context.ports.clock.now());
         let at = WallTime(wall.0 + u64::try_from(after.as_millis()).unwrap_or(u64::MAX / 2)).to_string();
         let at = at.get(11..19).unwrap_or(&at).to_owned();
-        Some(format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.group))
+        Some(format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.name()))
     }
 
     /// R13: commits the release, which lets another server start the group, only after everything has
@@ -223,7 +225,7 @@ impl State {
         self.release = Release::UnderWay;
         let (context, me, group) = (self.context.clone(), self.me.clone(), self.group.clone());
         let command =
-            Command::Released { group: group.clone(), epoch: self.epoch, server: context.me().clone() };
+            Command::Released { group: self.name(), epoch: self.epoch, server: context.me().clone() };
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = match clean_up(&context, &group).await {

@@ -99,7 +99,9 @@ impl State {
         if listeners.is_empty() {
             return;
         }
-        let now = address_list(&addresses_of(&self.context.state(), &self.group, self.context.me()));
+        let registry = self.context.state();
+        let now =
+            address_list(&addresses_of(&registry, registry.current_name(&self.group), self.context.me()));
         for resource in listeners {
             // Also when the last addresses are unknown, after a restart of this actor.
             if !self.pending.contains_key(&resource) && self.addresses.get(&resource) != Some(&now) {
@@ -129,7 +131,8 @@ impl State {
         let runs =
             self.lifecycle.config().resources.get(resource).filter(|_| EndPointsFile::of(of).is_some());
         let kind = registry.as_run(runs.unwrap_or(of).kind.on(me), me);
-        let previous = registry.groups.get(&self.group).and_then(|g| g.ownership.value.previous.clone());
+        let previous =
+            registry.group_created_as(&self.group).and_then(|g| g.ownership.value.previous.clone());
         let mut environment = variables(&CallContext {
             group: &self.group,
             config,
@@ -143,7 +146,7 @@ impl State {
             with_group: self.lifecycle.restarts_whole_group(),
             after: registry.after_stop(self.context.me()),
             returned: false,
-            addresses: addresses_of(&registry, &self.group, self.context.me()),
+            addresses: addresses_of(&registry, registry.current_name(&self.group), self.context.me()),
         });
         environment.extend(registry.told_of_roles(&kind, resource, me));
         if OcfAgent::of(kind.type_name()).is_some() {

@@ -16,7 +16,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl State {
     pub(super) fn follow_restart(&mut self, registry: &Registry) {
-        let wanted = registry.member_restart(&self.group).filter(|wanted| wanted.value.epoch == self.epoch);
+        let name = registry.current_name(&self.group).clone();
+        let wanted = registry.member_restart(&name).filter(|wanted| wanted.value.epoch == self.epoch);
         let Some(wanted) = wanted.filter(|_| self.begun) else { return };
         let (request, resource) = (wanted.modified, &wanted.value.resource);
         if self.restart.request != request {
@@ -35,8 +36,7 @@ impl State {
             return;
         }
         self.restart.reported = Some(now);
-        let (context, command) =
-            (self.context.clone(), Command::Restarted { group: self.group.clone(), request });
+        let (context, command) = (self.context.clone(), Command::Restarted { group: self.name(), request });
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
             if let Err(error) = propose(&context, author, command, None, Vec::new()).await {
