@@ -109,3 +109,23 @@ fn the_maintenance_of_a_removed_group_is_not_inherited() {
     }
     assert!(!registry.0.in_maintenance(&"web".into()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_renamed_and_keeps_its_server_and_epoch() {
+    let (data, _stop) =
+        served(app(FakeNode::new(Registry::running().at_newest_level(), true), willing())).await;
+    let run = |arguments: &'static [&'static str]| run(data.path(), arguments);
+    let renamed = run(&["group", "rename", "web", "site"]).await;
+    assert!(renamed.code == Some(0) && renamed.out.contains("web is now called site"), "{renamed:?}");
+    let status = run(&["group", "status", "site", "--json"]).await.json();
+    assert!(status["server"] == "kiki" && status["epoch"] == 1, "{status}");
+    let shown = run(&["config", "show"]).await;
+    assert!(shown.out.contains("name = \"site\""), "{shown:?}");
+
+    assert_eq!(run(&["group", "rename", "web", "shop"]).await.code, Some(3));
+    assert_refused(&run(&["group", "rename", "site", "site"]).await, "TSK-1533");
+    let invalid = run(&["group", "rename", "site", "a/b"]).await;
+    assert_eq!(invalid.code, Some(1), "{invalid:?}");
+    let back = run(&["group", "rename", "site", "web", "--json"]).await.json();
+    assert!(back["revision"].is_number(), "{back}");
+}

@@ -274,6 +274,9 @@ fn refusal_code(refusal: &Refusal) -> &'static str {
         Refusal::InMaintenance(_) => "TSK-1530",
         Refusal::NotInMaintenance(_) => "TSK-1531",
         Refusal::CannotRestart(_) => "TSK-1532",
+        Refusal::GroupExists(_) => "TSK-1533",
+        Refusal::NameReserved { .. } => "TSK-1534",
+        Refusal::NotSettled(_) => "TSK-1535",
         Refusal::MonitorSuspended(_) => "TSK-1635",
         Refusal::MonitorNotSuspended(_) => "TSK-1636",
         Refusal::DoesNotLook { .. } => "TSK-1637",
@@ -364,6 +367,13 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         }
         Refusal::CannotRestart(_) => {
             "start its dependencies, or move the exclusive group beside it; `tasuki resource restart` restarts a member"
+        }
+        Refusal::GroupExists(_) => "choose another name; `tasuki group status` shows the groups",
+        Refusal::NameReserved { .. } => {
+            "use the group's current name, or give it its original name again with `tasuki group rename`"
+        }
+        Refusal::NotSettled(_) => {
+            "wait until it is online, or stop it; `tasuki explain GROUP` shows its state"
         }
         Refusal::MonitorSuspended(_) => "`tasuki monitor resume MONITOR` resumes it",
         Refusal::MonitorNotSuspended(_) => "nothing to do; `tasuki monitor status` shows what is suspended",

@@ -47,6 +47,7 @@ pub mod pools;
 pub mod ports;
 pub mod profile;
 pub mod registry;
+mod rename;
 pub mod replay;
 pub mod resources;
 mod rules;

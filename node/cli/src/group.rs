@@ -1,4 +1,4 @@
-//! `tasuki group start | stop | restart | move | maintenance | status | reset`
+//! `tasuki group start | stop | restart | move | maintenance | rename | status | reset`
 
 use std::{process::ExitCode, time::Duration};
 
@@ -85,6 +85,13 @@ pub enum GroupVerb {
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
     },
+    /// Rename a group without restarting it
+    Rename {
+        /// The group
+        group: String,
+        /// Its new name
+        new_name: String,
+    },
     /// Show where groups run and since when, with their resources
     #[command(visible_alias = "list")]
     Status {
@@ -135,6 +142,12 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
             let because = because.unwrap_or_default();
             let moved = client.group_move(group.clone(), on.clone(), force, because).await?;
             (moved, group, Goal::Online { on, not_on }, wait)
+        }
+        GroupVerb::Rename { group, new_name } => {
+            let text = format!("{group} is now called {new_name}");
+            let accepted = client.group_rename(GroupName::new(group), GroupName::new(new_name)).await?;
+            show_accepted(context, accepted, &text)?;
+            return Ok(ExitCode::SUCCESS);
         }
         GroupVerb::Status { group } => {
             status(context, &client, group).await?;

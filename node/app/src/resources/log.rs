@@ -123,7 +123,9 @@ impl App {
         let (server, secrets) = (self.node.status().server, Secrets::of(state));
         let mut all = ResourceOutput::default();
         for unit in units.into_iter().map(|instance| instance.unit) {
-            let printed = resources.printed(&unit, &asked.name, asked.line_limit(), asked.since).await;
+            let printed = resources
+                .printed(state.original_name(&unit), &asked.name, asked.line_limit(), asked.since)
+                .await;
             let printed = printed.map_err(|why| {
                 AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;

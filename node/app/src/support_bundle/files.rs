@@ -88,14 +88,18 @@ impl App {
         let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));
         let all: Vec<_> = units
             .flat_map(|(unit, config)| {
-                config.value.resources.keys().map(move |name| (unit.clone(), name.clone()))
+                config
+                    .value
+                    .resources
+                    .keys()
+                    .map(move |name| (unit.clone(), state.original_name(unit).clone(), name.clone()))
             })
             .collect();
-        let printed = move |(unit, name): (GroupName, ResourceName)| {
+        let printed = move |(unit, original, name): (GroupName, GroupName, ResourceName)| {
             let resources = resources.clone();
             async move {
                 let file = format!("resources/{unit}/{name}.log");
-                match resources.printed(&unit, &name, MAX_OUTPUT_LINES, since).await {
+                match resources.printed(&original, &name, MAX_OUTPUT_LINES, since).await {
                     Ok(lines) if lines.is_empty() => None,
                     Ok(lines) => {
                         let text: String = lines.iter().map(|(at, line)| format!("{at}  {line}\n")).collect();

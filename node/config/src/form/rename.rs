@@ -55,6 +55,14 @@ const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 20] = {
 };
 
 impl FormDocument<'_> {
+    /// The text with a group and every reference to it renamed. `None` if no section defines it, or `new` is in use.
+    #[must_use]
+    pub fn with_group_renamed(&self, old: &str, new: &str) -> Option<String> {
+        let group = self.places(SectionKind::Group).into_iter().find(|group| self.name(*group) == old)?;
+        let named = apply(self.layout.text, vec![(self.lookup(group, "name")?.span(), quoted(new))])?;
+        FormDocument::read(&named)?.followed(group, old)
+    }
+
     /// The text with every reference to `old` replaced by the current name of the section at `section_ref`. `None`
     /// while that name is empty or ambiguous.
     #[must_use]
@@ -238,6 +246,14 @@ monitors = ["m"]
             ]
         );
         assert_eq!(renamed("monitor/0", "n"), [r#"name = "n""#, r#"monitors = ["n"]"#]);
+    }
+
+    #[test]
+    fn a_group_is_renamed_in_place() {
+        let file = FormDocument::read(TEXT).unwrap();
+        assert_eq!(file.with_group_renamed("web", "site"), Some(TEXT.replace("\"web\"", "\"site\"")));
+        assert_eq!(file.with_group_renamed("web", "shop"), None);
+        assert_eq!(file.with_group_renamed("db", "site"), None);
     }
 
     #[test]

@@ -33,6 +33,9 @@ calls! {
     /// Begins or ends a group's maintenance.
     fn group_maintenance(group: GroupName, seconds: Option<Duration>, end: bool, because: String) -> Accepted
         = GroupMaintenanceRequest, |app, by| app.group_maintenance(&by, group, seconds, end, because).await;
+    /// Renames a group.
+    fn group_rename(group: GroupName, name: GroupName) -> Accepted = RenameGroupRequest,
+        |app, by| app.group_rename(&by, group, name).await;
     /// Explains a group's placement.
     fn explain(group: GroupName) -> Explanation = ExplainGroupRequest, |app, by| app.explain(&by, &group);
     /// Resets a group's fail counts.
