@@ -170,6 +170,33 @@ fn r43_a_group_is_isolated_while_all_switches_are_away_and_resumes_with_its_sess
     assert_eq!(snapshot(), before, "pids, node, epoch and counted failures");
 }
 
+#[test]
+fn r43_a_renamed_group_rides_through_with_its_process_and_leaves_nothing_after_a_move() {
+    if is_skipped(Lab::impossible()) {
+        return;
+    }
+    let cluster = start(String::new());
+    done(&cluster, cluster.await_newest_level());
+    place(&cluster, GROUP, 0);
+    let before = pid(&cluster, 0, GROUP, "web").unwrap();
+    let renamed = done(&cluster, cluster.tasuki(0, &["group", "rename", GROUP, "shop"]));
+    assert!(renamed.status.success(), "{renamed:?}");
+    until(&cluster, "group under its new name", || owner(&cluster, "shop") == Some(0));
+    assert!(has_address(&cluster, 0));
+
+    disconnect(&cluster, &ALL);
+    await_isolated(&cluster, 0);
+    reconnect(&cluster, &ALL);
+    until(&cluster, "resumed service with its address", || {
+        cluster.service_activity(0) == Activity::Running && has_address(&cluster, 0)
+    });
+    assert_eq!(pid(&cluster, 0, GROUP, "web"), Some(before));
+
+    place(&cluster, "shop", 1);
+    assert_eq!(cluster.service_activity(0), Activity::Absent);
+    assert!(!has_address(&cluster, 0) && has_address(&cluster, 1));
+}
+
 /// Cuts a server off. With `kills_node`, a new node meets the lease's expiry there.
 fn cut(cluster: &Cluster, server: usize, kills_node: bool) {
     if kills_node {

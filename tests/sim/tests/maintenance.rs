@@ -154,3 +154,26 @@ async fn a_member_and_then_its_group_restart_in_place() {
     assert_eq!(cluster.online("web"), Some("kiki".into()));
     assert_no_failure(&cluster);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_renamed_group_keeps_running_and_is_still_recovered_and_failed_over() {
+    let cluster = running().await;
+    let mut config = cluster.newest().config().unwrap();
+    let web = config.groups.remove(&"web".into()).unwrap();
+    config.groups.insert("app".into(), web);
+    let (group, name) = ("web".into(), "app".into());
+    propose(&cluster, Command::RenameGroup { group, name, config, text: String::new() }).await;
+    sleep(LONG).await;
+    assert_eq!(story(&cluster), [""; 0]);
+    cluster.kill_node(&"kiki".into()).await;
+    cluster.boot(&"kiki".into()).await;
+    sleep(LONG).await;
+    assert_eq!(story(&cluster), [""; 0]);
+
+    cluster.machine(&"kiki".into()).kill_service("web", "other");
+    sleep(LONG).await;
+    assert_eq!(story(&cluster), ["-other", "+other"]);
+    cluster.isolate(&servers(&["kiki"]));
+    cluster.until_online("app", &servers(&["lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
+}
