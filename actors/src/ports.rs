@@ -272,6 +272,8 @@ pub trait ResourceAgent: Send + Sync + 'static {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.stop(request).await
     }
+    /// Called under the node's first lease and after each isolation, once the revoked groups are cleaned up.
+    async fn on_lease(&self) {}
     /// Whether the resource's cgroup has any process; `None` if that cannot be known.
     fn has_processes(&self, _request: &ResourceRequest) -> Option<bool> {
         None

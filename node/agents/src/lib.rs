@@ -89,6 +89,7 @@ trait Agent: Send + Sync {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.stop(request, &mut Vec::new()).await
     }
+    async fn on_lease(&self) {}
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
     /// Stops a resource using only its record. Does nothing without one.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
@@ -260,6 +261,12 @@ impl ResourceAgent for SystemAgent {
 
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.agent_for(request)?.stop_unmanaged(request).await
+    }
+
+    async fn on_lease(&self) {
+        for agent in self.typed_agents.values() {
+            agent.on_lease().await;
+        }
     }
 
     fn has_processes(&self, request: &ResourceRequest) -> Option<bool> {

@@ -360,6 +360,20 @@ impl Agent for Services {
         stopped
     }
 
+    /// A unit that was thawed or adopted runs without a start, and `systemctl restart` has to work for it too.
+    async fn on_lease(&self) {
+        if self.records.all().is_ok_and(|all| all.is_empty()) {
+            return;
+        }
+        let mut remarks = Vec::new();
+        if let Err(error) = self.permit_starts(&mut remarks).await {
+            tracing::warn!(%error, "systemd cannot restart the managed services");
+        }
+        for remark in remarks {
+            tracing::warn!("{remark}");
+        }
+    }
+
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
         // Includes units that have exited, because their drop-in is still in place.
         let all = self.records.all().map_err(record_error)?;

@@ -42,6 +42,8 @@ pub(super) struct RideThrough {
     ending_exemptions: (BTreeSet<(GroupName, Epoch)>, Timestamp),
     reported_isolation: Option<u64>,
     reported_resumption: Option<Timestamp>,
+    /// The agents have been told of the first lease, and of the resumption at this time.
+    agents_told: (bool, Option<Timestamp>),
 }
 
 impl RideThrough {
@@ -145,6 +147,13 @@ impl RideThrough {
             context.ports.guard.resume(id, until);
         } else if self.is_in_force && !context.is_isolated() {
             self.clean_up_abandoned(context, me);
+        }
+        let told = (true, status.resumed.as_deref().map(|resumed| resumed.at));
+        let is_clean = self.revoked.is_empty() && self.abandoned.is_empty();
+        if self.agents_told != told && is_clean && context.holds_lease() && !context.is_isolated() {
+            self.agents_told = told;
+            let context = context.clone();
+            task::spawn(async move { context.ports.agent.on_lease().await });
         }
     }
 

@@ -119,6 +119,17 @@ async fn r10_a_killed_unit_loses_its_triggers_before_another_start_is_permitted(
 }
 
 #[tokio::test]
+async fn a_unit_that_outlived_an_isolation_may_be_restarted_under_the_next_lease() {
+    let Some(Bench { dir, systemd, services }) = bench(Unit::default()).await else { return };
+    start(&services, UNIT).await.unwrap();
+    let permit = Layout::open(&dir.path().join("lib"), &dir.path().join("run")).unwrap().unit_permit();
+    fs::remove_file(&permit).unwrap();
+    services.on_lease().await;
+    assert!(permit.exists());
+    assert_eq!(systemd.jobs(), [START]);
+}
+
+#[tokio::test]
 async fn a_restart_is_no_failure_unless_its_start_fails() {
     let Some(Bench { dir: _dir, systemd, services }) = bench(Unit::default()).await else { return };
     let mut ended = services.start(&request_for(UNIT), &mut Vec::new()).await.unwrap().unwrap();
