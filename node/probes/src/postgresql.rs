@@ -122,7 +122,10 @@ impl Refusal {
             String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
         };
         let message = quote_reply(format!("{}: {}", field(b'S'), field(b'M')).as_bytes());
-        Self { code: field(b'C'), message }
+        let code = field(b'C');
+        // A read-only or inaccessible data file has the code of a missing grant. Treat it as an I/O error.
+        let is_storage = matches!(field(b'F').as_str(), "md.c" | "relmapper.c" | "slru.c");
+        Self { code: if is_storage && code == "42501" { "58030".to_owned() } else { code }, message }
     }
 
     fn is_in(&self, classes: &[&str]) -> bool {

@@ -66,6 +66,15 @@ async fn errors_are_classified_by_their_sqlstate() {
 }
 
 #[tokio::test]
+async fn a_read_only_data_file_is_a_failure_unlike_a_missing_grant() {
+    for (source, expected) in [("md.c", "failed"), ("postinit.c", "degraded")] {
+        let error = message(b'E', format!("SFATAL\0C42501\0Mtext\0F{source}\0\0").as_bytes());
+        let server = serve("", move |_| error.clone()).await;
+        assert_eq!(outcome("postgresql", server.at, &[("user", text("watch"))]).await, expected, "{source}");
+    }
+}
+
+#[tokio::test]
 async fn a_query_has_to_be_answered_without_an_error() {
     let server = serve("", |asked| match asked {
         b"Q\0\0\0\x0DSELECT 1\0" => [
