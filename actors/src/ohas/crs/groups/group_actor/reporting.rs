@@ -224,12 +224,15 @@ impl State {
         debug_assert!(self.lifecycle.resources().all(|(_, state, _)| state == ResourceState::Offline));
         self.release = Release::UnderWay;
         let (context, me, group) = (self.context.clone(), self.me.clone(), self.group.clone());
-        let command =
-            Command::Released { group: self.name(), epoch: self.epoch, server: context.me().clone() };
+        let name = self.name();
+        // R12: a rename may give this name to another group, with the same owner and epoch.
+        let key = Key::GroupConfig(name.clone());
+        let read = vec![(key.clone(), context.state().revision_of(&key))];
+        let command = Command::Released { group: name, epoch: self.epoch, server: context.me().clone() };
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = match clean_up(&context, &group).await {
-                Ok(()) => propose(&context, author, command, None, Vec::new()).await.map(|_| ()),
+                Ok(()) => propose(&context, author, command, None, read).await.map(|_| ()),
                 Err(error) => Err(RegistryError::Unclear(error.to_string())),
             };
             let _ = me.cast(GroupMsg::ReleaseDone(outcome));
