@@ -81,6 +81,7 @@ install_debian() {
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
   [ -d /usr/lib/ocf/resource.d/heartbeat ] || missing+=(resource-agents)
   [ -f /usr/lib/ocf/resource.d/heartbeat/pgsqlms ] || missing+=(resource-agents-paf)
+  [ -f /lib/lsb/init-functions.d/40-systemd ] || missing+=(systemd)
   [ -f /usr/lib/dovecot/pop3-login ] || missing+=(dovecot-pop3d)
   # The virtual machines have no shared libraries.
   [ "$mode" = whole ] && ldd "$(command -v busybox)" >/dev/null 2>&1 && missing+=(busybox-static)
