@@ -589,7 +589,7 @@ mod tests {
 
     #[test]
     fn every_key_of_the_manual_has_a_field() {
-        let text = "[[monitor]]\ntype = \"ip\"\n[[monitor]]\ntype = \"exec\"\n[[heartbeat]]\n";
+        let text = "[[monitor]]\ntype = \"ip\"\n[[monitor]]\ntype = \"exec\"\n[[monitor]]\ntype = \"tcp\"\n[[heartbeat]]\n";
         let written = FormDocument::read(text).into_iter().next();
         for part in SectionKind::ALL
             .into_iter()
@@ -597,7 +597,7 @@ mod tests {
         {
             let fields: Vec<String> = written
                 .iter()
-                .flat_map(|text| (0..2).flat_map(|number| text.fields(SectionRef::of(part, number))))
+                .flat_map(|text| (0..3).flat_map(|number| text.fields(SectionRef::of(part, number))))
                 .map(|field| field.key)
                 .collect();
             let title = part.header();
