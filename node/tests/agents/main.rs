@@ -9,14 +9,24 @@ mod lsb;
 mod ocf;
 mod script;
 
-use std::{panic, process::ExitCode};
+use std::{
+    os::unix::process::CommandExt as _,
+    panic,
+    process::{Command, ExitCode},
+};
 
+use tasuki_app::shim;
 use tasuki_system::exec::{TRAMPOLINE_COMMAND, trampoline};
 
 type Test = (&'static str, fn());
 
 fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1);
+    let mut arguments = std::env::args_os();
+    // The agents' shims are links to this binary, which must not run its tests again for them.
+    let name = std::path::PathBuf::from(arguments.next().unwrap());
+    if shim::NAMES.iter().any(|shim| name.ends_with(shim)) {
+        panic!("{}", Command::new(env!("CARGO_BIN_EXE_tasuki")).arg0(name).args(arguments).exec());
+    }
     if arguments.next().is_some_and(|role| role == TRAMPOLINE_COMMAND) {
         trampoline(arguments);
     }
