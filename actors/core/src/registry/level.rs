@@ -61,11 +61,13 @@ impl Level {
     /// Maintenance, restarts and renames of groups, strays, degraded health checks, server attributes, init scripts
     /// and fabric fencing.
     pub const MAINTENANCE: Self = Self(14);
+    /// Incidents, named receivers of notifications, and the settings of metrics and traces.
+    pub const INCIDENTS: Self = Self(15);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::MAINTENANCE;
+pub const KNOWN: Level = Level::INCIDENTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
