@@ -1,6 +1,7 @@
 //! Supervises the resource actors, with one supervisor per role and operating-system user.
 
 pub mod check;
+mod cleanup;
 mod confinement;
 pub(super) mod drift;
 mod notify;
@@ -20,6 +21,7 @@ use tasuki_core::{
 };
 
 use self::{
+    cleanup::Cleanup,
     drift::LocalDrift,
     resource_actor::{NoticeSink, ResourceActor, ResourceMsg},
     start_limiter::StartLimiter,
@@ -64,6 +66,7 @@ pub type ResourceKey = (GroupName, ResourceName);
 pub struct Agents {
     start_limiter: Arc<StartLimiter>,
     pub(super) drift: Arc<LocalDrift>,
+    pub(super) cleanup: Cleanup,
     supervisor: Slot<SupervisorMsg>,
     roles: Mutex<BTreeMap<Role, Slot<SupervisorMsg>>>,
     resources: Mutex<BTreeMap<ResourceKey, Resource>>,

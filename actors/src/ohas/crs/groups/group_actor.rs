@@ -35,7 +35,6 @@ use tasuki_core::{
     },
 };
 
-pub(super) use self::reporting::clean_up;
 use self::{
     isolation::Interruptions,
     operator_state::{Management, RestartProgress},

@@ -295,7 +295,7 @@ impl State {
             }
         }
         drop(owned);
-        self.ride_through.advance(context, &self.me, lease, &registry);
+        self.ride_through.advance(context, &groups.shared.agents, &self.me, lease, &registry);
         self.availability.reconcile(&self.context, &registry);
         self.groups.recover_commands.run_due(&self.context, &registry);
         self.clean_up_survivors();

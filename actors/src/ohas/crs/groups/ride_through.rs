@@ -19,11 +19,14 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-use super::{
-    GroupsMsg, RECONCILE_INTERVAL,
-    group_actor::{GroupMsg, clean_up},
+use super::{GroupsMsg, RECONCILE_INTERVAL, group_actor::GroupMsg};
+use crate::{
+    context::Context,
+    ohas::{crs::agents::Agents, mirrors::MirrorsHandle},
+    propose::propose,
+    supervise::Slot,
+    task,
 };
-use crate::{context::Context, ohas::mirrors::MirrorsHandle, propose::propose, supervise::Slot, task};
 
 /// How often to check whether the actors of a revoked group have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -128,6 +131,7 @@ impl RideThrough {
     pub(super) fn advance(
         &mut self,
         context: &Arc<Context>,
+        agents: &Arc<Agents>,
         me: &ActorRef<GroupsMsg>,
         lease: Option<Timestamp>,
         registry: &Registry,
@@ -146,7 +150,7 @@ impl RideThrough {
         {
             context.ports.guard.resume(id, until);
         } else if self.is_in_force && !context.is_isolated() {
-            self.clean_up_abandoned(context, me);
+            self.clean_up_abandoned(context, agents, me);
         }
         let told = (true, status.resumed.as_deref().map(|resumed| resumed.at));
         let is_clean = self.revoked.is_empty() && self.abandoned.is_empty();
@@ -171,12 +175,12 @@ impl RideThrough {
         });
     }
 
-    fn clean_up_abandoned(&mut self, context: &Arc<Context>, me: &ActorRef<GroupsMsg>) {
+    fn clean_up_abandoned(&mut self, context: &Arc<Context>, agents: &Arc<Agents>, me: &ActorRef<GroupsMsg>) {
         for (group, has_begun) in self.abandoned.iter_mut().filter(|(_, has_begun)| !**has_begun) {
             *has_begun = true;
-            let (context, me, group) = (context.clone(), me.clone(), group.clone());
+            let (context, agents, me, group) = (context.clone(), agents.clone(), me.clone(), group.clone());
             task::spawn(async move {
-                match clean_up(&context, &group).await {
+                match agents.cleanup.run(&*context.ports.agent, &group).await {
                     Ok(()) => drop(me.cast(GroupsMsg::Cleaned(group))),
                     Err(error) => give_up(&context, &group, &error),
                 }

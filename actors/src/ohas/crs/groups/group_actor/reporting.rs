@@ -1,7 +1,7 @@
 //! A group actor's writes to the registry: ordered status reports, missing prerequisites, and the release.
 
 use tasuki_core::{
-    ids::{GroupName, ResourceName, Revision},
+    ids::{ResourceName, Revision},
     reason::Reason,
     registry::{
         Author, Command, Key, Level, Refusal,
@@ -11,7 +11,7 @@ use tasuki_core::{
 };
 
 use super::{GroupMsg, State};
-use crate::{context::Context, ports::AgentError, propose::propose, status::RegistryError, task};
+use crate::{propose::propose, status::RegistryError, task};
 
 /// Maximum characters of failure detail, because the history holds thousands of changes.
 const MAX_DETAIL_CHARS: usize = 300;
@@ -224,30 +224,20 @@ impl State {
         debug_assert!(self.lifecycle.resources().all(|(_, state, _)| state == ResourceState::Offline));
         self.release = Release::UnderWay;
         let (context, me, group) = (self.context.clone(), self.me.clone(), self.group.clone());
-        let name = self.name();
+        let (agents, name) = (self.shared.agents.clone(), self.name());
         // R12: a rename may give this name to another group, with the same owner and epoch.
         let key = Key::GroupConfig(name.clone());
         let read = vec![(key.clone(), context.state().revision_of(&key))];
         let command = Command::Released { group: name, epoch: self.epoch, server: context.me().clone() };
         task::spawn(async move {
             let author = Author::Server(context.me().clone());
-            let outcome = match clean_up(&context, &group).await {
+            let outcome = match agents.cleanup.run(&*context.ports.agent, &group).await {
                 Ok(()) => propose(&context, author, command, None, read).await.map(|_| ()),
                 Err(error) => Err(RegistryError::Unclear(error.to_string())),
             };
             let _ = me.cast(GroupMsg::ReleaseDone(outcome));
         });
     }
-}
-
-/// Stops the group's resources that are still running, although no actor manages them.
-pub async fn clean_up(context: &Context, group: &GroupName) -> Result<(), AgentError> {
-    let agent = &context.ports.agent;
-    for (of, resource) in agent.running().await?.iter().filter(|(of, _)| of == group) {
-        tracing::warn!(group = %of, %resource, "stopping a resource that this server no longer manages");
-        agent.clean(of, resource).await?;
-    }
-    Ok(())
 }
 
 fn event_kind(state: GroupState) -> &'static str {
