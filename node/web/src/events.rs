@@ -3,12 +3,13 @@
 use maud::{Markup, html};
 use tasuki_app::{AppError, wall_now};
 use tasuki_core::{
-    registry::{Change, state::HISTORY_LIMIT},
+    registry::{Author, Change, state::HISTORY_LIMIT},
     time::WallTime,
 };
 use tasuki_render::{spans::since, stored_text};
 
 use super::{
+    language::{generated, t},
     page::{Page, PageContext, Part, at},
     requests::Fields,
 };
@@ -24,15 +25,15 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     };
     let search = html! {
         form.search method="get" action="/events" {
-            label for="about" { "About" }
-            input #about name="about" value=(about) placeholder="a server, group, resource or monitor";
-            label { "Until" input name="until" value=(until) placeholder="2026-11-23 01:00 (UTC)"; }
-            button { "Show" }
-            @if !about.is_empty() || !until.is_empty() { a href="/events" { "All" } }
+            label for="about" { (t!("About")) }
+            input #about name="about" value=(about) placeholder=(t!("a server, group, resource or monitor"));
+            label { (t!("Until")) input name="until" value=(until) placeholder="2026-11-23 01:00 (UTC)"; }
+            button { (t!("Show")) }
+            @if !about.is_empty() || !until.is_empty() { a href="/events" { (t!("All")) } }
         }
     };
     let parts = vec![Part { id: "search", content: search }, Part { id: "events", content: table(&changes) }];
-    Ok(Page::new("Events", parts))
+    Ok(Page::new(t!("Events"), parts))
 }
 
 /// The newest `most` changes that concern `about` (all if it is empty), worded for display.
@@ -59,21 +60,27 @@ pub fn told(changes: &[Change]) -> Vec<Change> {
     stored_text::changes(&changes)
 }
 
+/// The reason for a change. An operator's own words are not translated.
+fn reason(change: &Change) -> String {
+    let reason = change.reason.clone().unwrap_or_default();
+    if matches!(change.author, Author::Operator(_)) { reason } else { generated(reason) }
+}
+
 pub fn table(changes: &[Change]) -> Markup {
     html! {
-        @if changes.is_empty() { p { "No events." } }
+        @if changes.is_empty() { p { (t!("No events.")) } }
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Time", "Event", "Reason", "By", "Revision"] { th scope="col" { (word) } }
+                    @for word in [t!("Time"), t!("Event"), t!("Reason"), t!("By"), t!("Revision")] { th scope="col" { (word) } }
                 } }
                 tbody { @for change in changes.iter().rev() {
                     tr {
-                        td data-label="Time" { (at(change.at)) }
-                        td data-label="Event" { (change.what) }
-                        td data-label="Reason" { (change.reason.as_deref().unwrap_or_default()) }
-                        td data-label="By" { (change.author) }
-                        td data-label="Revision" { (change.revision) }
+                        td data-label=(t!("Time")) { (at(change.at)) }
+                        td data-label=(t!("Event")) { (generated(&change.what)) }
+                        td data-label=(t!("Reason")) { (reason(change)) }
+                        td data-label=(t!("By")) { (generated(&change.author)) }
+                        td data-label=(t!("Revision")) { (change.revision) }
                     }
                 } }
             }

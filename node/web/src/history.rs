@@ -5,6 +5,7 @@ use tasuki_app::{AppError, Role};
 use tasuki_core::ids::Revision;
 
 use super::{
+    language::{generated, t},
     page::{Page, PageContext, Part, action_link, at},
     requests::Fields,
 };
@@ -22,20 +23,20 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
     let all = html! {
         table.cards {
             thead { tr {
-                @for word in ["Revision", "Time", "By"] { th scope="col" { (word) } }
-                @if seen.by.role >= Role::Admin { th scope="col" { "Actions" } }
+                @for word in [t!("Revision"), t!("Time"), t!("By")] { th scope="col" { (word) } }
+                @if seen.by.role >= Role::Admin { th scope="col" { (t!("Actions")) } }
             } }
             tbody { @for (number, version) in kept.iter().enumerate() {
                 @let revision = version.revision.to_string();
                 tr {
                     th scope="row" {
                         a href={ "/history?revision=" (revision) } aria-current=[(asked == Some(version.revision)).then_some("true")] { (revision) }
-                        @if number == 0 { " active" }
+                        @if number == 0 { " " (t!("active")) }
                     }
-                    td data-label="Time" { (at(version.at)) }
-                    td data-label="By" { (version.author) }
+                    td data-label=(t!("Time")) { (at(version.at)) }
+                    td data-label=(t!("By")) { (generated(&version.author)) }
                     @if seen.by.role >= Role::Admin {
-                        td { @if number > 0 { (action_link("Roll back to", &revision, &[("do", "rollback"), ("version", &revision)])) } }
+                        td { @if number > 0 { (action_link(t!("Roll back to"), &revision, &[("do", "rollback"), ("version", &revision)])) } }
                     }
                 }
             } }
@@ -43,14 +44,14 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
     };
     let difference = html! {
         @if let Some(asked) = asked {
-            h2 { "Changes in revision " (asked) }
+            h2 { (t!("Changes in revision {revision}", revision = asked)) }
             @match &changed {
-                None => p { "No earlier revision is stored." },
-                Some(changed) if changed.is_empty() => p { "No changes, except perhaps in comments." },
+                None => p { (t!("No earlier revision is stored.")) },
+                Some(changed) if changed.is_empty() => p { (t!("No changes, except perhaps in comments.")) },
                 Some(changed) => pre.difference tabindex="0" { (changed) },
             }
         }
     };
     let parts = vec![Part { id: "all", content: all }, Part { id: "difference", content: difference }];
-    Ok(Page::new("Configuration history", parts))
+    Ok(Page::new(t!("Configuration history"), parts))
 }

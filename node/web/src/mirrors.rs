@@ -13,6 +13,7 @@ use tasuki_render::mirror::{amount, bytes, verdict};
 
 use super::{
     actions::open_on,
+    language::{generated, t, t_html},
     page::{Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, server_link},
     requests::quoted,
 };
@@ -23,26 +24,26 @@ const MAX_LISTED: usize = 100;
 pub async fn all(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let volumes = seen.app.mirror_status(seen.by, None).await?;
     let content = html! {
-        @if volumes.is_empty() { p { "No mirrored disks are configured." } }
+        @if volumes.is_empty() { p { (t!("No mirrored disks are configured.")) } }
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Disk", "Group", "Primary", "Replicas"] { th scope="col" { (word) } }
+                    @for word in [t!("Disk"), t!("Group"), t!("Primary"), t!("Replicas")] { th scope="col" { (word) } }
                 } }
                 tbody { @for volume in &volumes {
                     tr {
                         th scope="row" { (disk_link(&volume.name)) }
-                        td data-label="Group" { (group_link(&volume.group)) }
-                        td data-label="Primary" { (owner(volume)) }
-                        td data-label="Replicas" { @for copy in &volume.copies {
+                        td data-label=(t!("Group")) { (group_link(&volume.group)) }
+                        td data-label=(t!("Primary")) { (owner(volume)) }
+                        td data-label=(t!("Replicas")) { @for copy in &volume.copies {
                             div { (server_link(&copy.server)) " " (state_badge(copy)) }
-                        } @if !volume.different.is_empty() { div { (Badge::Caution.says("The replicas differ")) } } }
+                        } @if !volume.different.is_empty() { div { (Badge::Caution.says(t!("The replicas differ"))) } } }
                     }
                 } }
             }
         }
     };
-    Ok(Page::new("Mirrored disks", vec![Part { id: "mirrors", content }]))
+    Ok(Page::new(t!("Mirrored disks"), vec![Part { id: "mirrors", content }]))
 }
 
 fn disk_link(name: &VolumeName) -> Markup {
@@ -55,20 +56,20 @@ pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let content = html! { @for volume in &volumes {
         @let open = open_on(seen, volume);
         dl {
-            dt { "Group" } dd { (group_link(&volume.group)) }
-            dt { "Primary" } dd { (owner(volume)) }
-            dt { "Size" } dd { @if volume.size == 0 { "never opened yet" } @else { (bytes(volume.size)) } }
+            dt { (t!("Group")) } dd { (group_link(&volume.group)) }
+            dt { (t!("Primary")) } dd { (owner(volume)) }
+            dt { (t!("Size")) } dd { @if volume.size == 0 { (t!("never opened yet")) } @else { (bytes(volume.size)) } }
             @if let Some(forced) = &volume.forced {
-                dt { "Forced" }
-                dd { (at(forced.at)) ", from the replica on " (forced.server) }
+                dt { (t!("Forced")) }
+                dd { (t_html!("{time}, from the replica on {server}", time = at(forced.at), server = forced.server)) }
             }
-            @if let Some(when) = volume.verified_at { dt { "Verified" } dd { (at(when)) } }
+            @if let Some(when) = volume.verified_at { dt { (t!("Verified")) } dd { (at(when)) } }
             @if !volume.different.is_empty() {
-                dt { "Differences" }
+                dt { (t!("Differences")) }
                 dd {
-                    (Badge::Caution.says("The replicas differ")) " " (amount(&volume.different))
-                    " (TSK-1911). Tasuki cannot know which replica is right: check the differences, then repair"
-                    " from the server whose data to keep."
+                    (Badge::Caution.says(t!("The replicas differ"))) " " (generated(amount(&volume.different))) " (TSK-1911). "
+                    (t!("Tasuki cannot know which replica is right: check the differences, then repair from the server \
+                         whose data to keep."))
                     (byte_ranges(&volume.different))
                 }
             }
@@ -76,11 +77,11 @@ pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
         div.sides { @for copy in &volume.copies { (replica_card(seen, volume, copy, open.as_ref())) } }
         @if seen.may_act() { (disk_actions(seen, volume, open.as_ref())) }
     } };
-    Ok(Page::new(format!("Mirrored disk {name}"), vec![Part { id: "sides", content }]))
+    Ok(Page::new(t!("Mirrored disk {name}", name), vec![Part { id: "sides", content }]))
 }
 
 fn owner(volume: &VolumeStatus) -> Markup {
-    html! { @if let Some(owner) = &volume.owner { (server_link(owner)) } @else { "no server" } }
+    html! { @if let Some(owner) = &volume.owner { (server_link(owner)) } @else { (t!("no server")) } }
 }
 
 fn state_badge(copy: &CopyStatus) -> Markup {
@@ -91,8 +92,8 @@ fn state_badge(copy: &CopyStatus) -> Markup {
         Colour::Grey => Badge::Unknown,
     };
     match &copy.here {
-        Some(here) => badge.says(here.disk),
-        None => badge.says("unknown"),
+        Some(here) => badge.says(generated(here.disk)),
+        None => badge.says(t!("unknown")),
     }
 }
 
@@ -108,18 +109,18 @@ fn replica_card(
             p.big { (state_badge(copy)) }
             dl {
                 @if let Some(here) = &copy.here {
-                    dt { "Role" } dd { (here.role) }
-                    @if here.frozen { dt { "Writes" } dd { "frozen, pending a decision" } }
+                    dt { (t!("Role")) } dd { (generated(here.role)) }
+                    @if here.frozen { dt { (t!("Writes")) } dd { (t!("frozen, pending a decision")) } }
                     @if !here.problem.is_empty() {
-                        dt { "Not open" }
-                        dd { (here.problem) @if let Some(remedy) = remedy(&here.problem) { ". What to do: " (remedy) } }
+                        dt { (t!("Not open")) }
+                        dd { (here.problem) @if let Some(remedy) = remedy(&here.problem) { ". " (t!("What to do: {remedy}", remedy)) } }
                     }
-                } @else { dt { "No answer" } dd { (copy.silent) } }
-                dt { "Connection" } dd { (copy.link) }
-                dt { "In sync" } dd { @if volume.good.contains(&copy.server) { "yes" } @else { "no" } }
-                @if let Some(dirty) = copy.dirty { dt { "Out of sync" } dd { (bytes(dirty)) } }
+                } @else { dt { (t!("No answer")) } dd { (copy.silent) } }
+                dt { (t!("Connection")) } dd { (generated(copy.link)) }
+                dt { (t!("In sync")) } dd { @if volume.good.contains(&copy.server) { (t!("yes")) } @else { (t!("no")) } }
+                @if let Some(dirty) = copy.dirty { dt { (t!("Out of sync")) } dd { (bytes(dirty)) } }
                 @if let Some(verified) = copy.here.as_ref().and_then(|here| here.verified.as_ref()) {
-                    dt { "Last verification" } dd { (verdict(verified)) }
+                    dt { (t!("Last verification")) } dd { (generated(verdict(verified))) }
                 }
             }
             @if let Some(progress) = &copy.progress { (progress_bar(progress, copy)) }
@@ -147,7 +148,7 @@ fn replica_action_link(
     let (disk, server) = (volume.name.as_str(), copy.server.as_str());
     let fields = [("do", does), ("disk", disk), ("server", server)];
     let fields: Vec<_> = fields.into_iter().chain(more.map(|more| (more, "yes"))).collect();
-    action_link(label, &format!("{disk} on {server}"), &fields)
+    action_link(label, &t!("{name} on {server}", name = disk, server), &fields)
 }
 
 /// The actions that the primary can run on another replica in its current state.
@@ -156,25 +157,25 @@ fn resync_actions(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     html! {
         @match copy.link {
             LinkState::Diverged => {
-                a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { "Differences" } " "
-                (replica_action_link("Discard changes", volume, copy, "mirror-rebuild", Some("discard")))
+                a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { (t!("Differences")) } " "
+                (replica_action_link(t!("Discard changes"), volume, copy, "mirror-rebuild", Some("discard")))
             },
             LinkState::Paused => {
-                (replica_action_link("Resume resync", volume, copy, "mirror-resume", None)) " "
-                (replica_action_link("Stop resync", volume, copy, "mirror-stop", None))
+                (replica_action_link(t!("Resume resync"), volume, copy, "mirror-resume", None)) " "
+                (replica_action_link(t!("Stop resync"), volume, copy, "mirror-stop", None))
             },
-            _ if copy.progress.is_some() && is_good => (replica_action_link("Stop verification", volume, copy, "mirror-stop", None)),
+            _ if copy.progress.is_some() && is_good => (replica_action_link(t!("Stop verification"), volume, copy, "mirror-stop", None)),
             LinkState::SyncTarget => {
-                (replica_action_link("Pause resync", volume, copy, "mirror-pause", None)) " "
-                (replica_action_link("Stop resync", volume, copy, "mirror-stop", None))
+                (replica_action_link(t!("Pause resync"), volume, copy, "mirror-pause", None)) " "
+                (replica_action_link(t!("Stop resync"), volume, copy, "mirror-stop", None))
             },
             _ if is_good => {
-                (replica_action_link("Verify", volume, copy, "mirror-verify", None)) " "
-                (replica_action_link("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+                (replica_action_link(t!("Verify"), volume, copy, "mirror-verify", None)) " "
+                (replica_action_link(t!("Full resync"), volume, copy, "mirror-rebuild", Some("full")))
             },
             _ => {
-                (replica_action_link("Resync", volume, copy, "mirror-rebuild", None)) " "
-                (replica_action_link("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+                (replica_action_link(t!("Resync"), volume, copy, "mirror-rebuild", None)) " "
+                (replica_action_link(t!("Full resync"), volume, copy, "mirror-rebuild", Some("full")))
             },
         }
     }
@@ -184,7 +185,7 @@ fn resync_actions(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
 fn repair_action(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let is_ready = |one: &CopyStatus| volume.good.contains(&one.server) && one.progress.is_none();
     let is_offered = !volume.different.is_empty() && volume.copies.iter().all(is_ready);
-    let label = format!("Repair from {}", copy.server);
+    let label = t!("Repair from {server}", server = copy.server);
     html! { @if is_offered { p.acts { (replica_action_link(&label, volume, copy, "mirror-repair", None)) } } }
 }
 
@@ -195,7 +196,7 @@ fn force_action(seen: &PageContext<'_>, volume: &VolumeStatus, copy: &CopyStatus
     let is_last = copy.here.is_some() && !volume.good.is_empty() && !volume.good.iter().any(answers);
     html! {
         @if is_last && seen.by.role >= Role::Admin {
-            p.acts { (replica_action_link("Force this replica", volume, copy, "mirror-force", None)) }
+            p.acts { (replica_action_link(t!("Force this replica"), volume, copy, "mirror-force", None)) }
         }
     }
 }
@@ -206,11 +207,11 @@ fn disk_actions(seen: &PageContext<'_>, volume: &VolumeStatus, open: Option<&Ser
     html! {
         @if open.is_some() {
             p.acts {
-                (action_link("Grow", name, &[("do", "mirror-resize"), ("disk", name)])) " "
-                a.act href={ "/mirror/" (quoted(name)) "/differences" } { "Differences" }
+                (action_link(t!("Grow"), name, &[("do", "mirror-resize"), ("disk", name)])) " "
+                a.act href={ "/mirror/" (quoted(name)) "/differences" } { (t!("Differences")) }
             }
         } @else {
-            p { "Resync and verification need a primary: start the disk's group. "
+            p { (t!("Resync and verification need a primary: start the disk's group.")) " "
                 (group_actions(seen, &volume.group, false)) }
         }
     }
@@ -219,10 +220,10 @@ fn disk_actions(seen: &PageContext<'_>, volume: &VolumeStatus, open: Option<&Ser
 fn details(copy: &CopyStatus) -> Markup {
     html! {
         details {
-            summary { "Details" }
+            summary { (t!("Details")) }
             dl {
-                dt { "Data area" } dd { (copy.data.display()) }
-                dt { "Management area" } dd { (copy.metadata.display()) }
+                dt { (t!("Data area")) } dd { (copy.data.display()) }
+                dt { (t!("Management area")) } dd { (copy.metadata.display()) }
                 @if let Some(here) = &copy.here { (local_details(here)) }
             }
         }
@@ -232,24 +233,27 @@ fn details(copy: &CopyStatus) -> Markup {
 fn local_details(here: &LocalReplica) -> Markup {
     let counters = &here.counters;
     html! {
-        dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0)  }
-        @if let Some(device) = &here.device { dt { "Device" } dd { (device.display()) } }
+        dt { (t!("Epoch")) } dd { (t!("{epoch}, generation {generation}", epoch = here.epoch.0, generation = here.generation.0)) }
+        @if let Some(device) = &here.device { dt { (t!("Device")) } dd { (device.display()) } }
         @if here.role == CopyRole::Primary {
-            dt { "Read" } dd { (bytes(counters.read_bytes)) " in " (counters.reads) " reads" }
-            dt { "Written" } dd { (bytes(counters.written_bytes)) " in " (counters.writes) " writes" }
+            dt { (t!("Read")) } dd { (t!("{size} in {count} reads", size = bytes(counters.read_bytes), count = counters.reads)) }
+            dt { (t!("Written")) } dd { (t!("{size} in {count} writes", size = bytes(counters.written_bytes), count = counters.writes)) }
         }
         @for peer in &here.peers {
-            dt { "Peer " (peer.server) } dd { (peer.link) ", " (bytes(peer.dirty)) " out of sync" }
+            dt { (t!("Peer {server}", server = peer.server)) }
+            dd { (t!("{link}, {size} out of sync", link = generated(peer.link), size = bytes(peer.dirty))) }
         }
     }
 }
 
 fn progress_bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
     html! {
-        progress max=(progress.total.max(1)) value=(progress.done) aria-label={ "Progress on " (copy.server) } {}
+        progress max=(progress.total.max(1)) value=(progress.done)
+            aria-label=(t!("Progress on {server}", server = copy.server)) {}
         p {
-            (bytes(progress.done)) " of " (bytes(progress.total)) ", " (bytes(progress.rate)) " per second"
-            @if let Some(left) = progress.remaining_ms { ", about " (left / 1000) " s left" }
+            (t!("{done} of {total}, {rate} per second",
+                done = bytes(progress.done), total = bytes(progress.total), rate = bytes(progress.rate)))
+            @if let Some(left) = progress.remaining_ms { (t!(", about {seconds} s left", seconds = left / 1000)) }
         }
     }
 }
@@ -259,14 +263,15 @@ pub async fn differences(seen: &PageContext<'_>, name: &str) -> Result<Page, App
     let name = VolumeName::new(name);
     let sides = seen.app.mirror_differences(seen.by, &name, false).await?;
     let content = html! {
-        p { "Read from the disks when this page was loaded. " (disk_link(&name)) " shows the current state of the replicas." }
-        @if sides.is_empty() { p { "No differences between the replicas are known." } }
+        p { (t_html!("Read from the disks when this page was loaded. {disk} shows the current state of the replicas.",
+            disk = disk_link(&name))) }
+        @if sides.is_empty() { p { (t!("No differences between the replicas are known.")) } }
         div.sides { @for one in &sides { (difference(one)) } }
-        p { "Equivalent command: " code { "tasuki mirror differences " (name) } }
+        p { (t!("Equivalent command:")) " " code { "tasuki mirror differences " (name) } }
     };
     Ok(Page {
         is_live: false,
-        ..Page::new(format!("Differences on {name}"), vec![Part { id: "differences", content }])
+        ..Page::new(t!("Differences on {name}", name), vec![Part { id: "differences", content }])
     })
 }
 
@@ -276,16 +281,18 @@ fn difference(one: &Difference) -> Markup {
             h2 { (one.server) }
             @if let Some(lacks) = &one.lacks {
                 @if one.mismatch {
-                    p { "Differs from " (lacks) ": " (amount(&one.places)) ". Either replica may be the wrong one." }
+                    p { (t!("Differs from {server}: {amount}. Either replica may be the wrong one.",
+                        server = lacks, amount = generated(amount(&one.places)))) }
                 } @else {
-                    p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " ranges that " (lacks) " may lack." }
+                    p { (t!("Has {size} in {count} ranges that {server} may lack.",
+                        size = bytes(one.bytes), count = one.places_in_all, server = lacks)) }
                 }
             }
             @if !one.note.is_empty() { p { (one.note) } }
             @if !one.files.is_empty() {
-                p { "Files (" (one.filesystem) "):" }
+                p { (t!("Files ({filesystem}):", filesystem = one.filesystem)) }
                 ul { @for file in one.files.iter().take(MAX_LISTED) { li { (file) } } }
-                @if one.files.len() > MAX_LISTED { p { "and " (one.files.len() - MAX_LISTED) " more" } }
+                @if one.files.len() > MAX_LISTED { p { (t!("and {count} more", count = one.files.len() - MAX_LISTED)) } }
             }
             @else if !one.places.is_empty() { (byte_ranges(&one.places)) }
         }
@@ -295,8 +302,8 @@ fn difference(one: &Difference) -> Markup {
 fn byte_ranges(ranges: &[(u64, u64)]) -> Markup {
     html! {
         details {
-            summary { "Byte ranges" }
-            ul { @for (from, length) in ranges.iter().take(MAX_LISTED) { li { (from) " to " (from + length) } } }
+            summary { (t!("Byte ranges")) }
+            ul { @for (from, length) in ranges.iter().take(MAX_LISTED) { li { (t!("{from} to {end}", from, end = from + length)) } } }
         }
     }
 }

@@ -22,6 +22,7 @@ use tasuki_system::sanitise::harmless;
 
 use super::{
     group::forget,
+    language::{generated, t, t_html},
     monitors,
     page::{
         Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, resource_link,
@@ -55,27 +56,27 @@ pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<P
         let printed = seen.app.resource_log(seen.by, asked).await?;
         parts.push(Part { id: "printed", content: output(&name, &printed) });
     }
-    Ok(Page::new(format!("Resource {name}"), parts))
+    Ok(Page::new(t!("Resource {name}", name), parts))
 }
 
 fn summary(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
     html! {
         dl {
-            dt { "Type" } dd { (view.type_name) }
-            @if let Some(group) = &view.group { dt { "Group" } dd { (group_link(group)) } }
-            @if !view.enabled { dt { "Disabled" } dd { (Badge::Aside.says("will not be started")) } }
+            dt { (t!("Type")) } dd { (view.type_name) }
+            @if let Some(group) = &view.group { dt { (t!("Group")) } dd { (group_link(group)) } }
+            @if !view.enabled { dt { (t!("Disabled")) } dd { (Badge::Aside.says(t!("will not be started"))) } }
         }
         table.cards {
             thead { tr {
-                @for word in ["Server", "State", "Online since", "Detail", "Restarts used"] { th scope="col" { (word) } }
-                @if seen.may_act() && view.group.is_none() { th scope="col" { "Actions" } }
+                @for word in [t!("Server"), t!("State"), t!("Online since"), t!("Detail"), t!("Restarts used")] { th scope="col" { (word) } }
+                @if seen.may_act() && view.group.is_none() { th scope="col" { (t!("Actions")) } }
             } }
             tbody {
                 @for instance in &view.instances { (instance_row(seen, view, instance)) }
                 @for server in other_servers(seen, view) {
                     tr {
                         th scope="row" { (server_link(&server)) }
-                        td data-label="State" { (Badge::Off.says("not here")) }
+                        td data-label=(t!("State")) { (Badge::Off.says(t!("not here"))) }
                         td {} td {} td {}
                     }
                 }
@@ -116,16 +117,16 @@ fn instance_row(seen: &PageContext<'_>, view: &ResourceView, instance: &Instance
             th scope="row" {
                 @match &instance.server {
                     Some(server) => (server_link(server)),
-                    None => "no server",
+                    None => (t!("no server")),
                 }
             }
-            td data-label="State" {
+            td data-label=(t!("State")) {
                 (resource_state(state))
-                @if instance.target == Target::Offline { " " small { "desired state: offline" } }
+                @if instance.target == Target::Offline { " " small { (t!("desired state: offline")) } }
             }
-            td data-label="Online since" { @if runs { (at(instance.last_restart)) } }
-            td data-label="Detail" { (instance.details) }
-            td data-label="Restarts used" { (instance.current_rcount) }
+            td data-label=(t!("Online since")) { @if runs { (at(instance.last_restart)) } }
+            td data-label=(t!("Detail")) { (instance.details) }
+            td data-label=(t!("Restarts used")) { (instance.current_rcount) }
             @if seen.may_act() && view.group.is_none() { td { (instance_actions(view, instance)) } }
         }
     }
@@ -133,8 +134,10 @@ fn instance_row(seen: &PageContext<'_>, view: &ResourceView, instance: &Instance
 
 fn instance_actions(view: &ResourceView, instance: &InstanceView) -> Markup {
     let name = view.name.as_str();
-    let about =
-        instance.server.as_ref().map_or_else(|| name.to_owned(), |server| format!("{name} on {server}"));
+    let about = instance
+        .server
+        .as_ref()
+        .map_or_else(|| name.to_owned(), |server| t!("{name} on {server}", name, server));
     let fields = |does: &'static str| {
         let on = instance.server.as_ref().map(|server| ("on", server.as_str()));
         [("do", does), ("resource", name)].into_iter().chain(on).collect::<Vec<_>>()
@@ -142,9 +145,9 @@ fn instance_actions(view: &ResourceView, instance: &InstanceView) -> Markup {
     let runs = instance.state != InstanceState::Offline;
     html! {
         span.acts {
-            @if runs && !view.local { (action_link("Move", &about, &fields("move-resource"))) " " }
-            @if runs { (action_link("Stop", &about, &fields("stop-resource"))) }
-            @else { (action_link("Start", &about, &fields("start-resource"))) }
+            @if runs && !view.local { (action_link(t!("Move"), &about, &fields("move-resource"))) " " }
+            @if runs { (action_link(t!("Stop"), &about, &fields("stop-resource"))) }
+            @else { (action_link(t!("Start"), &about, &fields("start-resource"))) }
         }
     }
 }
@@ -154,16 +157,16 @@ fn resource_actions(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
     html! {
         @match &view.group {
             Some(group) => p {
-                "It starts, stops and moves with its group " (group_link(group)) ": "
+                (t_html!("It starts, stops and moves with its group {group}:", group = group_link(group))) " "
                 (group_actions(seen, group, view.instances.iter().any(|instance| instance.server.is_some())))
             },
             None if view.instances.len() > 1 => p.acts {
                 @let fields = |does| [("do", does), ("resource", view.name.as_str())];
                 @if view.instances.iter().any(|one| one.state == InstanceState::Offline) {
-                    (action_link("Start all", view.name.as_str(), &fields("start-resource")))
+                    (action_link(t!("Start all"), view.name.as_str(), &fields("start-resource")))
                 }
                 @if view.instances.iter().any(|one| one.state != InstanceState::Offline) {
-                    (action_link("Stop all", view.name.as_str(), &fields("stop-resource")))
+                    (action_link(t!("Stop all"), view.name.as_str(), &fields("stop-resource")))
                 }
             },
             None => {},
@@ -185,18 +188,18 @@ fn state_reasons(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, 
     }
     let unit = view.instances.first().map(|instance| &instance.unit);
     Ok(html! {
-        h2 { "Why" }
+        h2 { (t!("Why")) }
         @for (unit, because, failures) in &sentences {
             @if sentences.len() > 1 { h3 { (unit) } }
-            ul { @for sentence in because { li { (stored_text::explained(sentence)) } } }
+            ul { @for sentence in because { li { (generated(stored_text::explained(sentence))) } } }
             @if !failures.is_empty() {
-                p { "Failures:" }
-                ul { @for failure in failures { li { (failure) } } }
+                p { (t!("Failures:")) }
+                ul { @for failure in failures { li { (generated(failure)) } } }
                 (forget(seen, unit))
             }
         }
         @if let (false, Some(unit)) = (needs.is_empty(), unit) {
-            h2 { "Starts after" }
+            h2 { (t!("Starts after")) }
             ul { @for need in &needs {
                 li {
                     (resource_link(need)) " "
@@ -213,7 +216,7 @@ fn configured_keys(seen: &PageContext<'_>, name: &ResourceName) -> Markup {
     let keys = config.and_then(|config| tasuki_config::resource_keys(&config, name)).unwrap_or_default();
     html! {
         @if !keys.is_empty() {
-            h2 { "As configured" }
+            h2 { (t!("As configured")) }
             dl.keys { @for (key, value) in &keys { dt { (key) } dd { code { (value) } } } }
         }
     }
@@ -228,13 +231,13 @@ fn output(name: &ResourceName, printed: &ResourceOutput) -> Markup {
         })
         .collect();
     html! {
-        h2 { "Recent output" }
-        @if lines.is_empty() { p { "No output is stored." } }
+        h2 { (t!("Recent output")) }
+        @if lines.is_empty() { p { (t!("No output is stored.")) } }
         @else { pre tabindex="0" { (lines.concat()) } }
         @for note in &printed.notes { p { small { (note) } } }
         p {
-            a href={ "/resource/" (quoted(name.as_str())) } { "Reload" }
-            " · for the full log, run on a server: " code { "tasuki resource log " (name) }
+            a href={ "/resource/" (quoted(name.as_str())) } { (t!("Reload")) }
+            " · " (t!("for the full log, run on a server:")) " " code { "tasuki resource log " (name) }
         }
     }
 }

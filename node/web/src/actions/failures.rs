@@ -5,7 +5,11 @@ use tasuki_app::{App, AppError, Caller, Role};
 use tasuki_core::ids::GroupName;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
-use crate::{page::PageContext, requests::quoted};
+use crate::{
+    language::{generated, t},
+    page::PageContext,
+    requests::quoted,
+};
 
 /// Resets the fail counts of a group or a resource instance.
 pub struct ResetAction {
@@ -29,7 +33,7 @@ impl WebAction for ResetAction {
     }
 
     fn title(&self) -> String {
-        format!("Reset the fail counts of {}", self.group)
+        t!("Reset the fail counts of {group}", group = self.group)
     }
 
     fn afterwards(&self) -> String {
@@ -45,12 +49,14 @@ impl WebAction for ResetAction {
         let group = &self.group;
         let failures = seen.app.explain(seen.by, group)?.failures;
         let mut effects: Vec<String> =
-            failures.iter().map(|failure| format!("Cleared: {failure}.")).collect();
-        effects.push(format!(
-            "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
+            failures.iter().map(|failure| t!("Cleared: {failure}.", failure = generated(failure))).collect();
+        effects.push(t!(
+            "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is \
+             retried in place at once.",
+            group
         ));
         Ok(ActionPreview {
-            fingerprint: effects.join("\n"),
+            fingerprint: format!("{group} {failures:?}"),
             content: render_effects(&effects, &[]),
             ..ActionPreview::default()
         })

@@ -12,7 +12,7 @@ use tasuki_core::{
 use tasuki_render::mirror::bytes;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
-use crate::{page::PageContext, requests::quoted};
+use crate::{language::t, page::PageContext, requests::quoted};
 
 pub struct MirrorAction {
     volume: VolumeName,
@@ -73,9 +73,12 @@ impl MirrorAction {
         let comparison = |only: &Option<ServerName>| {
             let good = chosen(only).into_iter().filter(|copy| disk.good.contains(&copy.server));
             let servers: Vec<&str> = good.map(|copy| copy.server.as_str()).collect();
-            format!(
-                "All of {name} is read on {open} and {} and compared. {group} keeps running, with slower I/O.",
-                servers.join(", ")
+            t!(
+                "All of {name} is read on {open} and {others} and compared. {group} keeps running, with slower I/O.",
+                name,
+                open,
+                others = servers.join(", "),
+                group
             )
         };
         Ok(match request {
@@ -87,43 +90,49 @@ impl MirrorAction {
                 }
                 let effects =
                     copies.iter().flat_map(|copy| resync_effects(disk, copy, open, *full, *discard));
-                let effects = effects.chain([format!("{group} keeps running, with slower I/O.")]);
+                let effects = effects.chain([t!("{group} keeps running, with slower I/O.", group)]);
                 (effects.collect(), copies.iter().map(|copy| resync_risk(disk, copy, open)).collect())
             }
             MirrorRequest::Verify { server, .. } => {
-                let unchanged = "Nothing is changed. The disk's page shows the result.".to_owned();
+                let unchanged = t!("Nothing is changed. The disk's page shows the result.").to_owned();
                 (vec![comparison(server), unchanged], Vec::new())
             }
             MirrorRequest::Repair { server, from } => (
                 vec![
                     comparison(server),
-                    format!(
-                        "The other replica's blocks that differ are saved as an image under saved/ in the data directory of {open}."
+                    t!(
+                        "The other replica's blocks that differ are saved as an image under saved/ in the data directory of {open}.",
+                        open
                     ),
-                    format!(
-                        "Then they are overwritten with the data of {from}. Both replicas stay up to date."
+                    t!(
+                        "Then they are overwritten with the data of {from}. Both replicas stay up to date.",
+                        from
                     ),
                 ],
-                vec![format!(
-                    "If the corrupt data is on {from}, both replicas will have it, and only the image keeps the right data."
+                vec![t!(
+                    "If the corrupt data is on {from}, both replicas will have it, and only the image keeps the right data.",
+                    from
                 )],
             ),
             MirrorRequest::Stop => interruption_effects(
                 disk,
                 open,
-                "stops; the remaining blocks stay marked and can be copied later",
+                t!("stops; the remaining blocks stay marked and can be copied later"),
             ),
-            MirrorRequest::Pause => interruption_effects(disk, open, "pauses until it is resumed"),
+            MirrorRequest::Pause => interruption_effects(disk, open, t!("pauses until it is resumed")),
             MirrorRequest::Resume => {
-                (vec!["The paused operation continues where it stopped.".to_owned()], Vec::new())
+                (vec![t!("The paused operation continues where it stopped.").to_owned()], Vec::new())
             }
             MirrorRequest::Resize | MirrorRequest::Mend => (
                 vec![
-                    format!(
-                        "{name} grows from {} to the smallest data area of the connected servers. {group} keeps running.",
-                        bytes(disk.size)
+                    t!(
+                        "{name} grows from {size} to the smallest data area of the connected servers. {group} keeps running.",
+                        name,
+                        size = bytes(disk.size),
+                        group
                     ),
-                    "Then grow the file system manually: resize2fs for ext4, xfs_growfs for XFS.".to_owned(),
+                    t!("Then grow the file system manually: resize2fs for ext4, xfs_growfs for XFS.")
+                        .to_owned(),
                 ],
                 Vec::new(),
             ),
@@ -143,30 +152,52 @@ fn resync_effects(
     let failed = copy.here.as_ref().is_some_and(|here| here.disk == DiskState::Failed);
     if discard {
         return vec![
-            format!(
-                "{server} first saves its replica as an image under saved/ in its data directory. If that fails, nothing is overwritten."
+            t!(
+                "{server} first saves its replica as an image under saved/ in its data directory. If that fails, nothing is overwritten.",
+                server
             ),
-            format!("Then the changes that only {server} has are overwritten with the data of {open}."),
+            t!(
+                "Then the changes that only {server} has are overwritten with the data of {open}.",
+                server,
+                open
+            ),
         ];
     }
     vec![match copy.dirty {
         _ if full || failed => {
-            format!("The whole volume ({}) is copied from {open} to {server}.", bytes(disk.size))
+            t!(
+                "The whole volume ({size}) is copied from {open} to {server}.",
+                open,
+                server,
+                size = bytes(disk.size)
+            )
         }
         Some(lacks) if lacks > 0 => {
-            format!("The blocks that {server} lacks ({}) are copied from {open}.", bytes(lacks))
+            t!(
+                "The blocks that {server} lacks ({size}) are copied from {open}.",
+                server,
+                open,
+                size = bytes(lacks)
+            )
         }
-        _ => format!("The blocks that {server} lacks are copied from {open}."),
+        _ => t!("The blocks that {server} lacks are copied from {open}.", server, open),
     }]
 }
 
 /// The risk while a replica is being resynced.
 fn resync_risk(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String {
     let (server, group) = (&copy.server, &disk.group);
-    let now =
-        if disk.good.contains(server) { "is in sync now, but will be out of sync" } else { "is out of sync" };
-    format!(
-        "The replica on {server} {now} until the resync ends: if {open} fails, {group} cannot fail over and waits for it."
+    let now = if disk.good.contains(server) {
+        t!("is in sync now, but will be out of sync")
+    } else {
+        t!("is out of sync")
+    };
+    t!(
+        "The replica on {server} {now} until the resync ends: if {open} fails, {group} cannot fail over and waits for it.",
+        server,
+        now,
+        open,
+        group
     )
 }
 
@@ -178,17 +209,20 @@ fn interruption_effects(disk: &VolumeStatus, open: &ServerName, becomes: &str) -
     let (mut effects, mut less_safe) = (Vec::new(), Vec::new());
     for CopyStatus { server, .. } in disk.copies.iter().filter(busy) {
         if disk.good.contains(server) {
-            effects.push(format!("The verification of the replica on {server} {becomes}."));
+            effects.push(t!("The verification of the replica on {server} {becomes}.", server, becomes));
         } else {
-            effects.push(format!("The resync to {server} {becomes}."));
-            less_safe.push(format!(
-                "The replica on {server} stays out of date: if {open} fails, {} cannot fail over and waits for it.",
-                disk.group
+            effects.push(t!("The resync to {server} {becomes}.", server, becomes));
+            less_safe.push(t!(
+                "The replica on {server} stays out of date: if {open} fails, {group} cannot fail over and \
+                 waits for it.",
+                server,
+                open,
+                group = disk.group
             ));
         }
     }
     if effects.is_empty() {
-        effects.push("No resync or verification is running.".to_owned());
+        effects.push(t!("No resync or verification is running.").to_owned());
     }
     (effects, less_safe)
 }
@@ -197,16 +231,18 @@ fn interruption_effects(disk: &VolumeStatus, open: &ServerName, becomes: &str) -
 fn force_effects(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
     let good: Vec<&str> = disk.good.iter().filter(|good| *good != server).map(ServerName::as_str).collect();
     let effects = vec![
-        format!(
-            "The replica on {server} becomes the up-to-date replica of {}; {} can start there.",
-            disk.name, disk.group
+        t!(
+            "The replica on {server} becomes the up-to-date replica of {name}; {group} can start there.",
+            server,
+            name = disk.name,
+            group = disk.group
         ),
-        format!(
-            "No longer up to date: {}.",
-            if good.is_empty() { "no other replica".to_owned() } else { good.join(", ") }
+        t!(
+            "No longer up to date: {servers}.",
+            servers = if good.is_empty() { t!("no other replica").to_owned() } else { good.join(", ") }
         ),
     ];
-    let less_safe = vec![format!("All data written since {server} was last up to date is lost.")];
+    let less_safe = vec![t!("All data written since {server} was last up to date is lost.", server)];
     (effects, less_safe)
 }
 
@@ -287,33 +323,33 @@ impl WebAction for MirrorAction {
     fn title(&self) -> String {
         let name = &self.volume;
         match &self.operation {
-            MirrorOperation::Force(server) => format!("Force the replica of {name} on {server}"),
+            MirrorOperation::Force(server) => t!("Force the replica of {name} on {server}", name, server),
             MirrorOperation::Order(MirrorRequest::Rebuild {
                 server: Some(server), discard: true, ..
             }) => {
-                format!("Discard the changes to {name} on {server}")
+                t!("Discard the changes to {name} on {server}", name, server)
             }
             MirrorOperation::Order(MirrorRequest::Rebuild { server: Some(server), full: true, .. }) => {
-                format!("Fully resync {name} to {server}")
+                t!("Fully resync {name} to {server}", name, server)
             }
             MirrorOperation::Order(MirrorRequest::Rebuild { full: true, .. }) => {
-                format!("Fully resync {name}")
+                t!("Fully resync {name}", name)
             }
             MirrorOperation::Order(MirrorRequest::Rebuild { server: Some(server), .. }) => {
-                format!("Resync {name} to {server}")
+                t!("Resync {name} to {server}", name, server)
             }
-            MirrorOperation::Order(MirrorRequest::Rebuild { .. }) => format!("Resync {name}"),
+            MirrorOperation::Order(MirrorRequest::Rebuild { .. }) => t!("Resync {name}", name),
             MirrorOperation::Order(MirrorRequest::Repair { from, .. }) => {
-                format!("Repair {name} from {from}")
+                t!("Repair {name} from {from}", name, from)
             }
-            MirrorOperation::Order(MirrorRequest::Verify { .. }) => format!("Verify {name}"),
+            MirrorOperation::Order(MirrorRequest::Verify { .. }) => t!("Verify {name}", name),
             MirrorOperation::Order(MirrorRequest::Stop) => {
-                format!("Stop the resync or verification of {name}")
+                t!("Stop the resync or verification of {name}", name)
             }
-            MirrorOperation::Order(MirrorRequest::Pause) => format!("Pause the resync of {name}"),
-            MirrorOperation::Order(MirrorRequest::Resume) => format!("Resume the resync of {name}"),
+            MirrorOperation::Order(MirrorRequest::Pause) => t!("Pause the resync of {name}", name),
+            MirrorOperation::Order(MirrorRequest::Resume) => t!("Resume the resync of {name}", name),
             MirrorOperation::Order(MirrorRequest::Resize | MirrorRequest::Mend) => {
-                format!("Grow {name} to the size of its data areas")
+                t!("Grow {name} to the size of its data areas", name)
             }
         }
     }

@@ -9,11 +9,20 @@ use tasuki_core::ids::MonitorName;
 use tasuki_render::spans::span;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
-use crate::{page::PageContext, requests::quoted};
+use crate::{
+    language::{self, generated, msg, t},
+    page::PageContext,
+    requests::quoted,
+};
 
 /// The durations on offer. The URL accepts any other.
-const DURATION_CHOICES: [(&str, &str); 5] =
-    [("30m", "30 minutes"), ("2h", "2 hours"), ("8h", "8 hours"), ("1d", "a day"), ("", "until resumed")];
+const DURATION_CHOICES: [(&str, &str); 5] = [
+    ("30m", msg!("30 minutes")),
+    ("2h", msg!("2 hours")),
+    ("8h", msg!("8 hours")),
+    ("1d", msg!("a day")),
+    ("", msg!("until resumed")),
+];
 
 pub struct MonitorAction {
     monitor: MonitorName,
@@ -42,29 +51,37 @@ impl MonitorAction {
     /// The effects of the action, and its risks.
     fn effects_and_risks(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
-        let suspension = now.aside().map(|suspension| format!("It is {suspension} now."));
+        let suspension =
+            now.aside().map(|suspension| t!("It is {suspension} now.", suspension = generated(suspension)));
         let mut effects: Vec<String> = suspension.into_iter().collect();
         match &self.operation {
             MonitorOperation::Resume => {
-                effects.push(format!("{name} resumes its checks on every server and can trigger recovery."));
+                effects.push(t!("{name} resumes its checks on every server and can trigger recovery.", name));
                 (effects, Vec::new())
             }
             MonitorOperation::Suspend(lasts) => {
-                let until = match lasts {
-                    Some((span, _)) => format!("for {span}"),
-                    None => "until it is resumed".to_owned(),
-                };
-                effects.push(format!("{name} is suspended on every server {until}."));
-                effects.push("Its previous results are discarded.".to_owned());
-                let recovery_target = match now.mends.as_str() {
-                    "cluster" => "a server's groups".to_owned(),
+                effects.push(match lasts {
+                    Some((span, _)) => t!("{name} is suspended on every server for {span}.", name, span),
+                    None => t!("{name} is suspended on every server until it is resumed.", name),
+                });
+                effects.push(t!("Its previous results are discarded.").to_owned());
+                let target = match now.mends.as_str() {
+                    "cluster" => t!("a server's groups").to_owned(),
                     target => target.to_owned(),
                 };
-                let watches =
-                    now.watches.as_ref().map_or_else(String::new, |watched| format!(" of {watched}"));
-                let less_safe = format!(
-                    "A failure{watches} that only {name} detects triggers no recovery of {recovery_target}."
-                );
+                let less_safe = match &now.watches {
+                    Some(watched) => t!(
+                        "A failure of {watched} that only {name} detects triggers no recovery of {target}.",
+                        watched,
+                        name,
+                        target
+                    ),
+                    None => t!(
+                        "A failure that only {name} detects triggers no recovery of {target}.",
+                        name,
+                        target
+                    ),
+                };
                 (effects, vec![less_safe])
             }
         }
@@ -95,9 +112,11 @@ impl WebAction for MonitorAction {
 
     fn title(&self) -> String {
         match &self.operation {
-            MonitorOperation::Suspend(Some((text, _))) => format!("Suspend {} for {text}", self.monitor),
-            MonitorOperation::Suspend(None) => format!("Suspend {}", self.monitor),
-            MonitorOperation::Resume => format!("Resume {}", self.monitor),
+            MonitorOperation::Suspend(Some((span, _))) => {
+                t!("Suspend {monitor} for {span}", monitor = self.monitor, span)
+            }
+            MonitorOperation::Suspend(None) => t!("Suspend {monitor}", monitor = self.monitor),
+            MonitorOperation::Resume => t!("Resume {monitor}", monitor = self.monitor),
         }
     }
 
@@ -117,13 +136,15 @@ impl WebAction for MonitorAction {
         let address = format!("/plan?do=monitor-suspend&monitor={}", quoted(self.monitor.as_str()));
         let content = html! {
             @if let Some(chosen) = chosen {
-                nav.spans aria-label="Duration" { @for (span, words) in DURATION_CHOICES {
-                    a href={ (address) "&for=" (span) } aria-current=[(span == chosen).then_some("true")] { (words) }
+                nav.spans aria-label=(t!("Duration")) { @for (span, words) in DURATION_CHOICES {
+                    a href={ (address) "&for=" (span) } aria-current=[(span == chosen).then_some("true")] {
+                        (language::text(words))
+                    }
                 } }
             }
             (render_effects(&effects, &less_safe))
         };
-        let fingerprint = format!("{effects:?} {less_safe:?}");
+        let fingerprint = format!("{} {:?} {:?} {}", self.command(), now.aside(), now.watches, now.mends);
         Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 

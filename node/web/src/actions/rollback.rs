@@ -9,6 +9,7 @@ use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction};
 use crate::{
     builder::push::{answers, consequences},
     forecast::{outcome, steps},
+    language::t,
     page::PageContext,
 };
 
@@ -37,7 +38,7 @@ impl WebAction for RollbackAction {
     }
 
     fn title(&self) -> String {
-        format!("Roll back the configuration to revision {}", self.to)
+        t!("Roll back the configuration to revision {revision}", revision = self.to)
     }
 
     fn afterwards(&self) -> String {
@@ -57,13 +58,13 @@ impl WebAction for RollbackAction {
         let fingerprint =
             format!("{} {then:?} {:?} {:?}", planned.diff, planned.push.consequences, plan.down);
         let content = html! {
-            h2 { "Changes" }
+            h2 { (t!("Changes")) }
             pre.difference tabindex="0" { (planned.diff) }
-            h2 { "Effect" }
+            h2 { (t!("Effect")) }
             (consequences(&planned.push))
             (outcome(plan))
             (steps(plan))
-            h2 { "Result on each server" }
+            h2 { (t!("Result on each server")) }
             (answers(&planned.push))
         };
         Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })

@@ -6,7 +6,7 @@ use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
 use tasuki_core::{ids::ServerName, registry::state::AfterStop};
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
-use crate::{forecast::outcome, page::PageContext};
+use crate::{forecast::outcome, language::t, page::PageContext};
 
 pub struct ShutdownAction {
     server: ServerName,
@@ -52,9 +52,9 @@ impl WebAction for ShutdownAction {
     fn title(&self) -> String {
         let server = &self.server;
         match self.after {
-            AfterStop::Nothing => format!("Stop Tasuki on {server}"),
-            AfterStop::Reboot | AfterStop::Reset => format!("Reboot {server}"),
-            AfterStop::PowerOff => format!("Power off {server}"),
+            AfterStop::Nothing => t!("Stop Tasuki on {server}", server),
+            AfterStop::Reboot | AfterStop::Reset => t!("Reboot {server}", server),
+            AfterStop::PowerOff => t!("Power off {server}", server),
         }
     }
 
@@ -74,22 +74,27 @@ impl WebAction for ShutdownAction {
         let survival = &seen.status.survival;
         let votes = seen.status.servers.iter().any(|one| one.name == *server && one.voter);
         let left = survival.voters_up.saturating_sub(votes.into());
-        let less_safe = vec![format!(
-            "Until {server} runs again, {left} of {} voters are up, and {} are needed.",
-            survival.voters, survival.needed
+        let (voters, needed) = (survival.voters, survival.needed);
+        let less_safe = vec![t!(
+            "Until {server} runs again, {left} of {voters} voters are up, and {needed} are needed.",
+            server,
+            left,
+            voters,
+            needed
         )];
         let effects = vec![
-            format!("The groups on {server} move to other servers, then its node stops."),
+            t!("The groups on {server} move to other servers, then its node stops.", server),
             match self.after {
-                AfterStop::Nothing => "The server stays up. Start Tasuki there manually.".to_owned(),
+                AfterStop::Nothing => t!("The server stays up. Start Tasuki there manually.").to_owned(),
                 AfterStop::Reboot | AfterStop::Reset => {
-                    "The server reboots and rejoins the cluster.".to_owned()
+                    t!("The server reboots and rejoins the cluster.").to_owned()
                 }
-                AfterStop::PowerOff => "The server is powered off.".to_owned(),
+                AfterStop::PowerOff => t!("The server is powered off.").to_owned(),
             },
         ];
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
-        let fingerprint = format!("{effects:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
+        let fingerprint =
+            format!("{} {left} {voters} {needed} {ends:?} {:?} {}", self.command(), plan.down, plan.ending);
         let content = html! { (outcome(&plan)) (render_effects(&effects, &less_safe)) };
         Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
