@@ -155,7 +155,7 @@ fn reword<'a>(text: &'a str, tables: &[&[Wording]]) -> Cow<'a, str> {
 
 /// Matches `text` against a template, and returns the values of its placeholders. `{}` matches only one word,
 /// so that a template cannot match the end of a script's output.
-fn match_template<'a>(text: &'a str, template: &str) -> Option<Vec<&'a str>> {
+pub fn match_template<'a>(text: &'a str, template: &str) -> Option<Vec<&'a str>> {
     let mut pieces = template.split('{').peekable();
     let mut rest = text.strip_prefix(pieces.next()?)?;
     let mut values = Vec::new();
