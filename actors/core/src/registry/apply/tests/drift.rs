@@ -157,6 +157,10 @@ fn a_check_that_has_proved_local_finds_a_stray_whose_server_gets_the_failover() 
         })
         .collect();
     assert_eq!(owners, [ServerName::from("momo")]);
+    let input = Input { state, fit: &fit, since_start: PROBE_INTERVAL };
+    let servers = crate::placement::report::report(&input, &web()).unwrap().servers;
+    let (_, lala) = servers.iter().find(|(server, _)| server.as_str() == "lala").unwrap();
+    assert_eq!(lala.to_string(), "momo is better: a stray runs there, which blocks a start elsewhere");
 }
 
 #[test]
