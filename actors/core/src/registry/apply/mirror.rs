@@ -260,7 +260,8 @@ impl Change<'_> {
         for name in names {
             let Ok(mut volume) = self.existing_volume(&name) else { continue };
             let is_open = self.state.is_open(&volume);
-            let groups = self.state.groups.iter();
+            // Resource names are unique, so the other groups are searched only if it has left its own.
+            let groups = self.state.groups.get_key_value(&volume.group).into_iter().chain(&self.state.groups);
             let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));
             let Some((group, servers)) = configured_volume(configs, &name) else {
                 if !is_open {
