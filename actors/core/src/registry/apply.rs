@@ -217,6 +217,7 @@ impl Change<'_> {
             Command::RenameGroup { group, name, config, text } => {
                 self.rename_group((group, name), config, text, &proposal.author)
             }
+            Command::Drill { group, step } => self.drill(group, step, proposal),
             Command::ResetFailures { group } => self.reset_failures(group),
             Command::FillPools { members } => self.fill_pools(members),
             Command::Assign { group, server, epoch, event } => {

@@ -420,6 +420,8 @@ pub enum Command {
     Volume { volume: VolumeName, command: VolumeCommand },
     /// Changes a claim on a lock or a crew. Needs level 8.
     Claim { command: ClaimCommand },
+    /// A step of a drill. Needs level 15.
+    Drill { group: GroupName, step: crate::drill::record::DrillStep },
     /// An operator resets a group's counters.
     ResetFailures { group: GroupName },
     /// A part of a command that is too large for one entry: see [`parts`](super::parts). Changes nothing yet.
@@ -621,6 +623,7 @@ impl fmt::Display for Command {
             Self::RemoveServer { server, .. } => write!(f, "remove server {server}"),
             Self::Volume { volume, command } => write!(f, "volume {volume}: {command}"),
             Self::Claim { command } => command.fmt(f),
+            Self::Drill { group, step } => write!(f, "drill of {group} {step}"),
             Self::ResetFailures { group } => write!(f, "reset failure counters of {group}"),
             Self::Part { number, .. } => write!(f, "part {number} of a large change"),
             Self::Whole { .. } => f.write_str("a large change"),

@@ -168,6 +168,7 @@ fn of_command(command: &Command) -> Level {
         Command::Keys { .. } => Level::SHARED,
         Command::Password { .. } => Level::CREDENTIALS,
         Command::SetKnob { .. } => Level::KNOB,
+        Command::Drill { .. } => Level::INCIDENTS,
         Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
         Command::ReportDrift { .. } => Level::MAINTENANCE,
         Command::Leftovers { .. } => Level::INCARNATIONS,

@@ -141,6 +141,9 @@ pub struct State {
     /// The current name of each renamed group, by its [original name](State::original_name). Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub renamed: BTreeMap<GroupName, GroupName>,
+    /// The drill that was begun and not ended; see [`State::drill_at`]. Needs level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<crate::drill::record::Drill>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.

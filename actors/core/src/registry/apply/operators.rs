@@ -3,6 +3,7 @@
 
 use super::Change;
 use crate::{
+    drill::record::{DrillFault, DrillStep},
     ids::{GroupName, ServerName},
     placement::dependency::{stopped_by, stopped_by_move},
     reason::Reason,
@@ -142,6 +143,27 @@ impl Change<'_> {
         if self.state.level() >= Level::PATIENCE {
             self.clear_reported_failure(group);
         }
+        Ok(())
+    }
+
+    pub(super) fn drill(
+        &mut self,
+        group: &GroupName,
+        step: &DrillStep,
+        proposal: &Proposal,
+    ) -> Result<(), Refusal> {
+        let next = step.applied_to(self.state, group, &proposal.author, self.at)?;
+        if let DrillStep::Begin { fault: DrillFault::Move, .. } = step {
+            self.move_group(group, None, false, proposal)?;
+        }
+        let before = std::mem::replace(&mut self.state.drill, next);
+        if let (DrillStep::End { restore: true, .. }, Some(drill)) = (step, before) {
+            for (group, baseline) in drill.groups {
+                self.change_failures(&group, |failures| *failures = baseline.failures);
+            }
+        }
+        // The record has no key of its own; this one lists the step in the group's history.
+        self.touch(crate::registry::Key::Failures(group.clone()));
         Ok(())
     }
 
