@@ -129,6 +129,15 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     let first = promoted(None);
     assert_eq!(redis(first, &["set", "k", "one"]).as_deref(), Some("OK"));
     await_value(&[0, 1, 2], "one");
+
+    // A replica that someone promotes by hand is restarted, and follows the primary again.
+    let replica = (first + 1) % 3;
+    assert_eq!(redis(replica, &["replicaof", "no", "one"]).as_deref(), Some("OK"));
+    assert_eq!(redis(first, &["set", "k", "later"]).as_deref(), Some("OK"));
+    await_value(&[0, 1, 2], "later");
+    assert_eq!(redis(first, &["set", "k", "one"]).as_deref(), Some("OK"));
+    await_value(&[0, 1, 2], "one");
+
     cluster.power_off(first).unwrap();
     let second = promoted(Some(first));
     println!("from {} to {}", SERVERS[first], SERVERS[second]);

@@ -183,6 +183,21 @@ impl State {
         })
     }
 
+    /// The server that has a resource's only promoted role, and its epoch, unless that is `server`. The instance on
+    /// `server` must then not be a primary.
+    #[must_use]
+    pub fn other_primary(&self, resource: &str, server: &ServerName) -> Option<(ServerName, Epoch)> {
+        let promotes = |entry: &&GroupEntry| {
+            let mut members = entry.config.iter().flat_map(|config| config.value.resources.values());
+            members.any(|member| member.kind.promotes() == Some(resource))
+        };
+        if self.groups.values().filter(promotes).count() > 1 {
+            return None;
+        }
+        let role = self.instances(resource).find(|one| one.is_role && one.state == ResourceState::Online)?;
+        (role.server != server).then(|| (role.server.clone(), role.epoch))
+    }
+
     /// The notification variables for a failed instance: a stop and a start on the same server, plus a
     /// demotion and a promotion if it has the role. Some agents recover the instance on this notification.
     #[must_use]
@@ -277,12 +292,17 @@ pub enum Notice {
 #[derive(Clone, Debug, Default)]
 pub struct NotificationState {
     pending: BTreeSet<RoleChange>,
-    /// The promoted server that it was last notified of.
+    /// The server that was last seen promoted.
     known_primary: Option<ServerName>,
+    /// Whether the agent was notified of that promotion.
+    follows: bool,
     /// The server that was demoted, until another is promoted.
     demoted: Option<ServerName>,
     /// The servers whose promotion has failed since then.
     failed_promotions: BTreeSet<ServerName>,
+    /// Those of them that were not demoted afterwards. A server that is lost during its promotion may have
+    /// accepted writes.
+    possible_primaries: BTreeSet<ServerName>,
 }
 
 impl NotificationState {
@@ -301,7 +321,7 @@ impl NotificationState {
         // Also notify an instance that was down at the time of the promotion.
         let promoted =
             state.instances(resource).find(|one| one.is_role && one.state == ResourceState::Online)?;
-        (self.known_primary.as_ref() != Some(promoted.server)).then(|| {
+        (!self.follows || self.known_primary.as_ref() != Some(promoted.server)).then(|| {
             let (server, epoch) = (promoted.server.clone(), promoted.epoch);
             Notice::After(RoleChange { operation: Operation::Promote, server, epoch })
         })
@@ -312,17 +332,23 @@ impl NotificationState {
         match notice {
             Notice::Before(change) => return self.pending.insert(change.clone()),
             Notice::After(change) if change.operation == Operation::Promote => {
-                (self.known_primary, self.demoted) = (Some(change.server.clone()), None);
+                (self.known_primary, self.follows, self.demoted) = (Some(change.server.clone()), true, None);
             }
             Notice::After(change) if change.operation != Operation::Start => {
                 // A failed promotion is also followed by a demotion, which is no switchover.
-                let had_role = self.known_primary.take_if(|follows| *follows == change.server);
-                if had_role.is_some() && change.operation == Operation::Demote {
-                    (self.demoted, self.failed_promotions) = (had_role, BTreeSet::new());
+                let had_role = self.known_primary.take_if(|primary| *primary == change.server);
+                if change.operation == Operation::Demote {
+                    self.possible_primaries.remove(&change.server);
+                    if had_role.is_some() {
+                        self.demoted = had_role;
+                        self.failed_promotions.clear();
+                        self.possible_primaries.clear();
+                    }
                 }
             }
             Notice::Over(change) if change.operation == Operation::Promote => {
                 self.failed_promotions.insert(change.server.clone());
+                self.possible_primaries.insert(change.server.clone());
             }
             Notice::After(_) | Notice::Over(_) => {}
         }
@@ -330,12 +356,22 @@ impl NotificationState {
         self.pending.remove(change)
     }
 
+    /// Records a promotion whose role ended before the agent was notified of it. It counts nevertheless: that
+    /// server may have data that its predecessor lacks. Returns whether the acknowledgement note has changed.
+    pub fn missed(&mut self, promotion: &RoleChange) -> bool {
+        let changed = self.heard(&Notice::After(promotion.clone()));
+        self.follows = false;
+        changed
+    }
+
     /// The server from which a promotion on `to` takes over the role. An agent may refuse a switchover if it
     /// lacks some of that server's data. If it is asked again, the old primary could not take the role back,
-    /// and counts as lost.
+    /// and counts as lost. It also does once another server may have accepted writes.
     #[must_use]
     pub fn hands_over(&self, to: &ServerName) -> Option<&ServerName> {
-        self.demoted.as_ref().filter(|_| !self.failed_promotions.contains(to))
+        self.demoted
+            .as_ref()
+            .filter(|_| self.possible_primaries.is_empty() && !self.failed_promotions.contains(to))
     }
 
     /// The value of the acknowledgement note; `None` if no change is pending.

@@ -227,6 +227,7 @@ fn each_instance_may_be_promoted() {
         assert!(changes(&story), "its check would find what its agent starts anew");
         report(&mut story, &group, "writes", server, ResourceState::Online);
         assert!(!changes(&story));
+        assert_eq!(story.0.other_primary("db", &"momo".into()), None, "there may be several primaries");
     }
     let variables = story.0.told_of_roles(&promoter().kind, &"writes".into(), &"kiki".into());
     for (name, value) in
@@ -289,6 +290,50 @@ fn a_promotion_that_was_refused_hands_nothing_over_and_is_not_refused_for_ever()
     assert_eq!(from(&heard), "kiki kiki kiki");
     refuses(&mut heard, "lala");
     assert_eq!(from(&heard), "kiki - kiki");
+}
+
+#[test]
+fn the_old_primary_hands_nothing_over_after_its_successor_was_lost_during_the_promotion() {
+    let change = |operation, server: &str| RoleChange { operation, server: server.into(), epoch: Epoch(1) };
+    let mut heard = NotificationState::default();
+    heard.heard(&Notice::After(change(Operation::Promote, "kiki")));
+    heard.heard(&Notice::After(change(Operation::Demote, "kiki")));
+    heard.heard(&Notice::Before(change(Operation::Promote, "lala")));
+    heard.heard(&Notice::Over(change(Operation::Promote, "lala")));
+    for to in SERVERS {
+        assert_eq!(heard.hands_over(&to.into()), None, "the agents must compare their data before {to}");
+    }
+    heard.heard(&Notice::After(change(Operation::Promote, "momo")));
+    heard.heard(&Notice::After(change(Operation::Demote, "momo")));
+    assert_eq!(heard.hands_over(&"kiki".into()), Some(&"momo".into()), "the next switchover");
+}
+
+#[test]
+fn a_promotion_that_the_agent_missed_ends_the_switchover_and_is_notified_again() {
+    let change = |operation, server: &str| RoleChange { operation, server: server.into(), epoch: Epoch(1) };
+    let mut heard = NotificationState::default();
+    heard.heard(&Notice::After(change(Operation::Promote, "lala")));
+    heard.heard(&Notice::After(change(Operation::Demote, "lala")));
+    heard.heard(&Notice::Before(change(Operation::Promote, "kiki")));
+    assert!(heard.missed(&change(Operation::Promote, "kiki")));
+    assert_eq!(heard.hands_over(&"lala".into()), None, "lala lacks what kiki has accepted");
+
+    let mut story = story();
+    report(&mut story, "web", "main", "kiki", ResourceState::Online);
+    assert_eq!(drain_notices(&mut heard, &story, "momo"), ["after promote kiki 1"]);
+}
+
+#[test]
+fn another_primary_is_known_only_while_its_role_is_online() {
+    let mut story = story();
+    let others = |story: &Story| SERVERS.map(|server| story.0.other_primary("db", &server.into()));
+    for state in [ResourceState::OnlinePending, ResourceState::OfflinePending, ResourceState::Offline] {
+        report(&mut story, "web", "main", "kiki", state);
+        assert_eq!(others(&story), [None, None, None], "{state:?}");
+    }
+    report(&mut story, "web", "main", "kiki", ResourceState::Online);
+    let kiki = Some(("kiki".into(), Epoch(1)));
+    assert_eq!(others(&story), [None, kiki.clone(), kiki]);
 }
 
 #[test]

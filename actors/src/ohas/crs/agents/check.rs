@@ -9,7 +9,7 @@ use tasuki_core::{
     monitor::{ProbeError, ProbeOutput, ProbeRequest, Program},
     recovery::backoff::in_place,
     time::Timestamp,
-    types::Call,
+    types::{Call, OcfCode},
 };
 
 use super::notify;
@@ -40,11 +40,16 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
     let changes_role = || {
         request.kind.is_promotable() && context.state().changes_role(request.resource.as_str(), context.me())
     };
+    let other_primary = || {
+        let other = || context.state().other_primary(request.resource.as_str(), context.me());
+        request.kind.is_promotable().then(other).flatten()
+    };
     let (mut was_online, mut late, mut recovered) = (false, false, None);
     loop {
         // No checks run during maintenance or while the cluster is suspended.
         let should_probe =
             !context.state().is_unmanaged(&context.current_name(&request.group)) && !changes_role();
+        let primary_before = other_primary();
         let answer = if should_probe {
             Some(context.undisturbed(|| context.ports.prober.look(&probe)).await)
         } else {
@@ -61,7 +66,17 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
             // repeats.
             if before || !late {
                 let recoverable = matches!(&answer, Ok(answer) if request.kind.may_be_mended(answer.code));
+                let is_primary =
+                    matches!(&answer, Ok(answer) if OcfCode::of(answer.code) == OcfCode::Promoted);
                 let mut checked = interpret(answer.map(|answer| to_exec_convention(&request.kind, answer)));
+                // Someone promoted it by hand, or a promotion that had timed out has finished after all.
+                if let Some((server, _)) = &primary_before
+                    && is_primary
+                    && other_primary() == primary_before
+                {
+                    let why = format!("it runs as a primary, although {server} has that role");
+                    checked = CheckResult::Is(CheckedState::Failed(why.clone()), why);
+                }
                 if let CheckResult::Is(CheckedState::Failed(why), _) = &checked
                     && recoverable
                 {

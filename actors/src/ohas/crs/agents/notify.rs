@@ -35,40 +35,42 @@ pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> Infallibl
             }
             continue;
         };
-        let taken = match &notice {
-            Notice::Over(_) => Ok(()),
-            Notice::Before(change) => {
-                notify(context, request, &state, change, false, heard.hands_over(&change.server)).await
-            }
+        let changed = match &notice {
+            Notice::Over(_) => heard.heard(&notice),
             Notice::After(change) if change.operation == Operation::Promote => tokio::select! {
-                taken = notify(context, request, &state, change, true, None) => taken,
+                () = follow(context, request, change) => heard.heard(&notice),
                 // This instance may be promoted next, and must then not be made to follow the old primary.
-                () = until_demoted(&mut registry, resource, &change.server) => continue,
+                () = until_demoted(&mut registry, resource, &change.server) => heard.missed(change),
             },
-            Notice::After(change) => notify(context, request, &state, change, true, None).await,
-        };
-        if let Err(why) = taken {
-            let (Notice::Before(change) | Notice::After(change) | Notice::Over(change)) = &notice;
-            let (operation, server) = (change.operation.word(), &change.server);
-            let follows = matches!(notice, Notice::After(_)) && change.operation == Operation::Promote;
-            let text = match follows {
-                true => format!("{resource}: its agent does not follow {server}: {why}"),
-                false => {
-                    format!(
-                        "{resource}: its agent could not be notified of the {operation} on {server}: {why}"
-                    )
+            Notice::Before(change) | Notice::After(change) => {
+                let is_over = matches!(notice, Notice::After(_));
+                let from = heard.hands_over(&change.server).filter(|_| !is_over);
+                if let Err(why) = notify(context, request, &state, change, is_over, from).await {
+                    let (operation, server) = (change.operation.word(), &change.server);
+                    let text =
+                        format!("its agent could not be notified of the {operation} on {server}: {why}");
+                    warn(context, request, &text);
                 }
-            };
-            context.tell("resource-warning", format!("group/{}", context.current_name(&request.group)), text);
-            if follows {
-                tokio::time::sleep(RETRY_DELAY).await;
-                continue;
+                heard.heard(&notice)
             }
-        }
-        if heard.heard(&notice) {
+        };
+        if changed {
             record_delivered(context, resource, &heard).await;
         }
     }
+}
+
+/// Notifies the agent of a promotion, until that succeeds.
+async fn follow(context: &Context, request: &ResourceRequest, promotion: &RoleChange) {
+    while let Err(why) = notify(context, request, &context.state(), promotion, true, None).await {
+        warn(context, request, &format!("its agent does not follow {}: {why}", promotion.server));
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+fn warn(context: &Context, request: &ResourceRequest, text: &str) {
+    let group = context.current_name(&request.group);
+    context.tell("resource-warning", format!("group/{group}"), format!("{}: {text}", request.resource));
 }
 
 /// Waits until `server` is no longer the promoted one.
@@ -126,8 +128,7 @@ pub async fn recover(context: &Context, request: &ResourceRequest, has_role: boo
         false
     });
     if recovered {
-        let text = format!("{resource}: failed, and its agent recovered it in place");
-        context.tell("resource-warning", format!("group/{}", context.current_name(&request.group)), text);
+        warn(context, request, "failed, and its agent recovered it in place");
     }
     recovered
 }
