@@ -380,6 +380,7 @@ impl WebAction for MirrorAction {
             fingerprint,
             force: false,
             may_lose_data: loses,
+            pictures: None,
         })
     }
 

@@ -67,7 +67,12 @@ impl WebAction for RollbackAction {
             h2 { (t!("Result on each server")) }
             (answers(&planned.push))
         };
-        Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
+        let state = seen.app.applied();
+        let pictures = match state.version(self.to) {
+            Some(version) => Some(crate::picture::of_push(seen, plan, &version.config).await),
+            None => None,
+        };
+        Ok(ActionPreview { content, pictures, fingerprint, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {

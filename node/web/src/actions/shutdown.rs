@@ -96,7 +96,8 @@ impl WebAction for ShutdownAction {
         let fingerprint =
             format!("{} {left} {voters} {needed} {ends:?} {:?} {}", self.command(), plan.down, plan.ending);
         let content = html! { (outcome(&plan)) (render_effects(&effects, &less_safe)) };
-        Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
+        let pictures = Some(crate::picture::before_and_after(seen, &plan, &scenario).await);
+        Ok(ActionPreview { content, pictures, fingerprint, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
