@@ -12,8 +12,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Author, Command, Level, State, keys::KeyRotation, member_certificates::MemberCertificate,
-    passwords::Password,
+    Author, Command, Level, State,
+    keys::KeyRotation,
+    member_certificates::MemberCertificate,
+    passwords::{LoginLink, Logouts, Password},
 };
 use crate::{
     ids::{Fingerprint, ServerName},
@@ -76,6 +78,12 @@ pub struct Access {
     /// Passwords for the web manager, by name. Needs level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passwords: BTreeMap<String, Password>,
+    /// Login links of the web manager, by the hash of their token. Needs level 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub login_links: BTreeMap<String, LoginLink>,
+    /// Needs level 15.
+    #[serde(default, skip_serializing_if = "Logouts::is_empty")]
+    pub logouts: Logouts,
 }
 
 impl Access {

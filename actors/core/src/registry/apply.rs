@@ -12,8 +12,10 @@ use super::{
     level,
 };
 use crate::{
+    ids::RaftId,
+    incidents,
     planted::{self, Planted},
-    {ids::RaftId, time::WallTime},
+    time::WallTime,
 };
 
 mod access;
@@ -81,6 +83,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         return if state.parts.add(*of, *number, text) { Ok(kept) } else { Err(Refusal::NotWhole) };
     }
     let (timing, level) = (state.timing(), state.level());
+    let before = incidents::Before::of(state, proposal);
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
     change.perform(proposal)?;
@@ -88,9 +91,10 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     let Change { keys, raft_id, .. } = change;
     state.revision = state.revision.next();
     let revision = state.revision;
-    if let Command::Claim { .. } = proposal.command {
-        return Ok(Reply::Applied { revision, raft_id }); // claims are not kept in the history
+    if let Command::Claim { .. } | Command::Session { .. } = proposal.command {
+        return Ok(Reply::Applied { revision, raft_id }); // too frequent for the history
     }
+    incidents::follow(state, proposal, before, &keys);
     let reason = proposal.reason.as_ref().map(ToString::to_string);
     state.record(proposal.author.clone(), proposal.at, proposal.command.to_string(), reason, keys);
     alerts::follow(state);
@@ -136,6 +140,10 @@ impl Change<'_> {
             }
             Command::Revoke { which } => self.revoke(which, &proposal.author),
             Command::Keys { command } => self.keys(command, &proposal.author),
+            Command::Session { command } => {
+                self.session(command);
+                Ok(())
+            }
             Command::Password { command } => {
                 self.password(command, &proposal.author);
                 Ok(())
@@ -166,6 +174,7 @@ impl Change<'_> {
             }
             Command::ServerPause { server, until } => self.server_pause(server, *until),
             Command::RodeThrough { server, incarnation, .. } => self.rode_through(server, *incarnation),
+            Command::ReportGap { server, .. } => self.presence(server).map(|_| ()),
             Command::EndExemption { group, epoch } => self.end_exemption(group, *epoch),
             Command::NoteTieBreak { record, made, place } => self.note_tie_break(record, *made, place),
             Command::RequestFence { server, incarnation, because } => {

@@ -18,7 +18,7 @@ use super::{
     leftovers::Leftovers,
     level::{Level, SupportedVersion},
     mirror::VolumeCommand,
-    passwords::PasswordCommand,
+    passwords::{PasswordCommand, SessionCommand},
     state::{AfterStop, ClusterMode, FailureKind, GroupReport, Joiner, MonitorReport, StartEvent},
 };
 use crate::{
@@ -27,6 +27,7 @@ use crate::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, Lineage, MonitorName, PoolName,
         ProposalId, RaftId, ResourceName, Revision, ServerName, VolumeName,
     },
+    incidents::local::Gap,
     membership::{adaptive_detect::DetectSetting, tie_break::Record},
     reason::Reason,
     time::{WallTime, millis},
@@ -132,6 +133,8 @@ pub enum Command {
     Keys { command: KeysCommand },
     /// Sets or removes a password for the web manager. Needs level 9.
     Password { command: PasswordCommand },
+    /// Records a login link or a log-out of the web manager. Needs level 15.
+    Session { command: SessionCommand },
     /// The leader sets `detect`, if it is `"auto"`. Needs level 10.
     SetKnob { setting: DetectSetting },
     /// The leader has waited out the leases that were granted under earlier times (R9). Needs level 11 of the registry.
@@ -169,6 +172,8 @@ pub enum Command {
         #[serde(with = "millis")]
         isolated_for: Duration,
     },
+    /// A server that has a lease again reports how long it had none. Needs level 15.
+    ReportGap { server: ServerName, gap: Gap },
     /// The owner's guard isolates a group again that was exempt, so it may fail over (R44). Needs level 12.
     EndExemption { group: GroupName, epoch: Epoch },
     /// A server has stopped everything and released its lease (R7).
@@ -493,6 +498,7 @@ impl fmt::Display for Command {
             Self::Revoke { which } => write!(f, "{which} is good no more"),
             Self::Keys { command } => command.fmt(f),
             Self::Password { command } => command.fmt(f),
+            Self::Session { command } => command.fmt(f),
             Self::SetKnob { setting } => setting.fmt(f),
             Self::ExpireLeaseBounds { .. } => {
                 f.write_str("leases granted under earlier timeouts have expired")
@@ -519,6 +525,9 @@ impl fmt::Display for Command {
             Self::ServerPause { server, until: None } => write!(f, "the pause of server {server} has ended"),
             Self::RodeThrough { server, isolated_for, .. } => {
                 write!(f, "server {server} rode through {} ms without a lease", isolated_for.as_millis())
+            }
+            Self::ReportGap { server, gap } => {
+                write!(f, "server {server} had no lease from {} to {}", gap.since, gap.until)
             }
             Self::EndExemption { group, .. } => write!(f, "{group} needs a lease again"),
             Self::ServerLeave { server, .. } => write!(f, "server {server} leaves"),

@@ -167,6 +167,8 @@ fn of_command(command: &Command) -> Level {
         }
         Command::Keys { .. } => Level::SHARED,
         Command::Password { .. } => Level::CREDENTIALS,
+        Command::Session { .. } => Level::INCIDENTS,
+        Command::ReportGap { .. } => Level::INCIDENTS,
         Command::SetKnob { .. } => Level::KNOB,
         Command::Drill { .. } => Level::INCIDENTS,
         Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
