@@ -6,13 +6,14 @@
 use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
     ids::{Revision, ServerName},
+    incidents::local::Gap,
     reason::Reason,
     registry::{
-        Author, Change, Key, State,
+        Author, Change, Key, Level, State,
         alerts::{ActiveCondition, Alert, Severity},
         fencing::FencingState,
         leftovers,
-        state::{GroupState, MonitorState, StartEvent},
+        state::{GroupState, MonitorState, StartEvent, Target},
     },
     time::WallTime,
 };
@@ -56,6 +57,8 @@ pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
 
 fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
     let is_now = |modified: Revision| modified == change.revision;
+    // From this level on, planned work raises nothing, and nothing is resolved while it is down.
+    let has_incidents = state.level() >= Level::INCIDENTS;
     let mut emit = |kind, server: &ServerName, object: String, text| {
         found.push(Finding { kind, server: server.clone(), object, text });
     };
@@ -75,6 +78,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             match &presence.down_because {
                 _ if presence.up => emit("server-lost", server, object, Err(format!("{server} is back"))),
                 None | Some(Reason::SaidSo) => {}
+                Some(_) if has_incidents && !state.incidents.is_away(server) => {}
                 Some(why) => emit("server-lost", server, object, Ok(format!("{server} is lost: {why}"))),
             }
         }
@@ -85,9 +89,19 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             let ownership = &entry.ownership.value;
             if let (Some(owner), Some(assigned)) = (&ownership.owner, &ownership.assigned)
                 && assigned.event == StartEvent::Failover
+                && (!has_incidents
+                    || assigned.at == change.at
+                        && ownership.release.is_none()
+                        && state.incidents.has_failed(group))
             {
                 let text = format!("{group} fails over to {owner}: {}", assigned.reason);
                 emit("group-failover", owner, format!("group/{group}"), Ok(text));
+            }
+            if let (None, Some(previous)) = (&ownership.owner, &ownership.previous)
+                && has_incidents
+                && entry.target.value == Target::Offline
+            {
+                emit("group-failed", previous, format!("group/{group}"), Err(format!("{group} is offline")));
             }
         }
         Key::Report(group) => {
@@ -104,6 +118,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                     Ok(format!("{group} has failed on {}{}", report.server, why.unwrap_or_default()))
                 }
                 GroupState::Online => Err(format!("{group} is online again on {}", report.server)),
+                GroupState::Offline if has_incidents => return,
                 GroupState::Offline => Err(format!("{group} is offline")),
                 GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => return,
             };
@@ -119,8 +134,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
         Key::MonitorReports(monitor) => {
             let Some(entry) = state.monitors.get(monitor) else { return };
             // A mirrored disk has alerts of its own.
-            let degrades = state.level() >= crate::registry::Level::MAINTENANCE
-                && !entry.config.value.kind.is_of_mirror();
+            let degrades = state.level() >= Level::MAINTENANCE && !entry.config.value.kind.is_of_mirror();
             let reports = entry.reports.iter();
             for (server, report) in reports.filter(|(_, report)| is_now(report.modified)) {
                 let detail = &report.value.detail;
@@ -187,6 +201,16 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
         }
         _ => {}
     }
+}
+
+/// The alert for a reported gap that was a loss of the quorum.
+pub(crate) fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<Alert> {
+    state
+        .incidents
+        .quorum_loss_of(server)
+        .filter(|incident| incident.servers[server].gap == Some(gap.since))?;
+    let text = format!("{server} had no quorum from {} to {}", gap.since, gap.until);
+    Some(build_alert(kinds::kind("quorum-lost")?, at, server.clone(), "cluster".to_owned(), &text, false))
 }
 
 /// The alert for an event on this server, and the peer that must be up for it to be meaningful, if any.

@@ -82,6 +82,7 @@ pub(crate) const NO_PROCESS: (&str, &str) = ("no-process", "no-process-over");
 
 pub const KINDS: &[Kind] = &[
     registry_condition("server-lost", Error, "TSK-1901", true),
+    registry_event("quorum-lost", Error, "TSK-1914"),
     registry_event("group-failover", Warning, "TSK-1902"),
     registry_condition("group-failed", Error, "TSK-1903", true),
     registry_event("resource-failed", Warning, "TSK-1904"),

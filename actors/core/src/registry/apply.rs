@@ -97,7 +97,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     incidents::follow(state, proposal, before, &keys);
     let reason = proposal.reason.as_ref().map(ToString::to_string);
     state.record(proposal.author.clone(), proposal.at, proposal.command.to_string(), reason, keys);
-    alerts::follow(state);
+    alerts::follow(state, &proposal.command);
     Ok(Reply::Applied { revision, raft_id })
 }
 

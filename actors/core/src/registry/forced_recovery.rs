@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     ids::{Epoch, Generation, Lineage, RaftId, ServerName, VolumeName},
+    incidents,
     mirror::{DiskState, handshake::LocalCopy},
     time::WallTime,
 };
@@ -209,6 +210,7 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
         state.level = Some(level);
     }
     keep_desired_state(&mut state, old, me);
+    incidents::follow_recovery(&mut state, old, me, survivor.at);
     let generations = keep_volumes(&mut state, old, survivor);
     if let Some(change) = state.history.back_mut() {
         let others = old.others(me);

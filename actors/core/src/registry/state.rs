@@ -31,6 +31,7 @@ use crate::{
         Epoch, GroupName, Incarnation, Lineage, MonitorName, PoolName, RaftId, ResourceName, Revision,
         ServerName, TypeName, VolumeName,
     },
+    incidents::Incidents,
     membership::adaptive_detect::DetectSetting,
     reason::Reason,
     time::WallTime,
@@ -138,6 +139,9 @@ pub struct State {
     /// What each server has found running where or how it should not. Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drift: BTreeMap<ServerName, Arc<DriftReport>>,
+    /// Needs level 15.
+    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
+    pub incidents: Incidents,
     /// The current name of each renamed group, by its [original name](State::original_name). Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub renamed: BTreeMap<GroupName, GroupName>,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::Change;
 use crate::{
-    alerts::derived::noted,
+    alerts::derived::{noted, of_gap},
     config::NotifyChannel,
     registry::{
-        Author, Key, Level, State,
+        Author, Command, Key, Level, State,
         alerts::{ALERTS_LIMIT, ActiveCondition, Alert, AlertAck, AlertCommand, Alerts},
     },
 };
@@ -62,7 +62,7 @@ impl Alerts {
 }
 
 /// Records the alerts that follow from the last change.
-pub(super) fn follow(state: &mut State) {
+pub(super) fn follow(state: &mut State, command: &Command) {
     if state.level() < Level::SHARED {
         return;
     }
@@ -76,9 +76,16 @@ pub(super) fn follow(state: &mut State) {
             state.alerts.told.remove(&channel);
         }
     }
-    for alert in noted(state, &change) {
-        state.alerts.record_alert(alert);
+    let mut derived = noted(state, &change);
+    if let Command::ReportGap { server, gap } = command {
+        derived.extend(of_gap(state, change.at, server, gap));
     }
+    for alert in derived {
+        if !state.incidents.has_alert_like(&alert, &state.alerts) {
+            state.alerts.record_alert(alert);
+        }
+    }
+    state.incidents.attach(&state.alerts, change.at);
     let may_end = |key: &Key| {
         matches!(
             key,

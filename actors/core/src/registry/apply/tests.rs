@@ -37,6 +37,7 @@ mod facts;
 mod failures;
 mod fencing;
 mod forced_recovery;
+mod incidents;
 mod instances;
 mod isolation;
 mod joining;

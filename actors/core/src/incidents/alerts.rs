@@ -1,0 +1,108 @@
+//! Attaches alerts to incidents, and drops those that would only repeat an incident's.
+
+use std::time::Duration;
+
+use super::{Cause, Incident, Incidents, groups::SEARCHED_OUTAGES, later};
+use crate::{
+    ids::{GroupName, ServerName},
+    registry::alerts::{Alert, Alerts},
+    time::WallTime,
+};
+
+/// With this many alerts, an incident gets no more about single failures and failovers.
+const ALERTS_PER_INCIDENT: usize = 20;
+/// The newest alerts that may still be attached: a failed check is reported before it has consequences.
+const SEARCHED_ALERTS: usize = 20;
+/// How long an alert may wait for its incident.
+const ATTACH_TIME: Duration = Duration::from_secs(60);
+/// The longest time between an alert and the part of an incident that it is about.
+const DELAY: Duration = Duration::from_secs(5);
+
+impl Incidents {
+    /// Whether a server was lost, and not shut down.
+    pub(crate) fn is_away(&self, server: &ServerName) -> bool {
+        self.open().any(|incident| incident.is_away(server))
+    }
+
+    /// Whether a group is down because of a fault.
+    pub(crate) fn has_failed(&self, group: &GroupName) -> bool {
+        self.down.get(group).is_some_and(|outage| outage.incident.is_some())
+    }
+
+    /// The last loss of the quorum that a server was part of.
+    pub(crate) fn quorum_loss_of(&self, server: &ServerName) -> Option<&Incident> {
+        self.all().rev().find(|one| one.cause == Cause::QuorumLost && one.servers.contains_key(server))
+    }
+
+    fn find_for(&self, alert: &Alert) -> Option<u64> {
+        if alert.kind == "quorum-lost" {
+            return self.quorum_loss_of(&alert.server).map(|incident| incident.id);
+        }
+        let name = alert.object.split('/').nth(1)?;
+        let is_near = |end| later(end, DELAY) >= alert.at;
+        let is_during = |incident: &Incident| {
+            later(alert.at, DELAY) >= incident.since && incident.resolved.is_none_or(is_near)
+        };
+        match alert.kind.as_str() {
+            "group-failover" | "group-failed" | "resource-failed" | "final-action-withheld" => {
+                let group = GroupName::from(name);
+                if let Some(outage) = self.down.get(&group) {
+                    return outage.incident.filter(|_| later(alert.at, DELAY) >= outage.since);
+                }
+                if let Some(pending) = self.pending.get(&group).filter(|pending| pending.counted == alert.at)
+                {
+                    return self
+                        .newest(|one| one.cause.is_same_failure(&pending.cause) && one.is_recent(alert.at));
+                }
+                let last =
+                    self.ended.iter().rev().take(SEARCHED_OUTAGES).find(|outage| outage.group == group);
+                let last = last.filter(|outage| later(alert.at, DELAY) >= outage.since);
+                last.filter(|outage| outage.until.is_some_and(is_near))?.incident
+            }
+            "server-lost" | "rode-through" | "fence-failed" | "fence-try-failed" => {
+                let server = ServerName::from(name);
+                self.newest(|one| {
+                    is_during(one) && one.servers.get(&server).is_some_and(|a| a.back.is_none_or(is_near))
+                })
+            }
+            "monitor-error" => self.newest(|one| {
+                matches!(&one.cause, Cause::CheckFailed { monitor, .. } if monitor.as_str() == name)
+                    && if alert.over { one.is_recent(alert.at) } else { is_during(one) }
+            }),
+            _ => None,
+        }
+    }
+
+    /// Whether a new alert about a single event adds nothing to its incident.
+    pub(crate) fn has_alert_like(&self, alert: &Alert, alerts: &Alerts) -> bool {
+        let id = self.find_for(alert).filter(|_| alert.lasting().is_none());
+        let Some(id) = id else { return false };
+        let first = alerts.kept.front().map_or(0, |oldest| oldest.id);
+        let attached = self.alerts.iter().filter(|(_, of)| **of == id);
+        let mut attached =
+            attached.filter_map(|(one, _)| alerts.kept.get(usize::try_from(one.checked_sub(first)?).ok()?));
+        if alert.kind == "quorum-lost" {
+            return attached.any(|old| old.kind == alert.kind);
+        }
+        attached.clone().nth(ALERTS_PER_INCIDENT - 1).is_some()
+            || attached.any(|old| {
+                (&old.kind, &old.object, &old.server) == (&alert.kind, &alert.object, &alert.server)
+            })
+    }
+
+    /// Attaches the newest alerts, and forgets those that are no longer kept.
+    pub(crate) fn attach(&mut self, alerts: &Alerts, now: WallTime) {
+        for alert in alerts.kept.iter().rev().take(SEARCHED_ALERTS) {
+            if later(alert.at, ATTACH_TIME) >= now
+                && !self.alerts.contains_key(&alert.id)
+                && let Some(id) = self.find_for(alert)
+            {
+                self.alerts.insert(alert.id, id);
+            }
+        }
+        let first = alerts.kept.front().map_or(0, |oldest| oldest.id);
+        while self.alerts.first_key_value().is_some_and(|(oldest, _)| *oldest < first) {
+            self.alerts.pop_first();
+        }
+    }
+}

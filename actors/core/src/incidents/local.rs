@@ -1,0 +1,124 @@
+//! What a server knows without a quorum: since when it has had no lease.
+//!
+//! The node saves its [`LeaseLog`], so that a gap survives restarts, and so that it can tell afterwards when it lost
+//! power. With a lease again, it reports each gap to the registry.
+
+use std::{collections::VecDeque, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Absence, Cause, Incident, groups::is_wanted, later, servers::needs_lease};
+use crate::{
+    ids::ServerName,
+    reason::Reason,
+    registry::{State, state::ServerMode},
+    time::WallTime,
+};
+
+/// How often a server must look at its lease. An outage of all servers is measured this exactly.
+pub const STAMP_INTERVAL: Duration = Duration::from_secs(10);
+/// The gaps that wait for their report; the oldest are dropped beyond it.
+const GAPS_LIMIT: usize = 20;
+
+/// A time during which a server had no lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub since: WallTime,
+    pub until: WallTime,
+    /// It began while no node was running, so `since` is up to [`STAMP_INTERVAL`] early.
+    pub restarted: bool,
+}
+
+/// What a node sees of its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseState {
+    Held,
+    Expired {
+        at: WallTime,
+    },
+    /// This node has not had one yet, and nothing of earlier nodes runs.
+    NotYet,
+    /// The server stops or pauses on purpose.
+    Planned,
+}
+
+/// One server's record of its leases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseLog {
+    /// When it last held one; `None` after a planned stop.
+    held: Option<WallTime>,
+    /// The gap in progress, whose `until` means nothing yet.
+    open: Option<Gap>,
+    unreported: VecDeque<Gap>,
+    /// The end of the last gap.
+    regained: WallTime,
+}
+
+impl LeaseLog {
+    pub fn on(&mut self, lease: LeaseState, now: WallTime) {
+        let gap = |since, restarted| Gap { since, until: since, restarted };
+        match lease {
+            LeaseState::Held => {
+                if let Some(open) = self.open.take() {
+                    if self.unreported.len() >= GAPS_LIMIT {
+                        self.unreported.pop_front();
+                    }
+                    self.unreported.push_back(Gap { until: now.max(open.since), ..open });
+                    (self.held, self.regained) = (None, now);
+                }
+                // The second case is a clock that was set back.
+                if self.held.is_none_or(|at| later(at, STAMP_INTERVAL / 2) <= now || at > now) {
+                    self.held = Some(now);
+                }
+            }
+            LeaseState::Expired { at } => self.open = self.open.or(Some(gap(at, false))),
+            LeaseState::NotYet => self.open = self.open.or(self.held.map(|at| gap(at, true))),
+            LeaseState::Planned => (self.held, self.open) = (None, self.open.filter(|open| !open.restarted)),
+        }
+    }
+
+    /// The guard has ended an isolation that began at `since`, which may have been too short to be seen.
+    pub fn on_resumed(&mut self, since: WallTime) {
+        if since > self.regained && self.held.is_some() {
+            self.on(LeaseState::Expired { at: since }, since);
+        }
+    }
+
+    /// The oldest gap that the registry does not know.
+    #[must_use]
+    pub fn next_report(&self) -> Option<Gap> {
+        self.unreported.front().copied()
+    }
+
+    /// The registry has this gap, or will never take it.
+    pub fn on_reported(&mut self, gap: Gap) {
+        self.unreported.retain(|waiting| *waiting != gap);
+    }
+
+    /// The incident that `me` is in, with the groups that it ran according to its copy of the registry.
+    #[must_use]
+    pub fn incident(&self, state: &State, me: &ServerName) -> Option<Incident> {
+        let since = self.open.filter(|_| state.settings.is_some())?.since;
+        let mut incident = Incident::new(0, Cause::QuorumLost, since, since);
+        let absence = Absence { since, lost: None, back: None, gap: Some(since), heard: true };
+        incident.servers.insert(me.clone(), absence);
+        for (group, _) in
+            state.owned_by(me).filter(|(_, entry)| is_wanted(entry) && needs_lease(state, entry))
+        {
+            incident.add_group(group);
+            incident.begin_outage(since);
+        }
+        Some(incident)
+    }
+}
+
+/// Whether a server is meant to be without a lease: it is shutting down, was shut down, or has announced a pause.
+#[must_use]
+pub fn is_planned(state: &State, server: &ServerName, now: WallTime) -> bool {
+    state.stops_with_cluster(server).is_some()
+        || state.presence(server).is_some_and(|presence| {
+            (presence.up && presence.mode != ServerMode::Active)
+                || presence.down_because == Some(Reason::SaidSo)
+                || presence.paused_until.is_some_and(|until| until > now)
+        })
+}

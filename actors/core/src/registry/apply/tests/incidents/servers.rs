@@ -1,0 +1,219 @@
+//! Incidents of lost servers and of a lost quorum.
+
+use super::*;
+
+impl Story {
+    fn gap(&mut self, server: &str, since: u64, restarted: bool) {
+        let gap = Gap { since: WallTime(since), until: WallTime(self.now), restarted };
+        self.ok(Command::ReportGap { server: server.into(), gap });
+    }
+}
+
+#[test]
+fn a_failover_is_measured_from_the_last_heartbeat_and_is_open_until_the_server_returns() {
+    let mut story = Story::new();
+    story.lose("kiki", 3800);
+    assert_eq!(story.summary(), "down | web: down for 3.8 s | kiki stopped responding");
+    story.start("web", "lala");
+    assert_eq!(
+        story.summary(),
+        "degraded | web: failed over to lala, 3.9 s outage | kiki stopped responding"
+    );
+    let did = describe(story.state(), story.incident(), WallTime(story.now)).did;
+    assert_eq!(did, ["declared kiki lost after 3.8 s", "failed web over to lala"]);
+    story.wait(60_000).boot("kiki");
+    story.gap("kiki", 90_000, true);
+    assert_eq!(
+        story.summary(),
+        "resolved | web: failed over to lala, 3.9 s outage | kiki stopped responding"
+    );
+    story.assert_all_alerts_are_attached();
+}
+
+#[test]
+fn a_move_after_a_failover_announces_no_failover() {
+    let mut story = Story::new();
+    story.lose("kiki", 1000);
+    story.start("web", "lala");
+    story.boot("kiki");
+    story.wait(600_000).ok(Command::MoveGroup { group: web(), to: Some("kiki".into()), force: false });
+    story.stop("web");
+    story.start("web", "kiki");
+    assert_eq!(story.alert_kinds(), ["server-lost", "group-failover", "-server-lost"]);
+    assert_eq!(story.incident().reopened, 0);
+}
+
+#[test]
+fn planned_shutdowns_raise_nothing() {
+    let mut story = Story::new();
+    story.ok(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing });
+    assert!(is_planned(story.state(), &"kiki".into(), WallTime(story.now)));
+    story.ask_release("web", Reason::ServerLeaving { server: "kiki".into() });
+    story.stop("web");
+    story.start("web", "lala");
+    story.ok(stopped("kiki", 1));
+    // The last servers of a cluster shutdown have no quorum to say that they have stopped.
+    story.ok(Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) });
+    story.ask_release("web", Reason::ClusterStopping);
+    story.stop("web");
+    story.wait(600_000).boot("lala");
+    story.lose("momo", 1000);
+    story.gap("lala", 100_000, true);
+    story.start("web", "lala");
+    assert_eq!((story.state().incidents.last, story.alert_kinds()), (0, vec![]));
+}
+
+#[test]
+fn a_lost_server_without_groups_is_an_incident_until_it_is_back() {
+    let mut story = Story::new();
+    story.lose("momo", 1000);
+    assert_eq!(story.summary(), "degraded | momo is lost; no service is affected | momo stopped responding");
+    story.wait(4000).boot("momo");
+    assert!(story.summary().starts_with("resolved | momo: back after 5.0 s"), "{}", story.summary());
+}
+
+#[test]
+fn a_group_is_down_while_it_waits_for_its_server() {
+    let mut story = Story::new();
+    let (server, incarnation) = (ServerName::from("kiki"), Incarnation(1));
+    let revoke = Command::RevokeGroups { server, incarnation, groups: BTreeMap::new() };
+    story.because(Some(Reason::LeaseRanOut { silent: Duration::from_secs(1) }), revoke);
+    assert_eq!(story.incident().status(), Status::Down);
+    story.wait(2000).gap("kiki", 99_500, false);
+    assert!(
+        story.summary().starts_with("resolved | web: running again on kiki, 3.0 s"),
+        "{}",
+        story.summary()
+    );
+    assert_eq!(story.state().incidents.ended.len(), 1);
+}
+
+/// Each order of the numbers below `count`.
+fn orders(count: usize) -> Vec<Vec<usize>> {
+    let Some(last) = count.checked_sub(1) else { return vec![Vec::new()] };
+    let insert = |order: Vec<usize>| (0..count).map(move |at| [&order[..at], &[last], &order[at..]].concat());
+    orders(last).into_iter().flat_map(insert).collect()
+}
+
+#[test]
+fn a_lost_quorum_is_on_record_once_in_whatever_order_the_servers_report() {
+    for order in orders(3) {
+        let mut story = Story::new();
+        story.wait(600_000);
+        for step in order {
+            let server = ["kiki", "lala", "momo"][step];
+            if server != "kiki" {
+                story.lose(server, 500);
+                story.boot(server);
+            }
+            // The second is a retry.
+            (0..2).for_each(|_| {
+                story.gap(server, if server == "kiki" { 100_000 } else { 95_000 }, server != "kiki")
+            });
+        }
+        assert!(
+            story.summary().starts_with(
+                "resolved | web: running again on kiki, 10 min 0 s outage | the quorum was lost for 10 min"
+            ),
+            "{}",
+            story.summary()
+        );
+        assert_eq!(story.state().incidents.ended.len(), 1);
+        assert_eq!(story.alert_kinds().iter().filter(|kind| *kind == "quorum-lost").count(), 1);
+    }
+}
+
+#[test]
+fn the_outage_of_all_servers_is_on_record_with_its_length() {
+    for order in orders(3) {
+        let mut story = Story::new();
+        story.wait(3_600_000);
+        for step in order {
+            // The third server stays off.
+            match ["kiki", "lala", "momo"][step] {
+                "momo" => story.lose("momo", 500),
+                server => {
+                    story.boot(server);
+                    story.gap(server, 100_000, true);
+                }
+            }
+        }
+        story.start("web", "kiki");
+        assert!(
+            story
+                .summary()
+                .starts_with("degraded | web: running again on kiki, 1 h 0 min outage | the quorum"),
+            "{}",
+            story.summary()
+        );
+    }
+}
+
+#[test]
+fn a_server_with_a_thousand_groups_is_one_small_incident() {
+    let mut story = Story::new();
+    let groups = story.add_groups(1100);
+    story.lose("kiki", 1000);
+    assert!(story.summary().starts_with("down | g0 and 1100 more: down"), "{}", story.summary());
+    groups.iter().for_each(|group| story.start(group, "lala"));
+    assert_eq!((story.incident().status(), story.incident().down), (Status::Down, 1));
+    assert_eq!((story.incident().groups.len(), story.state().incidents.ended.len()), (10, OUTAGES_LIMIT));
+    assert_eq!(story.alert_kinds().len(), 20);
+}
+
+#[test]
+fn a_forced_recovery_keeps_open_incidents_and_records_the_lost_quorum() {
+    let mut story = Story::new();
+    story.start("mail", "lala");
+    story.report("mail", GroupState::Error);
+    let survivor = Survivor {
+        server: "lala".into(),
+        lineage: Lineage::new("history-2"),
+        author: Author::Operator("test".into()),
+        at: WallTime(story.wait(600_000).now),
+        disks: BTreeMap::new(),
+        by_word: Default::default(),
+    };
+    story.fixture.state = force_recovery(story.state(), &survivor).unwrap().state;
+    story.boot("lala");
+    story.gap("lala", 100_100, false);
+    story.start("web", "lala");
+    let all: Vec<_> = story.state().incidents.all().map(|one| (one.cause.word(), one.status())).collect();
+    assert_eq!(all, [("resource-failed", Status::Down), ("quorum-lost", Status::Degraded)]);
+    assert_eq!(story.state().incidents.get(2).unwrap().outage(WallTime(0)).as_secs(), 600);
+}
+
+#[test]
+fn a_server_knows_its_own_incident_across_a_restart_and_reports_it_once() {
+    let (story, me, mut log) = (Story::new(), ServerName::from("kiki"), LeaseLog::default());
+    log.on(LeaseState::NotYet, WallTime(0));
+    log.on(LeaseState::Held, WallTime(1000));
+    assert_eq!((log.incident(story.state(), &me), log.next_report()), (None, None), "its first start");
+    log.on(LeaseState::Expired { at: WallTime(2000) }, WallTime(2100));
+    log.on(LeaseState::NotYet, WallTime(9000));
+    let incident = log.incident(story.state(), &me).unwrap();
+    assert_eq!((incident.since, incident.status()), (WallTime(2000), Status::Down));
+    assert_eq!(
+        describe(story.state(), &incident, WallTime(9000)).headline,
+        "kiki has no quorum: web is down there"
+    );
+    log.on(LeaseState::Held, WallTime(10_000));
+    log.on_resumed(WallTime(2000));
+    log.on(LeaseState::Held, WallTime(10_001));
+    let gap = Gap { since: WallTime(2000), until: WallTime(10_000), restarted: false };
+    assert_eq!((log.incident(story.state(), &me), log.next_report()), (None, Some(gap)));
+    log.on_reported(gap);
+    assert_eq!(log.next_report(), None);
+}
+
+#[test]
+fn a_restart_is_a_gap_unless_it_was_planned() {
+    for (last, expected) in [(LeaseState::Held, Some(WallTime(20_000))), (LeaseState::Planned, None)] {
+        let mut log = LeaseLog::default();
+        log.on(LeaseState::Held, WallTime(10_000));
+        log.on(last, WallTime(20_000));
+        log.on(LeaseState::NotYet, WallTime(90_000));
+        log.on(LeaseState::Held, WallTime(91_000));
+        assert_eq!(log.next_report().map(|gap| gap.since), expected);
+    }
+}
