@@ -1,5 +1,5 @@
 //! Turns local events that need an operator's attention into alerts in the registry, where all servers see
-//! them.
+//! them. Also follows the gaps in this server's lease.
 //!
 //! Started by the events' supervisor. Its queue of unreplicated alerts is in the context and, for the next
 //! node, in the journal directory. A restart loses only network failures that are still being held back.
@@ -25,6 +25,7 @@ use tasuki_storage::journal;
 use crate::{
     context::Context,
     follow::TaskGuard,
+    lease_gaps,
     propose::propose,
     status::{Event, RegistryError},
     task,
@@ -58,7 +59,7 @@ pub struct State {
     /// Alerts being held back.
     delayed: BTreeMap<ActiveCondition, TaskGuard>,
     busy: bool,
-    _follow: [TaskGuard; 3],
+    _follow: [TaskGuard; 4],
 }
 
 impl Actor for AlertActor {
@@ -75,6 +76,7 @@ impl Actor for AlertActor {
             TaskGuard::events(context.events.subscribe(), me.clone(), AlertMsg::Heard),
             TaskGuard::beats(context.born, RETRY_INTERVAL, me.clone(), || AlertMsg::Look),
             TaskGuard::task(persist_queue(context.clone(), me)),
+            TaskGuard::task(lease_gaps::follow(context.clone())),
         ];
         Ok(State { context, delayed: BTreeMap::new(), busy: false, _follow: follow })
     }
