@@ -15,7 +15,11 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::{App, AppError, status::current_report, wall_now};
+use super::{
+    App, AppError,
+    status::{current_report, lacks_quorum},
+    wall_now,
+};
 
 /// The detail of a resource whose stop is not in the registry.
 const STOPPED_DETAIL: &str = "stopped here, because the quorum was lost";
@@ -47,10 +51,7 @@ impl App {
     /// The registry as applied on this server, for display.
     pub(super) fn state_for_display(&self) -> Arc<State> {
         let (state, node) = (self.applied(), self.node.status());
-        let has_lease = node.lease_end.is_some_and(|end| end > node.now);
-        // An isolated node still names the last leader that it knew.
-        let is_joining = node.lease_end.is_none() && node.raft.leader.is_some();
-        if has_lease || is_joining || state.settings.is_none() {
+        if !lacks_quorum(&node) || state.settings.is_none() {
             return state;
         }
         // The task-local is unset when a test calls this directly.

@@ -24,10 +24,12 @@ use super::{
 
 mod groups;
 mod lease_expiry;
+mod no_quorum;
 mod survival;
 
 pub(super) use self::{
     groups::{current_report, group_state, unmet_requirement},
+    no_quorum::lacks_quorum,
     survival::{OUTDATED_FORECAST, StrandedCache, tie_break},
 };
 pub use self::{
@@ -286,8 +288,11 @@ pub(super) fn cluster_with_cache(
     let confirmed = last.is_some();
     let servers = servers(state, view, node, confirmed);
     let groups = state.groups.iter().map(|(name, entry)| group_in(state, name, entry));
-    let groups: Vec<GroupStatus> =
-        groups.map(|group| if confirmed { group.with_wait(state, view, node) } else { group }).collect();
+    let groups: Vec<GroupStatus> = groups
+        .map(
+            |group| if confirmed { group.with_wait(state, view, node) } else { group.with_quorum_loss(node) },
+        )
+        .collect();
     let (survival, outdated) = survival::survival(state, view, node, &servers, last);
     ClusterStatus {
         cluster: state.settings.as_ref().map_or_else(String::new, |s| s.value.name.clone()),

@@ -4,6 +4,7 @@
 pub mod attributes;
 pub mod clocks;
 pub mod forecast;
+pub mod incidents;
 pub mod mirror;
 pub mod resources;
 pub mod spans;
@@ -35,29 +36,37 @@ use crate::table::{Cell, Style, table};
 pub const STALE_WARNING: &str =
     "No quorum: this is the last state that this server applied, and it may be stale.";
 
+/// The cluster's state in a few words.
+#[must_use]
+pub fn cluster_mode(status: &ClusterStatus) -> (&'static str, Style) {
+    match status.mode {
+        ModeName::Stopping => ("shutting down", Style::Warn),
+        _ if !status.confirmed => ("no quorum", Style::Bad),
+        ModeName::Running => ("running", Style::Good),
+        ModeName::Suspended => ("suspended: groups keep running, unmanaged", Style::Warn),
+    }
+}
+
 /// Renders the cluster overview. `now` is the client's wall clock.
 #[must_use]
 pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
-    let (mode, style) = match status.mode {
-        ModeName::Running => ("running", Style::Good),
-        ModeName::Suspended => ("suspended: groups keep running, unmanaged", Style::Warn),
-        ModeName::Stopping => ("shutting down", Style::Warn),
-    };
+    let (mode, style) = cluster_mode(status);
     let leader = match &status.leader {
         Some(leader) => format!("led by {leader} (term {})", status.term),
         None => Style::Bad.paint("no leader", color),
     };
-    let mut text = format!(
+    let mut text = String::new();
+    if !status.confirmed {
+        text.push_str(&Style::Bad.paint(STALE_WARNING, color));
+        text.push('\n');
+    }
+    text.push_str(&format!(
         "Cluster {}: {}, {leader}, revision {}, as {} sees it\n",
         Style::Bold.paint(&status.cluster, color),
         style.paint(mode, color),
         status.revision,
         status.seen_from
-    );
-    if !status.confirmed {
-        text.push_str(&Style::Bad.paint(STALE_WARNING, color));
-        text.push('\n');
-    }
+    ));
     let survival = status.survival.sentence(status.confirmed);
     let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
     text.push_str(&format!("Can the cluster lose one more server? {}\n\n", style.paint(&survival, color)));
@@ -120,7 +129,7 @@ pub fn servers(servers: &[ServerStatus], here: &tasuki_core::ids::ServerName, co
 pub fn server_state(server: &ServerStatus) -> (&'static str, Style) {
     match server.state {
         ServerState::NotJoined => ("not joined", Style::Dim),
-        ServerState::Up if server.silent => ("up, silent", Style::Bad),
+        ServerState::Up if server.silent => ("unreachable", Style::Bad),
         ServerState::Up if server.caution => ("up, Caution", Style::Warn),
         ServerState::Up if server.standby => ("up, standby", Style::Warn),
         ServerState::Up => ("up", Style::Good),
