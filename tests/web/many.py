@@ -18,9 +18,9 @@ PAINT = """() => new Promise((done) => {
   if (seen()) return give();
   new PerformanceObserver(() => { if (seen()) give(); }).observe({ type: "paint", buffered: true });
 })"""
-# The first row of the groups notes when it is drawn.
+# The first group in the picture notes when it is drawn.
 MARK = """new MutationObserver((_, marking) => {
-  const row = document.querySelector("#where tbody th");
+  const row = document.querySelector("#cluster .chips .name a");
   if (!row) return;
   row.setAttribute("elementtiming", "row");
   marking.disconnect();

@@ -2,20 +2,28 @@
 
 use maud::{Markup, html};
 use tasuki_app::plan::Plan;
-use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
+use tasuki_core::{
+    ids::ServerName,
+    placement::forecast::{Interruption, StepKind},
+};
 use tasuki_render::stored_text;
 
-use super::page::{Badge, group_link};
+use super::{
+    language::{self, msg, t},
+    page::{Badge, group_link, table_head},
+};
 
 pub fn steps(plan: &Plan) -> Markup {
     html! {
         @if !plan.steps.is_empty() {
             details open[plan.steps.len() < 12] {
-                summary { "Step by step" }
+                summary { (t!("Step by step")) }
                 ol { @for step in &plan.steps {
                     li {
-                        (stored_text::step(&step.text))
-                        @if let Some(reason) = &step.reason { small { ": " (stored_text::reason(reason)) } }
+                        (language::generated(stored_text::step(&step.text)))
+                        @if let Some(reason) = &step.reason {
+                            small { ": " (language::generated(stored_text::reason(reason))) }
+                        }
                     }
                 } }
             }
@@ -23,43 +31,55 @@ pub fn steps(plan: &Plan) -> Markup {
     }
 }
 
-/// The effect on each group.
+pub fn loses_quorum(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| step.kind == StepKind::StandDown.word())
+}
+
+/// The risks, and the effect on each group.
 pub fn outcome(plan: &Plan) -> Markup {
+    let ending = stored_text::ending(&plan.ending);
+    // The first clause says how the forecast ends, and any others are warnings.
+    let ends_well = plan.settled && !loses_quorum(plan);
+    let badge = if ends_well { Badge::Caution } else { Badge::Bad };
     html! {
-        @if plan.interruptions.is_empty() { p { "No group is affected." } }
+        @for clause in ending.split("; ").skip(ends_well.into()) {
+            p class={ "risk " (badge.class()) } { (badge.says(language::generated(clause))) }
+        }
+        @if !plan.down.is_empty() {
+            p.risk.bad {
+                (Badge::Bad.says(t!("Should run, but would stay offline:"))) " "
+                @for group in &plan.down { (group_link(group)) " " }
+            }
+        }
+        @if plan.interruptions.is_empty() { p { (t!("No group is affected.")) } }
         @else {
             table.cards {
-                thead { tr {
-                    @for word in ["Group", "From", "To", "Downtime"] { th scope="col" { (word) } }
-                } }
+                (table_head(&[msg!("Group"), msg!("From"), msg!("To"), msg!("Downtime")]))
                 tbody { @for one in &plan.interruptions {
                     tr {
                         th scope="row" { (group_link(&one.group)) }
-                        td data-label="From" { (server_or_nowhere(one.from.as_ref())) }
-                        td data-label="To" { (server_or_nowhere(one.to.as_ref())) }
-                        td data-label="Downtime" { (downtime_badge(one)) }
+                        td data-label=(t!("From")) { (server_or_nowhere(one.from.as_ref())) }
+                        td data-label=(t!("To")) { (server_or_nowhere(one.to.as_ref())) }
+                        td data-label=(t!("Downtime")) { (downtime_badge(one)) }
                     }
                 } }
             }
         }
-        @if !plan.down.is_empty() {
-            p { (Badge::Bad.says("Should run, but would stay offline:")) " "
-                @for group in &plan.down { (group_link(group)) " " } }
-        }
-        @if !plan.settled { p { (Badge::Bad.says(stored_text::ending(&plan.ending))) } }
     }
 }
 
 fn server_or_nowhere(server: Option<&ServerName>) -> &str {
-    server.map_or("nowhere", ServerName::as_str)
+    server.map_or(t!("nowhere"), ServerName::as_str)
 }
 
 fn downtime_badge(one: &Interruption) -> Markup {
-    let seconds = |ms: u64| format!("{}.{} s", ms / 1000, ms % 1000 / 100);
+    let seconds = |ms: u64| format!("{}.{}", ms / 1000, ms % 1000 / 100);
     match (one.interrupts(), one.total_ms()) {
-        (_, None) => Badge::Off.says("until it is started again"),
-        (false, Some(_)) => Badge::Good.says("it starts"),
-        (true, Some(ms)) if one.unknown.is_empty() => Badge::Going.says(format!("about {}", seconds(ms))),
-        (true, Some(_)) => Badge::Going.says("unknown (never measured)"),
+        (_, None) => Badge::Off.says(t!("until it is started again")),
+        (false, Some(_)) => Badge::Good.says(t!("it starts")),
+        (true, Some(ms)) if one.unknown.is_empty() => {
+            Badge::Going.says(t!("about {seconds} s", seconds = seconds(ms)))
+        }
+        (true, Some(_)) => Badge::Going.says(t!("unknown (never measured)")),
     }
 }

@@ -7,19 +7,25 @@ use tasuki_app::{
     AppError,
     explain::{Explanation, OtherServer},
     status::{GroupStatus, ResourceStatus},
+    wall_now,
 };
 use tasuki_core::{
+    config::instances::resource_of,
     group::order::GroupOrder,
     ids::{GroupName, ResourceName},
+    incidents::Outage,
 };
 use tasuki_render::stored_text;
 
 use super::{
-    events,
+    condition::Condition,
+    events, incidents,
+    language::{self, msg, t, t_html},
     page::{
-        Badge, Page, PageContext, Part, action_link, at, group_actions, group_state, monitor_state,
-        resource_link, resource_state, server_link,
+        Badge, Page, PageContext, Part, action_link, at, group_actions, monitor_state, resource_link,
+        resource_state, server_link, table_head,
     },
+    timeline::{Window, timeline},
 };
 
 pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
@@ -28,44 +34,85 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let group = seen.app.group_status(seen.by, &name)?;
     let parts = vec![
         Part { id: "how", content: state_summary(seen, &group) },
+        Part { id: "open", content: incidents::open_cards(seen, Some(&name))? },
         Part { id: "because", content: placement_reasons(seen, &why) },
         Part { id: "resources", content: resources(seen, &group) },
+        Part { id: "timeline", content: lane(seen, &name) },
         Part {
             id: "lately",
-            content: html! { h2 { "Recent events" } (events::table(&events::told(&why.history))) },
+            content: html! { h2 { (t!("Recent events")) } (events::table(&events::told(&why.history))) },
         },
     ];
-    Ok(Page::new(format!("Group {name}"), parts))
+    Ok(Page::new(t!("Group {name}", name), parts))
 }
 
 fn state_summary(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
+    // The cluster's status knows the monitors and the lack of a quorum.
+    let listed = seen.status.groups.iter().find(|listed| listed.name == group.name).unwrap_or(group);
+    let (state, time) = (Condition::of(&seen.status, listed).markup(), at(group.since));
+    let name = group.name.as_str();
     html! {
         p.big {
-            (group_state(group.state))
-            @if let Some(server) = &group.server { " on " (server_link(server)) }
-            " since " (at(group.since))
+            @if let Some(server) = &group.server {
+                (t_html!("{state} on {server} since {time}", state, server = server_link(server), time))
+            } @else { (t_html!("{state} since {time}", state, time)) }
         }
-        p { (group_actions(seen, &group.name, group.server.is_some())) }
+        @if let Some(until) = group.maintenance_until {
+            p { (t_html!("The maintenance ends at {time}.", time = at(until))) }
+        }
+        @if seen.may_act() {
+            p.acts {
+                (group_actions(seen, &group.name, group.server.is_some())) " " (restart_link(group)) " "
+                @if !group.maintenance {
+                    (action_link(t!("Maintenance"), name, &[("do", "group-maintenance"), ("group", name), ("for", "2h")]))
+                } @else if resource_of(&group.name).is_some() {
+                    (action_link(t!("End maintenance"), name, &[("do", "group-maintenance-end"), ("group", name)]))
+                }
+            }
+        }
+    }
+}
+
+/// A link to the restart of a group, if it can be restarted.
+pub fn restart_link(group: &GroupStatus) -> Markup {
+    let name = group.name.as_str();
+    html! {
+        @if group.server.is_some() && !group.maintenance && resource_of(&group.name).is_none() {
+            (action_link(t!("Restart"), name, &[("do", "group-restart"), ("group", name)]))
+        }
+    }
+}
+
+pub fn reset_link(group: &GroupName) -> Markup {
+    action_link(t!("Reset fail counts"), group.as_str(), &[("do", "reset"), ("group", group.as_str())])
+}
+
+fn lane(seen: &PageContext<'_>, group: &GroupName) -> Markup {
+    let state = seen.app.applied();
+    let outages: Vec<&Outage> = state.incidents.outages().filter(|one| one.group == *group).collect();
+    html! {
+        h2 { (t!("Timeline")) }
+        (timeline(std::iter::once(group), &outages, Window::fitting(&outages, wall_now()), 1))
     }
 }
 
 fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
-        h2 { "Why here" }
-        ul { @for sentence in &why.because { li { (stored_text::explained(sentence)) } } }
+        h2 { (t!("Why here")) }
+        ul.reasons { @for sentence in &why.because { li { (language::generated(stored_text::explained(sentence))) } } }
         @if !why.not_there.is_empty() {
-            h2 { "Why not elsewhere" }
+            h2 { (t!("Why not elsewhere")) }
             table.cards {
                 thead { tr {
-                    th scope="col" { "Server" } th scope="col" { "Eligible" } th scope="col" { "Reason" }
-                    @if seen.may_act() { th scope="col" { "Actions" } }
+                    @for word in [t!("Server"), t!("Eligible"), t!("Reason")] { th scope="col" { (word) } }
+                    @if seen.may_act() { th scope="col" { (t!("Actions")) } }
                 } }
                 tbody { @for other in &why.not_there { (other_server_row(seen, &why.group, other)) } }
             }
         }
         @if !why.failures.is_empty() {
-            h2 { "Failures" }
-            ul { @for failure in &why.failures { li { (failure) } } }
+            h2 { (t!("Failures")) }
+            ul { @for failure in &why.failures { li { (language::generated(failure)) } } }
             (forget(seen, &why.group.name))
         }
     }
@@ -73,26 +120,22 @@ fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
 
 /// A link to the action that resets the fail counts of a group or an instance.
 pub fn forget(seen: &PageContext<'_>, group: &GroupName) -> Markup {
-    html! {
-        @if seen.may_act() {
-            p { (action_link("Reset fail counts", group.as_str(), &[("do", "reset"), ("group", group.as_str())])) }
-        }
-    }
+    html! { @if seen.may_act() { p { (reset_link(group)) } } }
 }
 
 fn other_server_row(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherServer) -> Markup {
-    let (badge, eligible) = if other.available { (Badge::Good, "yes") } else { (Badge::Off, "no") };
+    let (badge, eligible) = if other.available { (Badge::Good, t!("yes")) } else { (Badge::Off, t!("no")) };
     let fields = [("do", "move"), ("group", group.name.as_str()), ("to", other.server.as_str())];
     html! {
         tr {
             th scope="row" { (server_link(&other.server)) }
-            td data-label="Eligible" { (badge.says(eligible)) }
-            td data-label="Reason" {
-                @for sentence in &other.because { div { (stored_text::explained(sentence)) } }
+            td data-label=(t!("Eligible")) { (badge.says(eligible)) }
+            td data-label=(t!("Reason")) {
+                @for sentence in &other.because { div { (language::generated(stored_text::explained(sentence))) } }
             }
             @if seen.may_act() {
                 td { @if other.available && group.server.is_some() {
-                    (action_link("Move there", other.server.as_str(), &fields))
+                    (action_link(t!("Move there"), other.server.as_str(), &fields))
                 } }
             }
         }
@@ -108,23 +151,21 @@ fn resources(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
         order.iter().flat_map(|order| order.needs(name)).map(ToString::to_string).collect()
     };
     html! {
-        h2 { "Resources in start order" }
+        h2 { (t!("Resources in start order")) }
         table.cards {
-            thead { tr {
-                @for word in ["Resource", "Type", "State", "Starts after", "Detail"] { th scope="col" { (word) } }
-            } }
+            (table_head(&[msg!("Resource"), msg!("Type"), msg!("State"), msg!("Starts after"), msg!("Detail")]))
             tbody { @for resource in in_start_order(&group.resources, order.as_ref()) {
                 tr {
                     th scope="row" { (resource_link(&resource.name)) }
-                    td data-label="Type" { (resource.kind) }
-                    td data-label="State" { (resource_state(resource.state)) }
-                    td data-label="Starts after" { (needs(&resource.name).join(", ")) }
-                    td data-label="Detail" { (resource.detail) }
+                    td data-label=(t!("Type")) { (resource.kind) }
+                    td data-label=(t!("State")) { (resource_state(resource.state)) }
+                    td data-label=(t!("Starts after")) { (needs(&resource.name).join(", ")) }
+                    td data-label=(t!("Detail")) { (resource.detail) }
                 }
             } }
         }
         @if !group.monitors.is_empty() {
-            h2 { "Monitors" }
+            h2 { (t!("Monitors")) }
             ul { @for monitor in &group.monitors {
                 li { (monitor.name) " " (monitor_state(monitor.state, monitor.suspended)) }
             } }

@@ -1,17 +1,18 @@
-//! `/`: the cluster overview, with servers as columns and groups as rows.
+//! `/`: open incidents, the picture of the cluster, its groups with the failing ones first, and the recent past.
 
 use maud::{Markup, html};
-use tasuki_app::{
-    AppError,
-    status::{GroupStatus, ServerState, ServerStatus},
-};
+use tasuki_app::{AppError, status::GroupStatus, wall_now};
+use tasuki_core::incidents::Outage;
 
 use super::{
-    events,
-    page::{
-        Badge, Page, PageContext, Part, group_actions, group_link, group_state, server_link, server_state,
-        wrong,
-    },
+    charts::charts,
+    condition::{Condition, worst_first},
+    events, incidents,
+    language::{self, msg, t},
+    page::{Page, PageContext, Part, group_actions, group_link, server_link, table_head},
+    picture,
+    requests::Fields,
+    timeline::{Window, timeline},
 };
 
 /// The number of recent events shown.
@@ -19,73 +20,112 @@ const RECENT_EVENTS: usize = 10;
 /// The number of groups that fill a screen.
 const GROUPS_PER_SCREEN: usize = 10;
 
-pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
-    let recent = events::changes(seen, "", RECENT_EVENTS)?;
-    let parts = vec![
-        Part { id: "wrong", content: wrong(seen) },
-        Part { id: "where", content: placement_view(seen) },
-        Part {
-            id: "lately",
-            content: html! {
-                h2 { "Recent events" }
-                (events::table(&recent))
-                p {
-                    a href="/events" { "All events" }
-                    @if seen.may_act() { " · " a href="/logs" download { "Logs of all servers" } }
-                }
-            },
-        },
-    ];
-    Ok(Page::new("Overview", parts))
+/// The filter of the group table. It is in the URL, so that a link to it can be shared.
+struct GroupFilter<'a> {
+    /// Part of the name of a group, of its server or of one of its resources, in any case.
+    text: &'a str,
+    only_failing: bool,
 }
 
-fn placement_view(seen: &PageContext<'_>) -> Markup {
-    let state = seen.app.applied();
-    let may = |group: &GroupStatus, server: &ServerStatus| {
-        let config = state.groups.get(&group.name).and_then(|entry| entry.config.as_ref());
-        let takes_groups = server.state == ServerState::Up && !server.silent && !server.standby;
-        takes_groups && config.is_some_and(|config| config.value.servers.contains(&server.name))
+pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let status = &seen.status;
+    let filter = GroupFilter {
+        text: fields.get("name").map_or("", |text| text.trim()),
+        only_failing: fields.contains_key("failing"),
     };
-    let (first, rest) = seen.status.groups.split_at(seen.status.groups.len().min(GROUPS_PER_SCREEN));
+    let picture = picture::current(seen).await;
+    let cluster = html! {
+        (picture)
+        p.survival {
+            (t!("Can the cluster lose one more server?")) " "
+            (language::generated(status.survival.sentence(status.confirmed)))
+        }
+    };
+    let recent = html! {
+        h2 { (t!("Recent events")) }
+        (events::table(&events::changes(seen, "", RECENT_EVENTS)?))
+        p {
+            a href="/events" { (t!("All events")) }
+            @if seen.may_act() { " · " a href="/logs" download { (t!("Logs of all servers")) } }
+        }
+    };
+    let parts = vec![
+        Part { id: "open", content: incidents::open_cards(seen, None)? },
+        Part { id: "cluster", content: cluster },
+        // A part of its own, which live updates leave alone while the operator types.
+        Part { id: "groups", content: filter.form() },
+        Part { id: "where", content: group_table(seen, &filter) },
+        Part { id: "timeline", content: lanes(seen) },
+        Part { id: "charts", content: charts(&seen.app.trends(), &status.seen_from, None) },
+        Part { id: "lately", content: recent },
+    ];
+    Ok(Page::new(t!("Overview"), parts))
+}
+
+impl GroupFilter<'_> {
+    fn form(&self) -> Markup {
+        html! {
+            h2 { (t!("Groups")) }
+            form.search method="get" action="/#groups" {
+                input name="name" value=(self.text) aria-label=(t!("Filter by name")) placeholder=(t!("a group, server or resource"));
+                label { input type="checkbox" name="failing" value="yes" checked[self.only_failing]; " " (t!("Only failing")) }
+                button { (t!("Filter")) }
+                @if !self.text.is_empty() || self.only_failing { a href="/#groups" { (t!("All")) } }
+            }
+        }
+    }
+
+    fn matches(&self, condition: Condition, group: &GroupStatus) -> bool {
+        let text = self.text.to_lowercase();
+        let resources = group.resources.iter().map(|resource| resource.name.as_str());
+        let server = group.server.iter().map(|server| server.as_str());
+        let mut names = [group.name.as_str()].into_iter().chain(server).chain(resources);
+        (!self.only_failing || condition.needs_attention())
+            && names.any(|name| name.to_lowercase().contains(&text))
+    }
+}
+
+fn group_table(seen: &PageContext<'_>, filter: &GroupFilter<'_>) -> Markup {
+    let mut groups = worst_first(&seen.status);
+    groups.retain(|(condition, group)| filter.matches(*condition, group));
+    let (first, rest) = groups.split_at(groups.len().min(GROUPS_PER_SCREEN));
+    let columns = [msg!("Group"), msg!("State"), msg!("Server"), msg!("Reason"), msg!("Actions")];
     html! {
-        h2 { "Servers and groups" }
-        ul.servers {
-            @for server in &seen.status.servers {
-                li {
-                    (server_link(&server.name)) " " (server_state(server))
-                    @if server.leader { small { " leader" } }
+        @if seen.status.groups.is_empty() { p { (t!("No groups are configured.")) } }
+        @else if groups.is_empty() { p { (t!("No group matches the filter.")) } }
+        @else {
+            table.cards {
+                (table_head(&columns[..if seen.may_act() { 5 } else { 4 }]))
+                @for groups in [first, rest].into_iter().filter(|groups| !groups.is_empty()) {
+                    tbody { @for (condition, group) in groups { (group_row(seen, *condition, group)) } }
                 }
             }
         }
-        @if seen.status.groups.is_empty() { p { "No groups are configured." } }
-        @else {
-            table.cards {
-                thead { tr {
-                    th scope="col" { "Group" }
-                    th scope="col" { "State" }
-                    @for server in seen.servers() { th.place scope="col" { (server.name) } }
-                    th scope="col" { "Reason" }
-                    @if seen.may_act() { th scope="col" { "Actions" } }
-                } }
-                @for groups in [first, rest].into_iter().filter(|groups| !groups.is_empty()) { tbody { @for group in groups {
-                    tr {
-                        th scope="row" { (group_link(&group.name)) }
-                        td data-label="State" { (group_state(group.state)) }
-                        @for server in seen.servers() {
-                            @let here = group.server.as_ref() == Some(&server.name);
-                            td.place.not-here[!here] data-label=(server.name) {
-                                @if here { (Badge::Good.says("here")) }
-                                @else if group.next.as_ref() == Some(&server.name) { (Badge::Going.says("next")) }
-                                @else if may(group, server) { span.may { "eligible" } }
-                            }
-                        }
-                        td data-label="Reason" { (tasuki_render::group_because(group)) }
-                        @if seen.may_act() {
-                            td { (group_actions(seen, &group.name, group.server.is_some())) }
-                        }
-                    }
-                } } }
+    }
+}
+
+fn group_row(seen: &PageContext<'_>, condition: Condition, group: &GroupStatus) -> Markup {
+    html! {
+        tr.failing[condition.is_down()] {
+            th scope="row" { (group_link(&group.name)) }
+            td data-label=(t!("State")) { (condition.markup()) }
+            td data-label=(t!("Server")) {
+                @if let Some(server) = &group.server { (server_link(server)) }
+                @if let Some(next) = &group.next { " " small { (t!("next: {next}", next)) } }
             }
+            td data-label=(t!("Reason")) { (language::generated(tasuki_render::group_because(group))) }
+            @if seen.may_act() { td { (group_actions(seen, &group.name, group.server.is_some())) } }
+        }
+    }
+}
+
+fn lanes(seen: &PageContext<'_>) -> Markup {
+    let state = seen.app.applied();
+    let outages: Vec<&Outage> = state.incidents.outages().collect();
+    html! {
+        @if !state.groups.is_empty() {
+            h2 { (t!("Timeline")) " " a href="/incidents" { (t!("All incidents")) } }
+            (timeline(state.groups.keys(), &outages, Window::fitting(&outages, wall_now()), GROUPS_PER_SCREEN))
         }
     }
 }

@@ -3,17 +3,22 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    health::HealthLevel,
-    status::{ClusterStatus, MemberKind, ServerState, ServerStatus},
+    status::{ClusterStatus, MemberKind, ServerStatus},
 };
 use tasuki_core::{
     config::instances::resource_of,
     ids::{GroupName, ResourceName, ServerName},
-    registry::state::{GroupState, MonitorState, ResourceState},
+    registry::state::{MonitorState, ResourceState},
     time::WallTime,
 };
 
-use super::{STYLE, live::version, requests::quoted};
+pub use super::banner::top;
+use super::{
+    STYLE,
+    language::{self, msg, t},
+    live::version,
+    requests::quoted,
+};
 
 /// The style of a state badge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,23 +48,21 @@ impl Badge {
         }
     }
 
+    /// The CSS class, which sets the colour.
+    pub fn class(self) -> &'static str {
+        self.class_and_symbol().0
+    }
+
+    /// The shape alone, for use beside words that say the same.
+    pub fn shape(self) -> Markup {
+        html! { i aria-hidden="true" { (self.class_and_symbol().1) } }
+    }
+
     /// Renders a badge with this label.
     pub fn says(self, label: impl std::fmt::Display) -> Markup {
-        let (class, shape) = self.class_and_symbol();
         // The no-break space keeps the shape beside the first word.
-        html! { span class={ "state " (class) } { i aria-hidden="true" { (shape) } "\u{a0}" (label) } }
+        html! { span class={ "state " (self.class()) } { (self.shape()) "\u{a0}" (label) } }
     }
-}
-
-pub fn group_state(state: GroupState) -> Markup {
-    let badge = match state {
-        GroupState::Online => Badge::Good,
-        GroupState::Offline => Badge::Off,
-        GroupState::OnlinePending | GroupState::OfflinePending => Badge::Going,
-        GroupState::Error => Badge::Bad,
-        GroupState::Unknown => Badge::Unknown,
-    };
-    badge.says(state)
 }
 
 pub fn resource_state(state: ResourceState) -> Markup {
@@ -71,7 +74,7 @@ pub fn resource_state(state: ResourceState) -> Markup {
         ResourceState::OnlineFailure | ResourceState::OfflineFailure => Badge::Bad,
         ResourceState::Unknown => Badge::Unknown,
     };
-    badge.says(state)
+    badge.says(language::generated(state))
 }
 
 pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
@@ -82,21 +85,7 @@ pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
         MonitorState::Unused => Badge::Off,
         MonitorState::Unknown => Badge::Unknown,
     };
-    badge.says(tasuki_render::monitor_word(state, suspended))
-}
-
-/// A server's state, worded as on the command line.
-pub fn server_state(server: &ServerStatus) -> Markup {
-    let badge = match server.state {
-        ServerState::Up if server.silent => Badge::Bad,
-        ServerState::Up if server.caution => Badge::Caution,
-        ServerState::Up if server.standby => Badge::Aside,
-        ServerState::Up | ServerState::Heard | ServerState::Joined => Badge::Good,
-        ServerState::Leaving => Badge::Going,
-        ServerState::Down | ServerState::NotHeard => Badge::Bad,
-        ServerState::NotJoined => Badge::Off,
-    };
-    badge.says(tasuki_render::server_state(server).0)
+    badge.says(language::generated(tasuki_render::monitor_word(state, suspended)))
 }
 
 /// The context for rendering a page: the current cluster status and the caller.
@@ -153,56 +142,9 @@ impl Page {
     }
 }
 
-/// The banner: cluster health, unacknowledged alerts, the answering server and quorum.
-pub fn top(seen: &PageContext<'_>) -> Markup {
-    let status = &seen.status;
-    let health = tasuki_render::health(status, false);
-    let badge = match health.level {
-        HealthLevel::Ok => Badge::Good,
-        HealthLevel::Warning => Badge::Caution,
-        HealthLevel::Critical => Badge::Bad,
-    };
-    let sentence = match (health.level, health.because.len()) {
-        (HealthLevel::Ok, _) => "The cluster is healthy.".to_owned(),
-        (_, 1) => "1 problem:".to_owned(),
-        (_, count) => format!("{count} problems; the first:"),
-    };
-    let confirmed = if status.confirmed { "confirmed by a quorum" } else { "no quorum" };
-    html! {
-        p.health {
-            (badge.says(sentence))
-            " " @if health.level != HealthLevel::Ok { (health.because.first().map_or("", String::as_str)) }
-        }
-        @let unseen = seen.app.applied().alerts.unseen();
-        @if unseen > 0 {
-            p.alerts { a href="/alerts?unseen=yes&level=warning" {
-                (unseen) " unacknowledged" @if unseen == 1 { " alert" } @else { " alerts" }
-            } }
-        }
-        @if !status.confirmed {
-            p.unconfirmed role="alert" {
-                "No quorum is reachable. This is the last state known to " (status.seen_from)
-                "; it may be stale, and nothing can be changed."
-            }
-        }
-        p.answered {
-            "Answered by " strong { (status.seen_from) } " · revision " (status.revision) " · " (confirmed)
-        }
-    }
-}
-
-/// The cluster's problems, worst first.
-pub fn wrong(seen: &PageContext<'_>) -> Markup {
-    let health = tasuki_render::health(&seen.status, false);
-    html! {
-        @if health.level != HealthLevel::Ok {
-            h2 { "Problems" }
-            ul.wrong { @for why in &health.because { li { (why) } } }
-        }
-        p.survival {
-            "Can the cluster lose one more server? " (seen.status.survival.sentence(seen.status.confirmed))
-        }
-    }
+/// The head of a table. The columns are marked with `msg!`.
+pub fn table_head(columns: &[&str]) -> Markup {
+    html! { thead { tr { @for column in columns { th scope="col" { (language::text(column)) } } } } }
 }
 
 pub fn group_link(name: &GroupName) -> Markup {
@@ -224,19 +166,18 @@ pub fn action_link(caption: &str, about: &str, fields: &[(&str, &str)]) -> Marku
     html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (caption) " " (about) } { (caption) "…" } }
 }
 
-/// The actions on a group.
+/// The everyday actions on a group.
 pub fn group_actions(seen: &PageContext<'_>, name: &GroupName, runs: bool) -> Markup {
     let group = name.as_str();
     html! {
         // Resource instances are controlled through their resource.
         @if seen.may_act() && resource_of(name).is_none() {
             span.acts {
-                @if runs {
-                    (action_link("Move", group, &[("do", "move"), ("group", group)])) " "
-                    (action_link("Stop", group, &[("do", "stop"), ("group", group)]))
-                } @else {
-                    (action_link("Start", group, &[("do", "start"), ("group", group)]))
-                }
+                @let link = |caption, does| action_link(caption, group, &[("do", does), ("group", group)]);
+                @if seen.app.applied().in_maintenance(name) { (link(t!("End maintenance"), "group-maintenance-end")) }
+                @else if runs { (link(t!("Move"), "move")) }
+                @else { (link(t!("Start"), "start")) }
+                @if runs { " " (link(t!("Stop"), "stop")) }
             }
         }
     }
@@ -252,31 +193,32 @@ pub struct PeerUrls {
 }
 
 /// Path, title, and the shortcut key that follows `g`.
-const PAGES: [(&str, &str, &str); 7] = [
-    ("/", "Overview", "n"),
-    ("/monitors", "Monitors", "m"),
-    ("/mirrors", "Mirrors", "d"),
-    ("/whatif", "What if", "w"),
-    ("/alerts", "Alerts", "a"),
-    ("/events", "Events", "e"),
-    ("/config", "Configuration", "c"),
+const PAGES: [(&str, &str, &str); 8] = [
+    ("/", msg!("Overview"), "n"),
+    ("/incidents", msg!("Incidents"), "i"),
+    ("/monitors", msg!("Monitors"), "m"),
+    ("/mirrors", msg!("Mirrors"), "d"),
+    ("/whatif", msg!("What if"), "w"),
+    ("/alerts", msg!("Alerts"), "a"),
+    ("/events", msg!("Events"), "e"),
+    ("/config", msg!("Configuration"), "c"),
 ];
 
 /// The dialog that lists the keyboard shortcuts.
 fn shortcuts_dialog() -> Markup {
-    let others = [("/", "search"), ("j, k", "next or previous table row"), ("?", "this list")];
+    let others = [("/", t!("search")), ("j, k", t!("next or previous table row")), ("?", t!("this list"))];
     html! {
         footer {
-            button #keys-list type="button" hidden { "Keyboard shortcuts" }
+            button #keys-list type="button" hidden { (t!("Keyboard shortcuts")) }
             dialog aria-labelledby="keys-title" {
                 form method="dialog" {
-                    h2 #keys-title { "Keyboard shortcuts" }
+                    h2 #keys-title { (t!("Keyboard shortcuts")) }
                     dl {
-                        @for (_, word, key) in PAGES { dt { kbd { "g" } " " kbd { (key) } } dd { (word) } }
+                        @for (_, word, key) in PAGES { dt { kbd { "g" } " " kbd { (key) } } dd { (language::text(word)) } }
                         @for (key, does) in others { dt { kbd { (key) } } dd { (does) } }
                     }
-                    label { input type="checkbox"; " Disable the shortcuts in this browser" }
-                    button autofocus { "Close" }
+                    label { input type="checkbox"; " " (t!("Disable the shortcuts in this browser")) }
+                    button autofocus { (t!("Close")) }
                 }
             }
         }
@@ -290,15 +232,15 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
         &format!("{} · {cluster}", page.title),
         html! {
             header {
-                a.cluster href="/" { (cluster) }
-                nav aria-label="Pages" {
+                a.cluster href="/" { img src="/icon.svg" alt="" width="22" height="22"; (cluster) }
+                nav aria-label=(t!("Pages")) {
                     @for (to, word, key) in PAGES {
-                        a href=(to) data-key=(key) aria-current=[(to == path).then_some("page")] { (word) }
+                        a href=(to) data-key=(key) aria-current=[(to == path).then_some("page")] { (language::text(word)) }
                     }
                 }
                 form.who method="post" action="/logout" {
                     span { (seen.by.name) " (" (seen.by.role.word()) ")" }
-                    button { "Log out" }
+                    button { (t!("Log out")) }
                 }
             }
             p #lost role="status" hidden {}
@@ -322,7 +264,7 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
 pub fn frame(title: &str, body: Markup) -> Markup {
     html! {
         (DOCTYPE)
-        html lang="en" {
+        html lang=(language::current().tag()) {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
@@ -332,7 +274,7 @@ pub fn frame(title: &str, body: Markup) -> Markup {
                 link rel="icon" href="/icon.svg" type="image/svg+xml";
                 script src="/live.js" defer {}
             }
-            body { (body) }
+            body { (body) (language::switch()) }
         }
     }
 }
@@ -340,11 +282,11 @@ pub fn frame(title: &str, body: Markup) -> Markup {
 /// Renders an error and its remedy.
 pub fn failure(error: &AppError) -> Markup {
     html! {
-        p.failure role="alert" { (Badge::Bad.says(error)) " (" (error.code()) ")" }
+        p.failure role="alert" { (Badge::Bad.says(language::generated(error))) " (" (error.code()) ")" }
         @if let AppError::Config(problems) = error {
-            ul { @for problem in problems { li { (problem.message) } } }
+            ul { @for problem in problems { li { (language::generated(&problem.message)) } } }
         }
-        p { "What to do: " (error.remedy()) }
+        p { (t!("What to do: {remedy}", remedy = language::generated(error.remedy()))) }
     }
 }
 

@@ -11,7 +11,9 @@ use tasuki_render::forecast::happens;
 
 use super::{
     forecast::{outcome, steps},
-    page::{Badge, Page, PageContext, Part, group_link},
+    language::{self, msg, t},
+    page::{Badge, Page, PageContext, Part, group_link, table_head},
+    picture,
     requests::Fields,
 };
 
@@ -23,47 +25,46 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
         fields.keys().filter_map(|field| field.strip_prefix(SERVER_DOWN_PREFIX).map(ServerName::new));
     let off: Vec<ServerName> = ticked.collect();
     let choice = html! {
-        p { "This is a simulation: nothing is changed." }
+        p { (t!("This is a simulation: nothing is changed.")) }
         form.suppose method="get" action="/whatif" {
             fieldset {
-                legend { "Servers that fail together" }
+                legend { (t!("Servers that fail together")) }
                 @for server in seen.servers().filter(|server| server.state == ServerState::Up) {
                     label {
                         input type="checkbox" name={ (SERVER_DOWN_PREFIX) (server.name) } checked[off.contains(&server.name)];
-                        " " (server.name) @if server.leader { small { " leader" } }
+                        " " (server.name) @if server.leader { small { " " (t!("leader")) } }
                     }
                 }
             }
-            button { "Simulate" }
+            button { (t!("Simulate")) }
         }
     };
     let content = if off.is_empty() {
         single_failures_table(&seen.app.plan_matrix(seen.by).await?)
     } else {
         let names = off.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
-        let plan = seen
-            .app
-            .plan_forecast(seen.by, &PlanScenario { server_down: off, ..PlanScenario::default() })
-            .await?;
-        html! { h2 { "Without " (names) } (outcome(&plan)) (steps(&plan)) }
+        let scenario = PlanScenario { server_down: off, ..PlanScenario::default() };
+        let plan = seen.app.plan_forecast(seen.by, &scenario).await?;
+        let pictures = picture::before_and_after(seen, &plan, &scenario).await;
+        html! { h2 { (t!("Without {names}", names)) } (pictures) (outcome(&plan)) (steps(&plan)) }
     };
     let parts = vec![Part { id: "choice", content: choice }, Part { id: "follows", content }];
-    Ok(Page::new("What if", parts))
+    Ok(Page::new(t!("What if"), parts))
 }
 
 fn single_failures_table(rows: &[MatrixRow]) -> Markup {
     html! {
-        h2 { "Single failures" }
+        h2 { (t!("Single failures")) }
         table.cards {
-            thead { tr { @for word in ["Failure", "Groups offline", "Effect"] { th scope="col" { (word) } } } }
+            (table_head(&[msg!("Failure"), msg!("Groups offline"), msg!("Effect")]))
             tbody { @for row in rows {
                 tr {
-                    th scope="row" { (row.loss) }
-                    td data-label="Groups offline" {
-                        @if row.down.is_empty() { (Badge::Good.says("none")) }
+                    th scope="row" { (language::generated(&row.loss)) }
+                    td data-label=(t!("Groups offline")) {
+                        @if row.down.is_empty() { (Badge::Good.says(t!("none"))) }
                         @else { (Badge::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
                     }
-                    td data-label="Effect" { (happens(row)) }
+                    td data-label=(t!("Effect")) { (language::generated(happens(row))) }
                 }
             } }
         }

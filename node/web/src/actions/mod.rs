@@ -5,6 +5,7 @@
 //! | file | actions |
 //! |---|---|
 //! | `placement.rs` | start, stop and move groups and resources; standby |
+//! | `group.rs` | restart a group; begin and end its maintenance |
 //! | `failures.rs` | reset fail counts |
 //! | `shutdown.rs` | shut down, reboot or power off a server |
 //! | `rollback.rs` | roll back the configuration |
@@ -12,6 +13,7 @@
 //! | `monitor.rs` | suspend or resume a monitor |
 
 mod failures;
+mod group;
 mod mirror;
 mod monitor;
 mod placement;
@@ -20,12 +22,19 @@ mod shutdown;
 
 use async_trait::async_trait;
 use maud::{Markup, html};
-use tasuki_app::{App, AppError, Caller, mirrors::CONFIRM};
+use tasuki_app::{
+    App, AppError, Caller,
+    mirrors::CONFIRM,
+    plan::{Plan, PlanScenario},
+};
 use tasuki_core::ids::Revision;
 
 pub use self::mirror::open_on;
 use super::{
+    forecast::{outcome, steps},
+    language::{t, t_html},
     page::{Badge, Page, PageContext, Part},
+    picture,
     requests::Fields,
 };
 
@@ -53,6 +62,8 @@ trait WebAction: Send + Sync {
 #[derive(Default)]
 struct ActionPreview {
     content: Markup,
+    /// The cluster before and after. Without a forecast, the page shows the cluster as it is.
+    pictures: Option<Markup>,
     /// Equal for dry runs with the same effect; the form carries its digest.
     fingerprint: String,
     /// The action also stops dependents, so it needs `--force`.
@@ -73,7 +84,7 @@ fn render_effects(effects: &[String], less_safe: &[String]) -> Markup {
     html! {
         ul.happens { @for sentence in effects { li { (sentence) } } }
         @if !less_safe.is_empty() {
-            h2 { "Risks" }
+            h2 { (t!("Risks")) }
             ul.wrong { @for sentence in less_safe { li { (Badge::Caution.says(sentence)) } } }
         }
     }
@@ -103,6 +114,7 @@ fn parse_action(fields: &Fields) -> Result<Box<dyn WebAction>, AppError> {
         Some(("mirror", does)) => {
             mirror::MirrorAction::parse(does, &given)?.map(|action| Box::new(action) as _)
         }
+        Some(("group", does)) => group::GroupAction::parse(does, &given)?.map(|action| Box::new(action) as _),
         Some(("monitor", does)) => {
             monitor::MonitorAction::parse(does, &given)?.map(|action| Box::new(action) as _)
         }
@@ -135,7 +147,7 @@ pub enum Outcome {
 pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let action = parse_action(fields)?;
     let preview = action.foresee(seen).await?;
-    Ok(page(seen, &*action, &preview, None))
+    Ok(page(seen, &*action, &preview, None).await)
 }
 
 /// `/do`: runs the action, if its plan is still the one that was shown.
@@ -144,7 +156,7 @@ pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome,
     let preview = action.foresee(seen).await?;
     if fields.get("plan") != Some(&preview.digest()) {
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
-        return Ok(Outcome::Changed(page(seen, &*action, &preview, Some(before.unwrap_or_default()))));
+        return Ok(Outcome::Changed(page(seen, &*action, &preview, Some(before.unwrap_or_default())).await));
     }
     let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
     let options = ConfirmOptions { force: preview.force, reason: text("because"), confirm: text("confirm") };
@@ -153,29 +165,48 @@ pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome,
 }
 
 impl ActionPreview {
+    /// The preview of an action whose dry run is a forecast.
+    async fn of_plan(seen: &PageContext<'_>, plan: &Plan, scenario: &PlanScenario) -> Self {
+        // Omits the times, which vary with past measurements.
+        let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
+        let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
+        Self {
+            pictures: Some(picture::before_and_after(seen, plan, scenario).await),
+            content: html! { (outcome(plan)) (steps(plan)) },
+            fingerprint: format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending),
+            force: plan.needs_force,
+            may_lose_data: false,
+        }
+    }
+
     fn digest(&self) -> String {
         let digest = ring::digest::digest(&ring::digest::SHA256, self.fingerprint.as_bytes());
         digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
-fn page(
+async fn page(
     seen: &PageContext<'_>,
     web_action: &dyn WebAction,
     preview: &ActionPreview,
     before: Option<Revision>,
 ) -> Page {
     let revision = seen.status.revision;
+    let pictures = match &preview.pictures {
+        Some(pictures) => pictures.clone(),
+        None => picture::current(seen).await,
+    };
     let content = html! {
         @if let Some(before) = before {
             p.changed role="alert" {
-                (Badge::Caution.says("The plan has changed since it was shown"))
-                " (revision " (before) ", now " (revision) "). Nothing was done. The current plan:"
+                (Badge::Caution.says(t!("The plan has changed since it was shown")))
+                " " (t!("(revision {before}, now {revision}). Nothing was done. The current plan:", before, revision))
             }
         }
+        (pictures)
         (preview.content)
         p {
-            "Equivalent command: "
+            (t!("Equivalent command:")) " "
             code { "tasuki " (web_action.command()) @if preview.force { " --force" } }
         }
         form.confirm method="post" action="/do" {
@@ -183,15 +214,15 @@ fn page(
             input type="hidden" name="revision" value=(revision);
             input type="hidden" name="plan" value=(preview.digest());
             @if preview.may_lose_data {
-                label for="confirm" { "Data may be lost. To confirm, type: " strong { (CONFIRM) } }
+                label for="confirm" { (t_html!("Data may be lost. To confirm, type: {words}", words = html! { strong { (CONFIRM) } })) }
                 input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
             }
             @if web_action.keeps_reason() {
-                label for="because" { "Reason, for the history (optional)" }
+                label for="because" { (t!("Reason, for the history (optional)")) }
                 input #because name="because" maxlength="200" autocomplete="off";
             }
             button.go { (web_action.title()) }
-            " " a href=(web_action.afterwards()) { "Cancel" }
+            " " a href=(web_action.afterwards()) { (t!("Cancel")) }
         }
     };
     // The stream never updates this page: the button confirms exactly this plan.
@@ -211,6 +242,18 @@ mod tests {
             ("do=move&group=web&to=", "group move web", "Move web"),
             ("do=start&group=web&to=lala", "group start web --on lala", "Start web on lala"),
             ("do=stop&group=it%27s", r"group stop 'it'\''s'", "Stop it's"),
+            ("do=group-restart&group=web", "group restart web", "Restart web"),
+            ("do=group-maintenance&group=web&for=", "group maintenance web", "Put web in maintenance"),
+            (
+                "do=group-maintenance&group=web&for=2h",
+                "group maintenance web --for 2h",
+                "Put web in maintenance for 2h",
+            ),
+            (
+                "do=group-maintenance-end&group=web",
+                "group maintenance web --end",
+                "End the maintenance of web",
+            ),
             ("do=standby&server=kiki", "server standby kiki", "Put kiki on standby"),
             ("do=resume&server=kiki", "server resume kiki", "Resume kiki"),
             ("do=shutdown&server=kiki", "server shutdown kiki", "Stop Tasuki on kiki"),
@@ -282,6 +325,8 @@ mod tests {
         for wrong in [
             "",
             "do=move",
+            "do=group-erase&group=web",
+            "do=group-maintenance&group=web&for=long",
             "do=standby&group=web",
             "do=erase&group=web",
             "group=web",

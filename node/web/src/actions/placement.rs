@@ -2,7 +2,6 @@
 //! forecast.
 
 use async_trait::async_trait;
-use maud::html;
 use tasuki_app::{
     App, AppError, Caller, Role,
     plan::PlanScenario,
@@ -14,11 +13,7 @@ use tasuki_app::{
 use tasuki_core::ids::{GroupName, ResourceName, ServerName};
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, shell_quote};
-use crate::{
-    forecast::{outcome, steps},
-    page::PageContext,
-    requests::quoted,
-};
+use crate::{language::t, page::PageContext, requests::quoted};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlacementAction {
@@ -165,20 +160,30 @@ impl WebAction for PlacementAction {
     }
 
     fn title(&self) -> String {
-        let suffix = |preposition: &str, server: &Option<ServerName>| {
-            server.as_ref().map_or_else(String::new, |server| format!(" {preposition} {server}"))
+        let move_to = |name: &str, to: &Option<ServerName>| match to {
+            Some(to) => t!("Move {name} to {to}", name, to),
+            None => t!("Move {name}", name),
+        };
+        let start = |name: &str, on: &Option<ServerName>| match on {
+            Some(on) => t!("Start {name} on {on}", name, on),
+            None => t!("Start {name}", name),
         };
         match self {
-            Self::Move { group, to } => format!("Move {group}{}", suffix("to", to)),
-            Self::Start { group, on } => format!("Start {group}{}", suffix("on", on)),
-            Self::Stop { group } => format!("Stop {group}"),
-            Self::StartResource { resource, on } => format!("Start {resource}{}", suffix("on", on)),
-            Self::StopResource { resource, on } => format!("Stop {resource}{}", suffix("on", on)),
-            Self::MoveResource { resource, from, to } => {
-                format!("Move {resource}{}{}", suffix("from", from), suffix("to", to))
+            Self::Move { group, to } => move_to(group.as_str(), to),
+            Self::Start { group, on } => start(group.as_str(), on),
+            Self::Stop { group } => t!("Stop {name}", name = group),
+            Self::StartResource { resource, on } => start(resource.as_str(), on),
+            Self::StopResource { resource, on: None } => t!("Stop {name}", name = resource),
+            Self::StopResource { resource, on: Some(on) } => t!("Stop {name} on {on}", name = resource, on),
+            Self::MoveResource { resource, from: None, to } => move_to(resource.as_str(), to),
+            Self::MoveResource { resource, from: Some(from), to: None } => {
+                t!("Move {name} from {from}", name = resource, from)
             }
-            Self::Standby { server } => format!("Put {server} on standby"),
-            Self::Resume { server } => format!("Resume {server}"),
+            Self::MoveResource { resource, from: Some(from), to: Some(to) } => {
+                t!("Move {name} from {from} to {to}", name = resource, from, to)
+            }
+            Self::Standby { server } => t!("Put {server} on standby", server),
+            Self::Resume { server } => t!("Resume {server}", server),
         }
     }
 
@@ -202,18 +207,9 @@ impl WebAction for PlacementAction {
 
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
-        let plan = seen.app.plan_forecast(seen.by, &self.scenario(seen.app)?).await?;
-        let force = plan.needs_force;
-        // Omits the times, which vary with past measurements.
-        let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
-        let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
-        let fingerprint = format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending);
-        Ok(ActionPreview {
-            content: html! { (outcome(&plan)) (steps(&plan)) },
-            fingerprint,
-            force,
-            may_lose_data: false,
-        })
+        let scenario = self.scenario(seen.app)?;
+        let plan = seen.app.plan_forecast(seen.by, &scenario).await?;
+        Ok(ActionPreview::of_plan(seen, &plan, &scenario).await)
     }
 
     async fn perform(
