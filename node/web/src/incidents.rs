@@ -135,7 +135,7 @@ fn card(seen: &PageContext<'_>, incident: &IncidentReport, is_alone: bool) -> Ma
                     } }
                 }
                 @if let Some(resolved) = incident.resolved { dt { (t!("Resolved")) } dd { (at(resolved)) } }
-                @else { dt { (t!("Next")) } dd { (language::generated(&incident.next)) } }
+                @else { dt { (t!("Next step")) } dd { (language::generated(&incident.next)) } }
                 @if is_alone && !incident.groups.is_empty() {
                     dt { (t!("Outage")) } dd { (length(incident.outage_ms)) }
                     dt { (t!("Groups")) }
