@@ -1,0 +1,50 @@
+//! `[traces]`: sends a trace of each failover to an OpenTelemetry collector; see [metrics.md](metrics.md#traces).
+//!
+//! | key | meaning | default |
+//! |---|---|---|
+//! | `url` | The collector's OTLP/HTTP endpoint, such as `"http://10.1.0.5:4318"`. Without a path, `/v1/traces` is used | required |
+
+use std::net::Ipv6Addr;
+
+use tasuki_core::config::TracesConfig;
+
+use crate::{problem::Code, reader::Section, write::TomlSection};
+
+pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
+    section.what = "[traces]".to_owned();
+    section.require("url", "url = \"http://HOST:4318\"");
+    let url = section.string("url");
+    if let Some(url) = url.as_ref().filter(|url| !is_plain_url(url.get_ref())) {
+        // The value is not repeated, because it may contain a password.
+        let problem = section
+            .reading
+            .problem(Code::BadValue, &url.span(), format!("{} is not a plain HTTP URL", section.label("url")))
+            .expected("\"http://HOST:PORT\" with an optional path, and without a login")
+            .remedy("name a collector's OTLP/HTTP port; for TLS or a login, run a collector that forwards");
+        section.reading.add(problem);
+    }
+    section.finish();
+    Some(TracesConfig { url: url?.into_inner() })
+}
+
+pub(crate) fn write(traces: &TracesConfig) -> TomlSection {
+    let mut section = TomlSection::new("[traces]");
+    section.text("url", &traces.url);
+    section
+}
+
+fn is_plain_url(url: &str) -> bool {
+    let Some(rest) = url.strip_prefix("http://") else { return false };
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let (host, port) = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unzip();
+    let host = host.unwrap_or(authority);
+    let has_only = |text: &str, others: &str| {
+        text.chars().all(|char| char.is_ascii_alphanumeric() || others.contains(char))
+    };
+    let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && has_only(host, "-_."),
+    };
+    let is_port = |port: &str| has_only(port, "") && port.parse::<u16>().is_ok_and(|port| port > 0);
+    is_host && port.is_none_or(is_port) && has_only(path, "-_./~%")
+}
