@@ -8,6 +8,8 @@
 # BINARY: a program built outside, below the repository; without it, it is built inside. BUILDER: the
 # image that it is built in. BUILD_NETWORK: `host` where the engine's own network reaches no packages.
 # LAB_PORT: where kiki's port is published on this machine, 29001 if not said.
+#
+# Each server has its metrics at http://ADDRESS:29005/metrics, which this machine reaches on the public network.
 
 version: "3.7"
 

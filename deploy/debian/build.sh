@@ -44,6 +44,9 @@ put 644 "$here/sysusers" /usr/lib/sysusers.d/tasuki.conf
 put 644 "$here/tmpfiles" /usr/lib/tmpfiles.d/tasuki.conf
 put 644 "$here/default" /etc/default/tasuki
 put 644 "$here/needrestart" /etc/needrestart/conf.d/tasuki.conf
+for file in tasuki.rules.yml tasuki.dashboard.json; do
+    put 644 "$root/deploy/monitoring/$file" "/usr/share/tasuki/monitoring/$file"
+done
 
 # Files that the program generates.
 "$program" manual --to "$tree/usr/share/man/man8"
