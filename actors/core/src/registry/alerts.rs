@@ -10,6 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    alerts::progress::{ProgressStep, ReceiverProgress},
     config::NotifyChannel,
     ids::{Revision, ServerName},
     time::WallTime,
@@ -99,8 +100,11 @@ pub struct Alerts {
     pub kept: VecDeque<Arc<Alert>>,
     /// The active conditions.
     pub lasting: BTreeSet<ActiveCondition>,
-    /// The id up to which each channel has delivered.
+    /// The id up to which each channel has delivered, below level 15.
     pub told: BTreeMap<NotifyChannel, u64>,
+    /// What each receiver has been told, by its name. Needs level 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub progress: BTreeMap<String, super::Shared<ReceiverProgress>>,
     /// The revision of the last [`AlertCommand`].
     pub modified: Revision,
 }
@@ -119,6 +123,8 @@ pub enum AlertCommand {
         /// The id of the last alert delivered.
         to: u64,
     },
+    /// The leader has brought a receiver up to date. Needs level 15.
+    Delivered { receiver: String, step: ProgressStep },
 }
 
 impl fmt::Display for AlertCommand {
@@ -128,6 +134,7 @@ impl fmt::Display for AlertCommand {
             Self::Seen { ids } if ids.len() == 1 => f.write_str("an alert was seen"),
             Self::Seen { ids } => write!(f, "{} alerts were seen", ids.len()),
             Self::Told { outlet, to } => write!(f, "people were told of alerts up to {to} by {outlet}"),
+            Self::Delivered { receiver, step } => write!(f, "receiver {receiver} is up to date with {step}"),
         }
     }
 }

@@ -154,6 +154,7 @@ fn of_command(command: &Command) -> Level {
         | Command::MonitorResume { .. }
         | Command::MonitorFail { .. } => Level::SET_ASIDE,
         Command::Note { .. } => Level::ROLES,
+        Command::Alerts { command: super::alerts::AlertCommand::Delivered { .. } } => Level::INCIDENTS,
         Command::Alerts { .. } => Level::SHARED,
         Command::JoinByKey { .. }
         | Command::ShowKey { .. }
@@ -201,7 +202,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let sets_probes = config.settings.probe_interval.is_some()
         || config.all_resources().any(|resource| resource.on_stray.is_some());
     let resources = resources.chain(sets_probes.then_some(Level::MAINTENANCE));
-    let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
+    let notices = Some(config.settings.notify.level());
     let least =
         config.settings.least_detect.map(|least| match adaptive_detect::values().any(|step| step == least) {
             true => Level::KNOB,
@@ -215,6 +216,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
         .chain(promoters)
         .chain(config.uses_attributes().then_some(Level::MAINTENANCE))
         .chain(fences)
+        .chain((!config.settings.telemetry.is_off()).then_some(Level::INCIDENTS))
         .chain(notices)
         .chain(least);
     all.chain(isolates.map(|_| Level::ISOLATION)).fold(Level::BASE, Level::max)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Change;
 use crate::{
     alerts::derived::{noted, of_gap},
+    alerts::progress,
     config::NotifyChannel,
     registry::{
         Author, Command, Key, Level, State,
@@ -34,8 +35,9 @@ impl Change<'_> {
                     *delivered = (*delivered).max(*to);
                 }
             }
+            AlertCommand::Delivered { receiver, step } => progress::record(self.state, receiver, step),
         }
-        alerts.modified = revision;
+        self.state.alerts.modified = revision;
         self.touch(Key::Alerts);
     }
 }
@@ -76,6 +78,7 @@ pub(super) fn follow(state: &mut State, command: &Command) {
             state.alerts.told.remove(&channel);
         }
     }
+    progress::follow(state);
     let mut derived = noted(state, &change);
     if let Command::ReportGap { server, gap } = command {
         derived.extend(of_gap(state, change.at, server, gap));
