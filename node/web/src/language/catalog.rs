@@ -54,7 +54,9 @@ impl<'a> Catalog<'a> {
             let arguments = pattern.placeholders.iter().zip(values).map(|(placeholder, value)| {
                 let value = match placeholder.chars().next() {
                     Some('+') => self.by_pattern(value, depth)?,
-                    Some('?') => self.by_pattern(value, depth).unwrap_or_else(|| value.to_owned()),
+                    Some('?') if value.contains(' ') => {
+                        self.by_pattern(value, depth).unwrap_or_else(|| value.to_owned())
+                    }
                     _ => value.to_owned(),
                 };
                 Some((placeholder_name(placeholder), value))

@@ -162,6 +162,7 @@ fn generated_sentences_are_translated_with_their_reasons() {
 fn names_and_program_output_are_not_translated() {
     japanese(|| {
         assert_eq!(t!("Resource {name}", name = "Overview"), "リソース Overview");
+        assert_eq!(generated("down: down for 3.9 s"), "down: 停止中 (3.9 秒経過)");
         assert_eq!(generated("Online is Offline"), "Online は停止済");
         assert_eq!(generated("resource up: kiki was lost; Error"), "リソース up: kiki was lost; Error");
         assert_eq!(
