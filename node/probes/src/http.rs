@@ -6,10 +6,10 @@ use std::{fmt::Write as _, pin::pin, time::Duration};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
-    Request, Response, StatusCode, Uri,
+    HeaderMap, Request, Response, StatusCode, Uri,
     body::Incoming,
     client::conn::http1,
-    header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, USER_AGENT},
+    header::{ACCEPT, CONNECTION, HOST, USER_AGENT},
     http::uri::Authority,
 };
 use hyper_util::rt::TokioIo;
@@ -62,25 +62,27 @@ const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The request, and the expected response.
 #[derive(Debug)]
-struct Target {
-    use_tls: bool,
+pub(crate) struct Target {
+    pub(crate) use_tls: bool,
     /// The host to connect to, without the brackets of an IPv6 address.
-    server: String,
-    port: u16,
-    path: String,
+    pub(crate) server: String,
+    pub(crate) port: u16,
+    pub(crate) path: String,
     /// The `Host` header.
-    host: String,
+    pub(crate) host: String,
     /// The name that the certificate must match.
     tls_name: String,
     statuses: Vec<(u16, u16)>,
     contains: Option<String>,
     trust: Trust,
-    /// The JSON body of a POST; `None` for a GET.
-    body: Option<String>,
+    /// Further headers, which replace the usual ones of the same name.
+    pub(crate) headers: HeaderMap,
+    /// The body of a POST; `None` for a GET.
+    pub(crate) body: Option<String>,
 }
 
 impl Target {
-    fn from_config(given: &TypedConfig) -> Result<Self, Fault> {
+    pub(crate) fn from_config(given: &TypedConfig) -> Result<Self, Fault> {
         let text = |key| Some(given.text(key)).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
         let url = given.text("url");
         let wrong = |why: String| Fault {
@@ -133,16 +135,29 @@ impl Target {
             statuses,
             contains: text("contains"),
             trust: Trust::of(given)?,
-            body: text("body"),
+            headers: HeaderMap::new(),
+            body: None,
         })
     }
 
     /// `host:port`, for messages.
-    fn host_and_port(&self) -> String {
+    pub(crate) fn host_and_port(&self) -> String {
         if self.server.contains(':') {
             return format!("[{}]:{}", self.server, self.port);
         }
         format!("{}:{}", self.server, self.port)
+    }
+
+    /// Prepares TLS, if the URL asks for it.
+    pub(crate) async fn connector(
+        &self,
+        slots: &BlockingSlots,
+        limit: Duration,
+    ) -> Result<Option<Connector>, ProbeError> {
+        match self.use_tls {
+            true => Connector::load(&self.trust, &self.tls_name, slots, limit).await.map(Some),
+            false => Ok(None),
+        }
     }
 
     fn expects(&self, status: StatusCode) -> bool {
@@ -150,7 +165,7 @@ impl Target {
     }
 
     /// Checks the status and the body.
-    fn check_response(&self, status: StatusCode, body: &[u8]) -> Result<(), ProbeError> {
+    pub(crate) fn check_response(&self, status: StatusCode, body: &[u8]) -> Result<(), ProbeError> {
         let missing = self.contains.as_deref().filter(|text| !contains(body, text.as_bytes()));
         let mut why = status.to_string();
         match missing {
@@ -199,16 +214,10 @@ fn summarise_body(body: &[u8]) -> String {
     line.chars().take(MAX_QUOTED).collect()
 }
 
-pub(crate) async fn run_probe(
-    request: ProbeRequest,
-    slots: BlockingSlots,
-) -> Result<ProbeOutput, ProbeError> {
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let target = Target::from_config(&request.what)
         .map_err(|fault| ProbeError::NotRun(format!("{} {}", fault.key, fault.why)))?;
-    let tls = match target.use_tls {
-        true => Some(Connector::load(&target.trust, &target.tls_name, &slots, request.limit).await?),
-        false => None,
-    };
+    let tls = target.connector(&slots, request.limit).await?;
     let doing = CurrentStep::default();
     // The future is large: pin it here instead of moving it.
     let answer = pin!(fetch(&target, tls, &doing, request.limit));
@@ -216,7 +225,7 @@ pub(crate) async fn run_probe(
     target.check_response(status, &body).map(|()| ProbeOutput::default())
 }
 
-async fn fetch(
+pub(crate) async fn fetch(
     target: &Target,
     tls: Option<Connector>,
     doing: &CurrentStep,
@@ -252,7 +261,7 @@ async fn connect(target: &Target, limit: Duration) -> Result<Connection, ProbeEr
 }
 
 /// Sends the request and reads the response. `shut_down` shuts the stream down, which TLS needs.
-async fn send_request(
+pub(crate) async fn send_request(
     target: &Target,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     shut_down: bool,
@@ -260,17 +269,14 @@ async fn send_request(
     let failed = |error: hyper::Error| classify(&error);
     let (mut client, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let method = if target.body.is_some() { Request::post(&target.path) } else { Request::get(&target.path) };
-    let method = match &target.body {
-        Some(_) => method.header(CONTENT_TYPE, "application/json"),
-        None => method,
-    };
-    let request = method
+    let mut request = method
         .header(HOST, &target.host)
         .header(USER_AGENT, "tasuki")
         .header(ACCEPT, "*/*")
         .header(CONNECTION, "close")
         .body(Full::new(Bytes::from(target.body.clone().unwrap_or_default())))
         .map_err(|error| ProbeError::NotRun(error.to_string()))?;
+    request.headers_mut().extend(target.headers.clone());
     let answered = async {
         let answer = client.send_request(request).await.map_err(failed)?;
         let (status, mut body) = (answer.status(), Vec::new());
@@ -319,9 +325,9 @@ async fn read_body(
 }
 
 /// A failure whose message has the error's sources, which hyper's `Display` omits, unless TLS was refused.
-fn classify(error: &hyper::Error) -> ProbeError {
+pub(crate) fn classify(error: &dyn std::error::Error) -> ProbeError {
     let mut text = error.to_string();
-    let mut next = std::error::Error::source(error);
+    let mut next = error.source();
     while let Some(cause) = next {
         let classified = cause.downcast_ref::<std::io::Error>().map(tls::classify);
         if let Some(refused @ ProbeError::Degraded(_)) = classified {

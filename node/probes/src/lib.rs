@@ -17,8 +17,8 @@
 //! | [`sockets`] | name resolution, and cheap short-lived TCP connections |
 //! | [`tls`] | TLS and the verification of certificates |
 //! | [`pool`] | the node's side: starts, calls and replaces helpers |
-//! | [`password`] | reads passwords for the unprivileged helper |
-//! | [`mail`], [`post`] | not health checks: alert delivery over the same protocols |
+//! | [`password`] | reads passwords and other secrets for the unprivileged helper |
+//! | [`mail`], [`post`] | not health checks: the delivery of notifications |
 //! | [`helper`] | the helper's side |
 //! | [`slots`] | limits work that may hang in uninterruptible I/O |
 //! | [`current_step`] | the current step of a probe, for its timeout message |
@@ -62,6 +62,7 @@ mod wire;
 pub use helper::{HELPER_COMMAND, run_helper};
 pub use nic::NIC;
 pub use pool::ProbePool;
+pub use post::template::check_template;
 pub use rights::Rights;
 pub use slots::BlockingSlots;
 pub use table::{Fault, PROBE_TYPES, ProbeType, probe_in_process, probe_type};

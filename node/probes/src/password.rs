@@ -1,11 +1,11 @@
-//! Passwords for probes that log in. Only the node's user can read their files, and the helper that talks to
-//! the network is unprivileged. So the privileged helper reads the password, and the node adds it to the
-//! request.
+//! Passwords for probes that log in, and the secrets of notifications. Only the node's user can read their
+//! files, and the helper that talks to the network is unprivileged. So the privileged helper reads the secret,
+//! and the node adds it to the request.
 
 use std::{collections::BTreeMap, fs::File, io::Read as _};
 
 use tasuki_core::{
-    config::TypedConfig,
+    config::{HIDDEN, TypedConfig, Value},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn},
 };
@@ -33,34 +33,61 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |probe_request, places| Box::pin(run_probe(probe_request, places)),
 };
 
-/// Bound on a password's length, in bytes.
-const MAX_PASSWORD_BYTES: u64 = 4096;
+/// Bound on a secret's length, in bytes.
+const MAX_SECRET_BYTES: u64 = 16 << 10;
+/// The keys that name a secret file, each with the value as which a probe receives the content.
+const SECRET_FILES: [(&str, &str); 4] = [
+    (PASSWORD_FILE.name, "password"),
+    ("url_file", "url"),
+    ("routing_key_file", "routing_key"),
+    ("headers_file", HEADERS),
+];
+/// The only secret that has several lines.
+pub(crate) const HEADERS: &str = "headers";
+/// Shorter words of a secret are not hidden, because they occur in any text.
+const MIN_HIDDEN_WORD: usize = 4;
 
-/// The request that reads the password for `request`, if it needs one.
-pub(crate) fn password_request(request: &ProbeRequest) -> Option<ProbeRequest> {
-    let file = request.what.values.get(PASSWORD_FILE.name)?.clone();
-    let values = BTreeMap::from([(PASSWORD_FILE.name.to_owned(), file)]);
-    let what = TypedConfig { name: PROBE.name.into(), values, per_server: BTreeMap::new() };
-    Some(ProbeRequest { what, program: None, limit: request.limit, for_lease: false })
+/// The requests that read the secrets of `request`, each with the name of its value.
+pub(crate) fn secret_requests(request: &ProbeRequest) -> Vec<(&'static str, ProbeRequest)> {
+    let reading = |(key, name): (&str, &'static str)| {
+        let file = request.what.values.get(key)?.clone();
+        let values = [("file".to_owned(), file), ("secret".to_owned(), Value::String(name.to_owned()))];
+        let what =
+            TypedConfig { name: PROBE.name.into(), values: values.into(), per_server: BTreeMap::new() };
+        Some((name, ProbeRequest { what, program: None, limit: request.limit, for_lease: false }))
+    };
+    SECRET_FILES.into_iter().filter_map(reading).collect()
+}
+
+/// Hides secrets in a server's reply. It goes by their words, because a server may escape what is between them.
+pub(crate) fn hide(reply: &str, secrets: &[&str]) -> String {
+    let words = secrets.iter().flat_map(|secret| secret.split(|char: char| !char.is_alphanumeric()));
+    let mut words: Vec<&str> = words.filter(|word| word.len() >= MIN_HIDDEN_WORD).collect();
+    words.extend(secrets.iter().copied().filter(|secret| secret.len() >= MIN_HIDDEN_WORD));
+    words.sort_by_key(|word| std::cmp::Reverse(word.len()));
+    words.into_iter().fold(reply.to_owned(), |reply, word| reply.replace(word, HIDDEN))
 }
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let file = request.what.text(PASSWORD_FILE.name).to_owned();
-    let read = slots.prepare(&format!("reading {file}"), request.limit, move || read_password(&file)).await?;
+    let (file, name) = (request.what.text("file").to_owned(), request.what.text("secret").to_owned());
+    let read =
+        slots.prepare(&format!("reading {file}"), request.limit, move || read_secret(&file, &name)).await?;
     read.map(|first_line| ProbeOutput { code: 0, first_line }).map_err(ProbeError::NotRun)
 }
 
-fn read_password(file: &str) -> Result<String, String> {
-    let wrong = |why: &dyn std::fmt::Display| format!("the password in {file} cannot be used: {why}");
+fn read_secret(file: &str, name: &str) -> Result<String, String> {
+    let wrong = |why: &dyn std::fmt::Display| format!("the {name} in {file} cannot be used: {why}");
     let mut text = Vec::new();
     let opened = File::open(file).map_err(|error| wrong(&error))?;
-    opened.take(MAX_PASSWORD_BYTES).read_to_end(&mut text).map_err(|error| wrong(&error))?;
-    let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let line = line.strip_suffix(b"\r").unwrap_or(line).to_vec();
-    match String::from_utf8(line) {
-        Ok(line) if line.is_empty() => Err(wrong(&"the first line is empty")),
-        Ok(line) if line.len() < MAX_PASSWORD_BYTES as usize && !line.contains('\0') => Ok(line),
-        _ => Err(wrong(&"the first line is too long or is not text")),
+    opened.take(MAX_SECRET_BYTES).read_to_end(&mut text).map_err(|error| wrong(&error))?;
+    let (secret, part) = match name {
+        HEADERS => (&text[..], "the file"),
+        _ => (text.split(|byte| *byte == b'\n').next().unwrap_or_default(), "the first line"),
+    };
+    match String::from_utf8(secret.strip_suffix(b"\r").unwrap_or(secret).to_vec()) {
+        Ok(secret) if secret.is_empty() => Err(wrong(&format!("{part} is empty"))),
+        Ok(secret) if secret.len() < MAX_SECRET_BYTES as usize && !secret.contains('\0') => Ok(secret),
+        _ => Err(wrong(&format!("{part} is too long or is not text"))),
     }
 }
 
@@ -98,11 +125,13 @@ mod tests {
             [("s ü§\r\nnotes", Some("s ü§")), ("x", Some("x")), ("\nx", None), ("a\0b", None)]
         {
             fs::write(file, text).unwrap();
-            assert_eq!(read_password(file).ok().as_deref(), known, "{text:?}");
+            assert_eq!(read_secret(file, "password").ok().as_deref(), known, "{text:?}");
         }
-        for wrong in [b"\xFFsecret".to_vec(), b"secret".repeat(1000)] {
+        fs::write(file, "A: b\nC: d\n").unwrap();
+        assert_eq!(read_secret(file, HEADERS).unwrap(), "A: b\nC: d\n");
+        for wrong in [b"\xFFsecret".to_vec(), b"secret".repeat(3000)] {
             fs::write(file, wrong).unwrap();
-            let why = read_password(file).unwrap_err();
+            let why = read_secret(file, "password").unwrap_err();
             assert!(why.contains(file) && !why.contains("secret"), "{why}");
         }
     }

@@ -118,10 +118,15 @@ impl ProbePool {
     /// If the check fails or cannot be run.
     pub async fn look(&self, request: impl Borrow<ProbeRequest>) -> Answer {
         let request = request.borrow();
-        let Some(reading) = password::password_request(request) else { return self.forward(request).await };
-        let password = Value::String(self.forward(&reading).await?.first_line);
+        let secrets = password::secret_requests(request);
+        if secrets.is_empty() {
+            return self.forward(request).await;
+        }
         let mut request = request.clone();
-        request.what.values.insert("password".to_owned(), password);
+        for (name, reading) in secrets {
+            let secret = Value::String(self.forward(&reading).await?.first_line);
+            request.what.values.insert(name.to_owned(), secret);
+        }
         self.forward(&request).await
     }
 

@@ -1,52 +1,161 @@
-//! `post`: sends an alert to a webhook. It runs like a probe, but is not a monitor type.
+//! `post`: sends a notification, or a ping, by HTTP. It runs like a probe, but is not a monitor type. The
+//! result is a [`Receipt`].
 
-use tasuki_core::{config::Value, monitor::ProbeRequest};
+mod formats;
+pub(crate) mod template;
 
-use crate::{http, rights::Rights, table::ProbeType};
+use hyper::{
+    HeaderMap, StatusCode, Uri,
+    header::{
+        CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
+        TRANSFER_ENCODING,
+    },
+};
+use hyper_util::client::legacy::connect::{HttpConnector, proxy::Tunnel};
+use tasuki_core::{
+    alerts::requests::Receipt,
+    config::{HttpFormat, TypedConfig, Value},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
+};
+use tower::ServiceExt as _;
+
+use self::formats::Payload;
+use crate::{
+    current_step::CurrentStep,
+    dialogue::invalid_setting,
+    http::{self, Target},
+    password::{HEADERS, hide},
+    rights::Rights,
+    slots::BlockingSlots,
+    table::ProbeType,
+};
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "post",
-    doc: "a web server accepts a POST request",
+    doc: "a web server accepts a notification",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Few,
-    run: |order, places| Box::pin(http::run_probe(with_url(order), places)),
+    run: |request, slots| Box::pin(send(request, slots)),
 };
 
-/// A secret URL is read from a file, and so arrives as `password`.
-fn with_url(mut request: ProbeRequest) -> ProbeRequest {
-    if let Some(url @ Value::String(_)) = request.what.values.remove("password") {
-        request.what.values.insert("url".to_owned(), url);
+/// A receipt as a probe's result.
+pub(crate) fn output(receipt: &Receipt) -> Result<ProbeOutput, ProbeError> {
+    let first_line = serde_json::to_string(receipt).map_err(|error| ProbeError::NotRun(error.to_string()))?;
+    Ok(ProbeOutput { code: 0, first_line })
+}
+
+async fn send(mut request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    request.what.values.insert("status".to_owned(), Value::String("200-299".to_owned()));
+    let given = &request.what;
+    let format = HttpFormat::ALL.into_iter().find(|format| format.word() == given.text("format"));
+    let payloads = match (format, given.text("template").to_owned(), given.text("body").to_owned()) {
+        (None, ..) => vec![None],
+        (Some(format), template, body) if template.is_empty() => {
+            let payloads = formats::payloads(format, &body, given.text("routing_key").trim());
+            payloads.map_err(|error| ProbeError::NotRun(error.to_string()))?.into_iter().map(Some).collect()
+        }
+        (Some(_), template, body) => {
+            let render = move || template::render(&template, &body);
+            match slots.prepare("rendering the template", request.limit, render).await? {
+                Ok(body) => vec![Some(Payload::json(body))],
+                // A retry would fail again, and hold up all later notifications.
+                Err(why) => {
+                    return output(&Receipt {
+                        refused: vec![format!("the template {why}")],
+                        ..Receipt::default()
+                    });
+                }
+            }
+        }
+    };
+    let doing = CurrentStep::default();
+    let steps = async {
+        let mut response = String::new();
+        for payload in payloads {
+            response = exchange(&request, payload, &slots, &doing).await?.to_string();
+        }
+        Ok(Receipt { response, ..Receipt::default() })
+    };
+    output(&doing.with_timeout(request.limit, steps).await?)
+}
+
+/// Sends one request, which is a `GET` if it has no payload.
+async fn exchange(
+    request: &ProbeRequest,
+    payload: Option<Payload>,
+    slots: &BlockingSlots,
+    doing: &CurrentStep,
+) -> Result<StatusCode, ProbeError> {
+    let given = &request.what;
+    let mut target = Target::from_config(given).map_err(invalid_setting)?;
+    let path = target.path.clone();
+    let mut headers = parse_headers(given).map_err(ProbeError::NotRun)?;
+    // This header is for the proxy alone.
+    let proxy_login = headers.remove(PROXY_AUTHORIZATION);
+    if let Some(Payload { query, content_type, body }) = payload {
+        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+        if !query.is_empty() {
+            target.path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
+        }
+        target.body = Some(body);
     }
-    request
+    target.headers = headers;
+    let (tls, at) = (target.connector(slots, request.limit).await?, target.host_and_port());
+    let (status, body) = match (given.text("proxy"), tls) {
+        ("", tls) => http::fetch(&target, tls, doing, request.limit).await?,
+        // Proxies commonly allow `CONNECT` only for TLS, and forward a plain request by its absolute URL.
+        (proxy, None) => {
+            let proxy = parse_uri(proxy)?;
+            target.path = format!("http://{}{}", target.host, target.path);
+            target.server = proxy.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+            target.port = proxy.port_u16().unwrap_or(80);
+            target.headers.extend(proxy_login.map(|login| (PROXY_AUTHORIZATION, login)));
+            http::fetch(&target, None, doing, request.limit).await?
+        }
+        (proxy, Some(tls)) => {
+            let mut tunnel = Tunnel::new(parse_uri(proxy)?, HttpConnector::new());
+            if let Some(login) = proxy_login {
+                tunnel = tunnel.with_auth(login);
+            }
+            let destination = parse_uri(&format!("https://{at}"))?;
+            let connecting =
+                async { tunnel.oneshot(destination).await.map_err(|error| http::classify(&error)) };
+            let stream = doing.step(format!("connecting to {at} through {proxy}"), connecting).await?;
+            let secured = doing.step(format!("TLS with {at}"), tls.handshake(stream.into_inner())).await?;
+            doing.step(format!("the response from {at}"), http::send_request(&target, secured, true)).await?
+        }
+    };
+    let secret_path = if given.text("url_file").is_empty() { "" } else { path.as_str() };
+    let mut secrets = vec![secret_path, given.text("routing_key")];
+    secrets.extend(given.text(HEADERS).lines().filter_map(|line| Some(line.split_once(':')?.1.trim())));
+    let body = hide(&String::from_utf8_lossy(&body), &secrets);
+    target.check_response(status, body.as_bytes()).map(|()| status)
+}
+
+fn parse_uri(text: &str) -> Result<Uri, ProbeError> {
+    text.parse().map_err(|error| ProbeError::NotRun(format!("{text} is not a URL: {error}")))
+}
+
+/// The content of `headers_file`. An error never quotes it.
+fn parse_headers(given: &TypedConfig) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (index, line) in given.text(HEADERS).lines().enumerate() {
+        if line.trim().is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let wrong = |why: &str| format!("line {} of {} {why}", index + 1, given.text("headers_file"));
+        let header = line.split_once(':').and_then(|(name, value)| {
+            Some((name.parse::<HeaderName>().ok()?, value.trim().parse::<HeaderValue>().ok()?))
+        });
+        let (name, value) = header.ok_or_else(|| wrong("is not a header; write `Name: value`"))?;
+        if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) {
+            return Err(wrong(&format!("sets {name}, which Tasuki sets itself; remove it")));
+        }
+        headers.append(name, value);
+    }
+    Ok(headers)
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use crate::{
-        dialogue::mock::{LIMIT, serve, settings, text},
-        slots::BlockingSlots,
-        table::probe_in_process,
-    };
-
-    #[tokio::test]
-    async fn a_post_arrives_and_a_refusal_is_reported() {
-        for (answer, taken) in
-            [("HTTP/1.1 204 No Content\r\n\r\n", true), ("HTTP/1.1 404 Not Found\r\n\r\n", false)]
-        {
-            let server = serve("", move |_| answer).await;
-            let url = text(&format!("http://{}/alerts?to=me", server.at));
-            let own = [("password", url), ("body", text(r#"{"text":"lost"}"#)), ("status", text("200-299"))];
-            let sent = probe_in_process(settings("post", &own, LIMIT), BlockingSlots::default()).await;
-            assert_eq!(sent.is_ok(), taken, "{sent:?}");
-            let received = String::from_utf8(server.received()).unwrap();
-            assert!(received.starts_with("POST /alerts?to=me HTTP/1.1\r\n"), "{received}");
-            assert!(
-                received.contains("application/json") && received.ends_with(r#"{"text":"lost"}"#),
-                "{received}"
-            );
-        }
-    }
-}
+mod tests;
