@@ -1,12 +1,23 @@
-//! The configuration of alert notifications: `[notify.mail]`, `[notify.webhook]` and `[notify.programs]`.
+//! The configuration of notifications: `[notify]` and the sections below it.
 
-use std::{collections::BTreeSet, fmt, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::PathBuf,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
-use crate::registry::alerts::Severity;
+use crate::{
+    registry::{Level, alerts::Severity},
+    time::millis,
+};
 
-/// A notification channel.
+/// The default interval of reminders.
+pub const REMIND_INTERVAL: Duration = Duration::from_secs(4 * 3600);
+
+/// A receiver that has a section of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[serde(rename = "Outlet")]
@@ -19,6 +30,12 @@ pub enum NotifyChannel {
 
 impl NotifyChannel {
     pub const ALL: [Self; 3] = [Self::Mail, Self::Webhook, Self::Programs];
+
+    /// The channel of the receiver with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|channel| channel.word() == name)
+    }
 
     /// As in the configuration.
     #[must_use]
@@ -47,7 +64,7 @@ pub struct NotifyFilter {
     pub kinds: BTreeSet<String>,
 }
 
-/// The `[notify]` section. Needs feature level 8 unless it is empty.
+/// The `[notify]` section.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notify {
     /// `[notify.mail]`
@@ -59,6 +76,112 @@ pub struct Notify {
     /// `[notify.programs]`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub programs: Option<ProgramNotice>,
+    /// `[[notify.receiver]]`, by name. No name is that of a channel in use.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub receivers: BTreeMap<String, Receiver>,
+    /// `[notify.ping]`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ping: Option<PingNotice>,
+    /// The interval of reminders; zero turns them off, and `None` selects [`REMIND_INTERVAL`].
+    #[serde(with = "millis::optional", default, skip_serializing_if = "Option::is_none")]
+    pub remind: Option<Duration>,
+    /// The base of links, without a final slash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web_url: Option<String>,
+}
+
+/// A destination of notifications.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Receiver {
+    Mail(MailNotice),
+    Http(HttpReceiver),
+    Program(ProgramNotice),
+}
+
+/// A receiver of HTTP requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpReceiver {
+    pub format: HttpFormat,
+    pub endpoint: HttpEndpoint,
+    /// Replaces the body of [`HttpFormat::Webhook`].
+    pub template: Option<String>,
+    /// The file with PagerDuty's integration key, on every server.
+    pub routing_key_file: Option<PathBuf>,
+    pub wanted: NotifyFilter,
+}
+
+/// The service whose request format a receiver expects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HttpFormat {
+    /// Tasuki's own JSON.
+    #[default]
+    Webhook,
+    Slack,
+    Teams,
+    Pagerduty,
+    Alertmanager,
+    Ntfy,
+}
+
+impl HttpFormat {
+    pub const ALL: [Self; 6] =
+        [Self::Webhook, Self::Slack, Self::Teams, Self::Pagerduty, Self::Alertmanager, Self::Ntfy];
+
+    /// As in the configuration.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Webhook => "webhook",
+            Self::Slack => "slack",
+            Self::Teams => "teams",
+            Self::Pagerduty => "pagerduty",
+            Self::Alertmanager => "alertmanager",
+            Self::Ntfy => "ntfy",
+        }
+    }
+}
+
+/// Where and how an HTTP request is sent. The files are on every server, and their content is secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpEndpoint {
+    pub url: Option<String>,
+    pub url_file: Option<PathBuf>,
+    /// CA certificates to use in place of the system's.
+    pub ca: Option<PathBuf>,
+    /// `http://host:port`
+    pub proxy: Option<String>,
+    /// One `Name: value` on each line.
+    pub headers_file: Option<PathBuf>,
+}
+
+/// A periodic request to a dead man's switch, sent while the cluster has quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PingNotice {
+    pub endpoint: HttpEndpoint,
+    #[serde(with = "millis")]
+    pub interval: Duration,
+}
+
+impl Receiver {
+    #[must_use]
+    pub fn wanted(&self) -> &NotifyFilter {
+        match self {
+            Self::Mail(mail) => &mail.wanted,
+            Self::Http(http) => &http.wanted,
+            Self::Program(program) => &program.wanted,
+        }
+    }
+
+    /// `None` for mail and programs.
+    #[must_use]
+    pub fn format(&self) -> Option<HttpFormat> {
+        match self {
+            Self::Http(http) => Some(http.format),
+            Self::Mail(_) | Self::Program(_) => None,
+        }
+    }
 }
 
 /// The encryption of SMTP connections.
@@ -119,7 +242,53 @@ pub struct ProgramNotice {
 impl Notify {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.mail.is_none() && self.webhook.is_none() && self.programs.is_none()
+        *self == Self::default()
+    }
+
+    /// The feature level that it needs.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        if !self.receivers.is_empty()
+            || self.ping.is_some()
+            || self.remind.is_some()
+            || self.web_url.is_some()
+        {
+            Level::INCIDENTS
+        } else if self.is_empty() {
+            Level::BASE
+        } else {
+            Level::SHARED
+        }
+    }
+
+    /// The names of all receivers, the channels first.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let channels = NotifyChannel::ALL.into_iter().filter(|channel| self.wanted(*channel).is_some());
+        channels.map(|channel| -> &str { channel.word() }).chain(self.receivers.keys().map(String::as_str))
+    }
+
+    /// A receiver by its name, which may be that of a channel.
+    #[must_use]
+    pub fn receiver(&self, name: &str) -> Option<Receiver> {
+        if let Some(receiver) = self.receivers.get(name) {
+            return Some(receiver.clone());
+        }
+        match NotifyChannel::named(name)? {
+            NotifyChannel::Mail => self.mail.clone().map(Receiver::Mail),
+            NotifyChannel::Programs => self.programs.clone().map(Receiver::Program),
+            NotifyChannel::Webhook => {
+                self.webhook.clone().map(|WebhookNotice { url, url_file, ca, wanted }| {
+                    let endpoint = HttpEndpoint { url, url_file, ca, ..HttpEndpoint::default() };
+                    Receiver::Http(HttpReceiver { endpoint, wanted, ..HttpReceiver::default() })
+                })
+            }
+        }
+    }
+
+    /// The interval of reminders; `None` if they are off.
+    #[must_use]
+    pub fn reminder_interval(&self) -> Option<Duration> {
+        Some(self.remind.unwrap_or(REMIND_INTERVAL)).filter(|interval| !interval.is_zero())
     }
 
     /// A channel's alert filter; `None` if the channel is not configured.
