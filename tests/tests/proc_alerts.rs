@@ -1,6 +1,6 @@
 //! When a server is lost, all others show the alert, and it is delivered once by mail, webhook and program,
-//! even though the lost server was the sender. A real mail server accepts the mail after authentication over
-//! TLS.
+//! even though the lost server was the sender. The last server notifies without a quorum. A real mail server
+//! accepts the mail after authentication over TLS.
 
 use std::{
     fs,
@@ -114,7 +114,8 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let hook = trio.file("hook", &format!("http://{}/alerts\n", site.at)).unwrap();
     let notify = format!(
-        "\n[notify.mail]\nserver = \"{}\"\nport = {}\ntls = \"never\"\nfrom = \"tasuki@example.com\"\n\
+        "\n[notify]\nweb_url = \"https://told.example\"\n\
+         [notify.mail]\nserver = \"{}\"\nport = {}\ntls = \"never\"\nfrom = \"tasuki@example.com\"\n\
          to = \"mei@example.com\"\nkinds = \"server-lost\"\n\
          [notify.webhook]\nurl_file = \"{hook}\"\n\
          [notify.programs]\nrun = \"{program}\"\nkinds = [\"server-lost\"]\n",
@@ -152,6 +153,14 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
         .unwrap();
     assert_eq!((post.with(&text), site.with(&text)), (1, 1));
     assert_eq!(fs::read_to_string(&alert_log).unwrap().matches(&line).count(), 1);
+    assert!(site.with("https://told.example/incidents/") > 0);
+
+    let text = format!("{} has no quorum", others[0].name());
+    for pid in others[1].guard().into_iter().chain(others[1].node()) {
+        kill(pid, Signal::SIGKILL).unwrap();
+    }
+    await_true("a mail without a quorum", || Ok(post.with(&text) > 0)).unwrap();
+    await_true("a request without a quorum", || Ok(site.with(&text) > 0)).unwrap();
 }
 
 /// A private Exim that requires authentication over TLS.

@@ -1,4 +1,4 @@
-//! Lists and acknowledges the cluster's alerts, and tests the notification channels.
+//! Lists and acknowledges the cluster's alerts, and tests the receivers of notifications.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,7 +51,7 @@ impl AlertFilter {
 /// The result of a test notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationTestResult {
-    /// `mail`, `webhook` or `programs`.
+    /// The name of a receiver, or `ping`.
     pub outlet: String,
     pub works: bool,
     /// The response, or the error.
@@ -105,25 +105,26 @@ impl App {
         self.propose(by, Command::Alerts { command: AlertCommand::Seen { ids } }).await
     }
 
-    /// Sends a test notification from this server through every configured channel.
+    /// Sends a test notification from this server to every receiver.
     ///
     /// # Errors
-    /// Not allowed, or no channel is configured.
+    /// Not allowed, or no receiver is configured.
     pub async fn alert_test(&self, by: &Caller) -> Result<Vec<NotificationTestResult>, AppError> {
         by.must_be(Role::Operator)?;
-        let tried = self.node.try_notices().await;
+        let tried = self.node.test_receivers().await;
         if tried.is_empty() {
             return Err(AppError::Coded {
                 code: "TSK-1910".to_owned(),
                 message: "no notification channel is configured".to_owned(),
-                remedy: "add [notify.mail], [notify.webhook] or [notify.programs] to the configuration \
-                         (docs/alerts.md)"
-                    .to_owned(),
+                remedy:
+                    "add [notify.mail], [notify.webhook], [notify.programs] or [[notify.receiver]] to the \
+                         configuration (docs/notifications.md)"
+                        .to_owned(),
                 exit: Exit::Refused,
             });
         }
-        let tried = tried.into_iter().map(|(channel, outcome)| NotificationTestResult {
-            outlet: channel.to_string(),
+        let tried = tried.into_iter().map(|(outlet, outcome)| NotificationTestResult {
+            outlet,
             works: outcome.is_ok(),
             said: outcome.unwrap_or_else(|why| why),
         });

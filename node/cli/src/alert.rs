@@ -55,7 +55,7 @@ pub enum AlertVerb {
         #[arg(long, conflicts_with = "ids")]
         all: bool,
     },
-    /// Send a test notification through every configured channel and show the responses
+    /// Send a test notification to every receiver and show the responses
     Test,
 }
 
@@ -98,7 +98,8 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
             show_accepted(context, client.alert_seen(ids).await?, &message)?;
         }
         AlertVerb::Test => {
-            let tried = client.alert_test().await?;
+            // A mail may take longer than a request usually may.
+            let tried = client.patient().await?.alert_test().await?;
             context.out.show(&tried, |tried| render_test_results(tried, context.out.color))?;
             if tried.iter().any(|one| !one.works) {
                 return Ok(ExitCode::FAILURE);

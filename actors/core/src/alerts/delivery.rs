@@ -1,11 +1,11 @@
-//! Schedules the delivery of alerts, with batching and retries. Undelivered alerts stay in the registry, so
-//! an outage of the mail server loses nothing. A lasting failure raises an alert on the other channels.
+//! Retries the delivery of notifications. What is undelivered stays in the registry, so an outage of the mail
+//! server loses nothing. A lasting failure raises an alert, which the other receivers get.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// The batching window.
+/// How long a message is held back, so that it includes what follows at once.
 pub const GATHER: Duration = Duration::from_secs(10);
 /// The first retry delay; it doubles with each failure.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ pub enum Action {
     SayTrouble(String),
 }
 
-/// The delivery state of one notification channel, on the leader.
+/// The delivery state of one receiver.
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryQueue {
     /// When the next delivery is due.
@@ -43,6 +43,11 @@ pub struct DeliveryQueue {
 }
 
 impl DeliveryQueue {
+    /// Shortens the pause before a retry.
+    pub fn retry_by(&mut self, at: Timestamp) {
+        self.due = self.due.map(|due| due.min(at));
+    }
+
     /// Handles one event. `gather` is this channel's batching window.
     pub fn on(&mut self, event: Event, gather: Duration, now: Timestamp) -> Option<Action> {
         match event {

@@ -1,47 +1,79 @@
-//! Sends alert notifications, by mail and other channels, while this server leads.
+//! Sends notifications: the cluster's while this server leads, and its own while it has no quorum.
 //!
-//! Started by the events' supervisor; owns each channel's retry schedule, whose failure count a restart
-//! loses. Delivery progress is in the registry, so the next leader continues from there.
+//! Started by the events' supervisor; owns the retry schedules, whose failure counts a restart loses. The
+//! leader's progress is in the registry, so the next leader continues from there. This server's outbox is in the
+//! journal directory. Each lane has at most one delivery in flight, and none waits for another.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+mod deliver;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     alerts::{
-        delivery::{Action, DeliveryQueue, Event, GATHER},
-        message::{Message, next},
+        delivery::{Action, DeliveryQueue, Event},
+        outbox::{Outbox, QuorumState, QuorumTimer},
+        schedule::{REFRESH_INTERVAL, Schedule},
     },
-    config::{ClusterSettings, NotifyChannel},
-    monitor::{ProbeOutput, ProbeRequest},
-    registry::{Author, Command, alerts::AlertCommand},
+    config::{HttpFormat, Receiver},
+    registry::State as Registry,
+    time::Timestamp,
 };
+use tasuki_storage::journal;
+use tokio::sync::watch;
 
-use crate::{
-    context::Context,
-    follow::TaskGuard,
-    propose::{propose, read},
-    task,
-};
+use self::deliver::{Job, PING};
+pub use self::deliver::{test_receivers, try_all};
+use crate::{context::Context, follow::TaskGuard, task};
 
 /// Polling interval for pending notifications.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Attempts to record a delivery in the registry.
-const RECORD_ATTEMPTS: usize = 3;
+
+/// A sequence of deliveries with a retry schedule of its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    Receiver(String),
+    /// The mail that one recipient of a receiver has deferred.
+    Deferred(String, String),
+    Ping,
+}
+
+impl Lane {
+    /// Its name in alerts.
+    fn name(&self) -> String {
+        match self {
+            Self::Receiver(name) => name.clone(),
+            Self::Deferred(name, to) => format!("{name}/{to}"),
+            Self::Ping => PING.to_owned(),
+        }
+    }
+}
 
 #[derive(Debug)]
 pub enum NoticeMsg {
     /// Checks for pending notifications.
     Look,
     /// The result of a delivery.
-    Told(NotifyChannel, Result<(), String>),
+    Told(Lane, Result<(), String>),
 }
 
 pub struct NoticeActor;
 
 pub struct State {
     context: Arc<Context>,
-    queues: BTreeMap<NotifyChannel, DeliveryQueue>,
-    _ticks: TaskGuard,
+    queues: BTreeMap<Lane, DeliveryQueue>,
+    /// When a lane last began a periodic request, unless that has failed.
+    repeated: BTreeMap<Lane, Timestamp>,
+    timer: QuorumTimer,
+    /// Deliveries change it when they succeed.
+    outbox: Arc<watch::Sender<Outbox>>,
+    /// Lanes with a delivery in flight.
+    busy: BTreeSet<Lane>,
+    _tasks: [TaskGuard; 2],
 }
 
 impl Actor for NoticeActor {
@@ -54,8 +86,20 @@ impl Actor for NoticeActor {
         me: ActorRef<NoticeMsg>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let beats = TaskGuard::beats(context.born, POLL_INTERVAL, me, || NoticeMsg::Look);
-        Ok(State { context, queues: BTreeMap::new(), _ticks: beats })
+        let outbox = Arc::new(watch::Sender::new(Outbox::default()));
+        let tasks = [
+            TaskGuard::beats(context.born, POLL_INTERVAL, me, || NoticeMsg::Look),
+            TaskGuard::task(persist(context.clone(), outbox.clone())),
+        ];
+        Ok(State {
+            context,
+            queues: BTreeMap::new(),
+            repeated: BTreeMap::new(),
+            timer: QuorumTimer::default(),
+            outbox,
+            busy: BTreeSet::new(),
+            _tasks: tasks,
+        })
     }
 
     async fn handle(
@@ -64,201 +108,123 @@ impl Actor for NoticeActor {
         message: NoticeMsg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        match message {
-            NoticeMsg::Look => {
-                let (registry, leads) = (state.context.state(), state.context.leading.borrow().is_some());
-                for channel in NotifyChannel::ALL {
-                    let waits = leads && next(&registry, channel).is_some();
-                    state.on_queue_event(&me, channel, Event::Looked { waits });
-                }
-            }
-            NoticeMsg::Told(channel, outcome) => {
-                state.on_queue_event(&me, channel, outcome.map_or_else(Event::Failed, |()| Event::Sent));
-                let _ = me.cast(NoticeMsg::Look); // the next one may wait already
-            }
+        if let NoticeMsg::Told(lane, outcome) = message {
+            state.on_result(&lane, outcome);
         }
+        state.poll(&me);
         Ok(())
     }
 }
 
 impl State {
-    fn on_queue_event(&mut self, me: &ActorRef<NoticeMsg>, channel: NotifyChannel, event: Event) {
-        // Programs get each alert separately and immediately.
-        let gather = if channel == NotifyChannel::Programs { Duration::ZERO } else { GATHER };
+    fn on_result(&mut self, lane: &Lane, outcome: Result<(), String>) {
         let now = self.context.ports.clock.now();
-        match self.queues.entry(channel).or_default().on(event, gather, now) {
-            None => {}
-            Some(Action::Send) => {
-                let (context, me) = (self.context.clone(), me.clone());
-                task::spawn(async move {
-                    let result = deliver(&context, channel).await;
-                    let _ = me.cast(NoticeMsg::Told(channel, result)); // it may have ended
-                });
+        self.busy.remove(lane);
+        if outcome.is_err() {
+            self.repeated.remove(lane);
+        }
+        let queue = self.queues.entry(lane.clone()).or_default();
+        let event = outcome.map_or_else(Event::Failed, |()| Event::Sent);
+        if let Some(Action::SayTrouble(why)) = queue.on(event, Duration::ZERO, now) {
+            deliver::report_failure(&self.context, lane, &why);
+        }
+        let registry = self.context.state();
+        let ping = registry.settings.as_ref().and_then(|settings| settings.value.notify.ping.as_ref());
+        if let (Lane::Ping, Some(ping)) = (lane, ping) {
+            queue.retry_by(now + ping.interval);
+        }
+    }
+
+    /// Starts a delivery on each idle lane that has something to send, unless it is waiting to retry.
+    fn poll(&mut self, me: &ActorRef<NoticeMsg>) {
+        let (registry, now) = (self.context.state(), self.context.ports.clock.now());
+        self.outbox.send_if_modified(|outbox| outbox.prune(&registry));
+        let jobs = self.jobs(&registry, now);
+        self.queues.retain(|lane, _| jobs.contains_key(lane) || self.busy.contains(lane));
+        for (lane, job) in jobs {
+            let queue = self.queues.entry(lane.clone()).or_default();
+            if queue.on(Event::Looked { waits: true }, Duration::ZERO, now) != Some(Action::Send) {
+                continue;
             }
-            Some(Action::SayTrouble(why)) => emit_failure(&self.context, channel, &why),
+            if matches!(job, Job::Ping(_) | Job::Refresh { .. }) {
+                self.repeated.insert(lane.clone(), now);
+            }
+            self.busy.insert(lane.clone());
+            let (context, outbox, me) = (self.context.clone(), self.outbox.clone(), me.clone());
+            task::spawn(async move {
+                let result = deliver::perform(&context, &outbox, &lane, job).await;
+                let _ = me.cast(NoticeMsg::Told(lane, result)); // it may have ended
+            });
         }
     }
-}
 
-fn emit_failure(context: &Context, channel: NotifyChannel, why: &str) {
-    context.tell("not-told", format!("notify/{channel}"), format!("notification by {channel} failed: {why}"));
-}
-
-/// Delivers the pending notification, based on a linearizable read, and records the delivery.
-async fn deliver(context: &Arc<Context>, channel: NotifyChannel) -> Result<(), String> {
-    // The previous leader may have delivered it already.
-    let registry = read(context).await.map_err(|error| error.to_string())?;
-    let (Some(message), Some(settings)) = (next(&registry, channel), &registry.settings) else {
-        return Ok(());
-    };
-    if context.leading.borrow().is_none() {
-        return Ok(());
-    }
-    let object = format!("notify/{channel}");
-    match send(context, &message, &settings.value, channel).await {
-        Ok(_) => {
-            let is_trouble = registry.alerts.lasting.iter().any(|one| one.object == object);
-            if is_trouble {
-                context.tell("told-again", object, format!("notification by {channel} works again"));
+    /// The next job of each lane that has one.
+    fn jobs(&mut self, registry: &Registry, now: Timestamp) -> BTreeMap<Lane, Job> {
+        let mut jobs = BTreeMap::new();
+        let notify = registry.settings.as_ref().map(|settings| &settings.value.notify);
+        let Some(notify) = notify.filter(|notify| !notify.is_empty()) else { return jobs };
+        let context = &self.context;
+        let (wall, leads) = (context.ports.clock.wall(), context.leading.borrow().is_some());
+        let lease = (!context.holds_lease()).then(|| context.timing().lease);
+        let (view, local) = (context.view.borrow().clone(), context.local_incident.borrow().clone());
+        let quorum = self.timer.observe((registry, &*view, context.me()), local, lease, (now, wall));
+        // A leader that is cut off may not have stepped down yet.
+        let leads = leads && !matches!(quorum, QuorumState::Lost { .. });
+        let repeats =
+            |lane: &Lane, interval| self.repeated.get(lane).is_none_or(|last| now.since(*last) >= interval);
+        let outbox = self.outbox.borrow();
+        for name in notify.names() {
+            let Some(schedule) = Schedule::of(registry, context.me(), name, wall) else { continue };
+            let (lane, receiver) = (Lane::Receiver(name.to_owned()), schedule.receiver.clone());
+            let job = if let Some(step) = outbox.due(&schedule, &quorum) {
+                Job::Quorum { receiver, step: Box::new(step) }
+            } else if leads && schedule.due().is_some() {
+                Job::Registry
+            } else if receiver.format() == Some(HttpFormat::Alertmanager) && repeats(&lane, REFRESH_INTERVAL)
+            {
+                match outbox.active(&schedule, &quorum) {
+                    Some(own) => Job::Refresh { own: Some((receiver, Box::new(own))) },
+                    None if leads => Job::Refresh { own: None },
+                    None => continue,
+                }
+            } else {
+                continue;
+            };
+            jobs.insert(lane, job);
+        }
+        for deferred in &outbox.deferred {
+            if let Some(Receiver::Mail(mail)) = notify.receiver(&deferred.receiver) {
+                let lane = Lane::Deferred(deferred.receiver.clone(), deferred.to.clone());
+                jobs.entry(lane)
+                    .or_insert_with(|| Job::Deferred { mail, deferred: Box::new(deferred.clone()) });
             }
         }
-        // A program that failed may still have done its work, so it is not retried.
-        Err(why) if channel == NotifyChannel::Programs => emit_failure(context, channel, &why),
-        Err(why) => return Err(why),
-    }
-    let mut noted = Ok(());
-    for _ in 0..RECORD_ATTEMPTS {
-        let command = Command::Alerts { command: AlertCommand::Told { outlet: channel, to: message.to() } };
-        let author = Author::Leader(context.me().clone());
-        noted = propose(context, author, command, None, Vec::new()).await.map(drop);
-        if noted.is_ok() {
-            break;
+        if let Some(ping) = notify.ping.as_ref().filter(|ping| leads && repeats(&Lane::Ping, ping.interval)) {
+            jobs.insert(Lane::Ping, Job::Ping(ping.clone()));
         }
-    }
-    noted.map_err(|error| error.to_string())
-}
-
-/// Sends one message and returns the response.
-async fn send(
-    context: &Context,
-    message: &Message,
-    settings: &ClusterSettings,
-    channel: NotifyChannel,
-) -> Result<String, String> {
-    let json = serde_json::to_string(message).map_err(|error| error.to_string())?;
-    let mut response = Ok(String::new());
-    for request in message.orders(settings, channel, &json) {
-        let one = perform(context, &request).await;
-        // Keep the first error.
-        response = response.and(one);
-    }
-    response
-}
-
-async fn perform(context: &Context, request: &ProbeRequest) -> Result<String, String> {
-    match context.ports.prober.look(request).await {
-        Ok(ProbeOutput { code: 0, first_line }) => Ok(first_line),
-        Ok(ProbeOutput { code, first_line }) => {
-            let program =
-                request.program.as_ref().map_or_else(String::new, |program| program.command.join(" "));
-            Err(format!("{program} exited with code {code}: {first_line}"))
-        }
-        Err(error) => Err(error.to_string()),
+        jobs
     }
 }
 
-/// Tests every configured channel from this server, whether or not it leads.
-pub async fn try_all(context: &Context) -> Vec<(NotifyChannel, Result<String, String>)> {
-    let settings = context.config().settings;
-    let trial = Message::trial(&settings.name, context.me(), context.ports.clock.wall());
-    let mut tried = Vec::new();
-    for channel in NotifyChannel::ALL {
-        if settings.notify.wanted(channel).is_some() {
-            tried.push((channel, send(context, &trial, &settings, channel).await));
+/// Loads the outbox that the previous node left, and saves each change for the next one.
+async fn persist(context: Arc<Context>, outbox: Arc<watch::Sender<Outbox>>) {
+    let Some(dir) = context.options.journal.as_ref().map(|dir| dir.join("outbox")) else { return };
+    let (mut changes, from) = (outbox.subscribe(), dir.clone());
+    let left = tokio::task::spawn_blocking(move || journal::waiting::<Outbox>(&from)).await;
+    for left in left.unwrap_or_default() {
+        outbox.send_modify(|outbox| {
+            outbox.announced.extend(left.announced);
+            outbox.deferred.splice(..0, left.deferred);
+        });
+    }
+    while changes.changed().await.is_ok() {
+        let (now, dir) = (changes.borrow_and_update().clone(), dir.clone());
+        let saved = tokio::task::spawn_blocking(move || journal::keep_waiting(&dir, &[now])).await;
+        if let Ok(Err(error)) = saved {
+            tracing::warn!(%error, "cannot save pending notifications; they will be lost if the node stops");
         }
     }
-    tried
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::{Mutex, PoisonError};
-
-    use async_trait::async_trait;
-    use tasuki_core::{
-        config::{MailNotice, MailTls, NotifyFilter},
-        ids::Incarnation,
-        monitor::ProbeError,
-        reason::Reason,
-        registry::level::{Level, SupportedVersion},
-    };
-
-    use super::*;
-    use crate::{
-        mock::{self, Machine},
-        ports::Prober,
-    };
-
-    /// A fake mail server: the subjects received, and how many mails it refuses first.
-    #[derive(Default)]
-    struct Server(Mutex<(Vec<String>, usize)>);
-
-    #[async_trait]
-    impl Prober for Server {
-        async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-            let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            if inner.1 > 0 {
-                inner.1 -= 1;
-                return Err(ProbeError::Failed("it is down".into()));
-            }
-            inner.0.push(request.what.text("subject").to_owned());
-            Ok(ProbeOutput::default())
-        }
-    }
-
-    impl Server {
-        fn got(&self) -> Vec<String> {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_leader_reports_a_lost_server_once_even_after_a_mail_outage() {
-        let mut config = mock::with_a_group();
-        config.settings.notify.mail = Some(MailNotice {
-            server: "mail".into(),
-            port: None,
-            tls: MailTls::Never,
-            ca: None,
-            from: "tasuki@example".into(),
-            to: vec!["ops@example".into()],
-            user: None,
-            password_file: None,
-            wanted: NotifyFilter::default(),
-        });
-        let server = Arc::new(Server::default());
-        server.0.lock().unwrap_or_else(PoisonError::into_inner).1 = 2;
-        let port = server.clone();
-        let context = mock::node_with(config, &Machine::new(), |ports| ports.prober = port);
-        mock::found(&context).await;
-        for server in ["kiki", "lala"] {
-            mock::up(&context, server).await;
-            let (server, incarnation) = (server.into(), Incarnation(1));
-            let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
-            mock::tell(&context, announce).await.expect("it says what it reads");
-        }
-        // A cluster starts at the feature level that its configuration needs.
-        assert_eq!(context.state().level(), Level::SHARED);
-        mock::start(NoticeActor, context.clone()).await;
-        let lost = Command::ServerGone { server: "lala".into(), incarnation: Incarnation(1) };
-        let why = Reason::LeaseRanOut { silent: Duration::from_secs(1) };
-        let leader = Author::Operator("test".into());
-        propose(&context, leader, lost, Some(why), Vec::new()).await.expect("it is lost");
-        tokio::time::sleep(GATHER * 3).await;
-        assert!(server.got().is_empty(), "another one leads");
-        mock::lead(&context, &["kiki"]);
-        tokio::time::sleep(GATHER * 10).await;
-        assert_eq!(server.got(), ["[mock] lala is lost: no lease request for 1000 ms"]);
-        assert_eq!(context.state().alerts.told[&NotifyChannel::Mail], 1);
-    }
-}
+mod tests;

@@ -1,0 +1,235 @@
+//! Carries out one delivery, and records it.
+
+use std::sync::Arc;
+
+use tasuki_core::{
+    alerts::{
+        notification::{Notification, NotificationStatus},
+        outbox::{DeferredMail, Outbox, QuorumStep},
+        requests::Receipt,
+        schedule::Schedule,
+    },
+    config::{MailNotice, NotifyChannel, PingNotice, Receiver},
+    monitor::{ProbeOutput, ProbeRequest},
+    registry::{Author, Command},
+};
+use tokio::{sync::watch, task::JoinSet};
+
+use super::Lane;
+use crate::{
+    context::Context,
+    propose::{propose, read},
+};
+
+/// The name of the dead man's switch, which no receiver may have.
+pub(super) const PING: &str = "ping";
+/// Attempts to record a delivery in the registry.
+const RECORD_ATTEMPTS: usize = 3;
+
+pub(super) enum Job {
+    /// Whatever the registry says is due.
+    Registry,
+    /// A message about this server's own quorum.
+    Quorum {
+        receiver: Receiver,
+        step: Box<QuorumStep>,
+    },
+    /// Sends the active alerts again: this server's `own`, or else the cluster's.
+    Refresh {
+        own: Option<(Receiver, Box<Notification>)>,
+    },
+    Deferred {
+        mail: MailNotice,
+        deferred: Box<DeferredMail>,
+    },
+    Ping(PingNotice),
+}
+
+/// An error makes the lane retry.
+pub(super) async fn perform(
+    context: &Arc<Context>,
+    outbox: &watch::Sender<Outbox>,
+    lane: &Lane,
+    job: Job,
+) -> Result<(), String> {
+    let name = lane.name();
+    // The previous leader may have delivered more, and this server may no longer lead.
+    let confirmed = || async { read(context).await.ok().filter(|_| context.leading.borrow().is_some()) };
+    let unconfirmed = || Err("no quorum confirms that this server leads".to_owned());
+    match job {
+        Job::Registry => {
+            let Some(registry) = confirmed().await else { return unconfirmed() };
+            let schedule = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall());
+            let Some((Some(due), receiver)) = schedule.map(|schedule| (schedule.due(), schedule.receiver))
+            else {
+                return Ok(());
+            };
+            if let Some(notification) = &due.notification {
+                deliver(context, outbox, lane, &receiver, notification).await?;
+            }
+            record(context, Command::Alerts { command: due.command }).await
+        }
+        Job::Quorum { receiver, step } => {
+            let (notification, announcement) = *step;
+            if let Some(notification) = &notification {
+                // A server may lack a lease in a cluster that has a quorum, whose leader then reports it.
+                if notification.status != NotificationStatus::Resolved && read(context).await.is_ok() {
+                    tokio::time::sleep(context.timing().lease).await;
+                    return Ok(());
+                }
+                deliver(context, outbox, lane, &receiver, notification).await?;
+            }
+            outbox.send_modify(|outbox| outbox.record(&name, announcement));
+            Ok(())
+        }
+        Job::Refresh { own: Some((receiver, notification)) } => {
+            deliver(context, outbox, lane, &receiver, &notification).await
+        }
+        Job::Refresh { own: None } => {
+            let Some(registry) = confirmed().await else { return unconfirmed() };
+            let Some(schedule) = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall())
+            else {
+                return Ok(());
+            };
+            for notification in schedule.active() {
+                deliver(context, outbox, lane, &schedule.receiver, &notification).await?;
+            }
+            Ok(())
+        }
+        Job::Deferred { mail, deferred } => {
+            let request = mail.request(&deferred.notification, std::slice::from_ref(&deferred.to));
+            let receipt = run(context, &request).await?;
+            if !receipt.deferred.is_empty() {
+                return Err(receipt.problems().unwrap_or_default());
+            }
+            report(context, lane, &receipt);
+            outbox.send_modify(|outbox| outbox.deferred.retain(|other| *other != *deferred));
+            Ok(())
+        }
+        Job::Ping(ping) => {
+            if confirmed().await.is_none() {
+                return unconfirmed();
+            }
+            run(context, &ping.request()).await.map(|receipt| report(context, lane, &receipt))
+        }
+    }
+}
+
+/// Succeeds if the notification needs no retry, except for the recipients that it puts in the outbox.
+async fn deliver(
+    context: &Context,
+    outbox: &watch::Sender<Outbox>,
+    lane: &Lane,
+    receiver: &Receiver,
+    notification: &Notification,
+) -> Result<(), String> {
+    let receipt = send(context, receiver, notification).await?;
+    if receipt.nobody_accepted {
+        return Err(receipt.problems().unwrap_or_default());
+    }
+    for to in receipt.deferred.keys() {
+        let mail = DeferredMail { receiver: lane.name(), to: to.clone(), notification: notification.clone() };
+        outbox.send_modify(|outbox| outbox.defer(mail));
+    }
+    report(context, lane, &receipt);
+    Ok(())
+}
+
+/// Raises the lane's alert for a refusal, and resolves it otherwise.
+fn report(context: &Context, lane: &Lane, receipt: &Receipt) {
+    let name = lane.name();
+    let object = format!("notify/{name}");
+    if !receipt.refused.is_empty() {
+        report_failure(context, lane, &receipt.refused.join("; "));
+    } else if context.state().alerts.lasting.iter().any(|one| one.object == object)
+        || context.alerts.borrow().iter().any(|one| one.object == object)
+    {
+        context.tell("told-again", object, format!("notification by {name} works again"));
+    }
+}
+
+pub(super) fn report_failure(context: &Context, lane: &Lane, why: &str) {
+    let name = lane.name();
+    context.tell("not-told", format!("notify/{name}"), format!("notification by {name} failed: {why}"));
+}
+
+async fn record(context: &Arc<Context>, command: Command) -> Result<(), String> {
+    let mut recorded = Ok(());
+    for _ in 0..RECORD_ATTEMPTS {
+        let author = Author::Leader(context.me().clone());
+        recorded = propose(context, author, command.clone(), None, Vec::new()).await.map(drop);
+        if recorded.is_ok() {
+            break;
+        }
+    }
+    recorded.map_err(|error| error.to_string())
+}
+
+async fn send(
+    context: &Context,
+    receiver: &Receiver,
+    notification: &Notification,
+) -> Result<Receipt, String> {
+    let json = serde_json::to_string(notification).map_err(|error| error.to_string())?;
+    let mut receipt = Receipt::default();
+    for request in receiver.requests(notification, &json) {
+        if request.program.is_none() {
+            return run(context, &request).await;
+        }
+        match run(context, &request).await {
+            Ok(one) => receipt.response = one.response,
+            // A program that failed may still have done its work, so it is not run again.
+            Err(why) => receipt.refused.push(why),
+        }
+    }
+    Ok(receipt)
+}
+
+async fn run(context: &Context, request: &ProbeRequest) -> Result<Receipt, String> {
+    let ProbeOutput { code, first_line } =
+        context.ports.prober.look(request).await.map_err(|error| error.to_string())?;
+    match &request.program {
+        Some(program) if code != 0 => {
+            Err(format!("{} exited with code {code}: {first_line}", program.command.join(" ")))
+        }
+        Some(_) => Ok(Receipt { response: first_line, ..Receipt::default() }),
+        None => Ok(serde_json::from_str(&first_line).unwrap_or_default()),
+    }
+}
+
+/// Tests all receivers and the ping at once, from this server, whether or not it leads.
+pub async fn test_receivers(context: &Arc<Context>) -> Vec<(String, Result<String, String>)> {
+    let settings = context.settings_and_servers().settings;
+    let trial = Notification::trial(&settings.name, context.me(), context.ports.clock.wall());
+    let mut tests = JoinSet::new();
+    for (index, name) in settings.notify.names().enumerate() {
+        let Some(receiver) = settings.notify.receiver(name) else { continue };
+        let (context, trial, name) = (context.clone(), trial.clone(), name.to_owned());
+        tests.spawn(async move { (index, name, send(&context, &receiver, &trial).await) });
+    }
+    if let Some(request) = settings.notify.ping.as_ref().map(PingNotice::request) {
+        let context = context.clone();
+        tests.spawn(async move { (usize::MAX, PING.to_owned(), run(&context, &request).await) });
+    }
+    let mut results = tests.join_all().await;
+    results.sort_by_key(|(index, ..)| *index);
+    results.into_iter().map(|(_, name, result)| (name, result.and_then(verdict))).collect()
+}
+
+fn verdict(receipt: Receipt) -> Result<String, String> {
+    receipt.problems().map_or(Ok(receipt.response), Err)
+}
+
+/// Tests the receivers that have a section of their own.
+#[doc(hidden)]
+pub async fn try_all(context: &Context) -> Vec<(NotifyChannel, Result<String, String>)> {
+    let settings = context.settings_and_servers().settings;
+    let trial = Notification::trial(&settings.name, context.me(), context.ports.clock.wall());
+    let mut tried = Vec::new();
+    for channel in NotifyChannel::ALL {
+        if let Some(receiver) = settings.notify.receiver(channel.word()) {
+            tried.push((channel, send(context, &receiver, &trial).await.and_then(verdict)));
+        }
+    }
+    tried
+}
