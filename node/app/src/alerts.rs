@@ -24,7 +24,7 @@ pub struct AlertFilter {
     pub until: Option<WallTime>,
     /// The minimum severity.
     pub level: Option<Severity>,
-    /// The object or the server.
+    /// The object, the server or a resource.
     pub about: String,
     /// A substring of the text, kind or code, ignoring case.
     pub text: String,
@@ -33,7 +33,7 @@ pub struct AlertFilter {
 }
 
 impl AlertFilter {
-    fn matches(&self, alert: &Alert) -> bool {
+    fn matches(&self, alert: &Alert, state: &tasuki_core::registry::State) -> bool {
         let text = self.text.to_lowercase();
         let has = |part: &String| part.to_lowercase().contains(&text);
         let about = self.about.trim();
@@ -42,6 +42,7 @@ impl AlertFilter {
             && self.level.is_none_or(|level| alert.severity >= level)
             && (is_about(&alert.object, about)
                 || alert.server.as_str() == about
+                || crate::alert_subjects::concerns_resource(state, alert, about)
                 || alert.object.split('/').any(|part| part == about))
             && [&alert.text, &alert.kind, &alert.code].into_iter().any(has)
             && (!self.unseen || alert.seen.is_none())
@@ -75,7 +76,7 @@ impl App {
         let own = self.node.own_alerts().into_iter().map(Arc::new);
         let all = state.alerts.kept.iter().cloned().chain(own);
         // The index keeps alerts with the same timestamp in their order.
-        let wanted = all.enumerate().filter(|(_, alert)| filter.matches(alert));
+        let wanted = all.enumerate().filter(|(_, alert)| filter.matches(alert, &state));
         let sorted: BTreeMap<(WallTime, usize), Arc<Alert>> =
             wanted.map(|(number, alert)| ((alert.at, number), alert)).collect();
         let left_out = sorted.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN));

@@ -33,7 +33,7 @@ pub enum AlertVerb {
         /// Only alerts of this severity or higher
         #[arg(long, value_name = "LEVEL", value_parser = PossibleValuesParser::new(Severity::ALL.map(Severity::word)))]
         level: Option<String>,
-        /// Only alerts about this server, group, monitor or volume
+        /// Only alerts about this server, group, resource, monitor or volume
         #[arg(long, value_name = "NAME")]
         about: Option<String>,
         /// Only alerts whose text, kind or code contains TEXT
