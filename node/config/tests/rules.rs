@@ -4,7 +4,10 @@ use tasuki_config::{
     form::{FormDocument, SectionKind, SectionRef},
     parse, to_toml,
 };
-use tasuki_core::config::{ClusterConfig, rules};
+use tasuki_core::{
+    config::{ClusterConfig, rules, type_tree::TypeTree},
+    registry::level::{Level, of_config},
+};
 
 use crate::golden::patched;
 
@@ -52,5 +55,44 @@ fn the_form_keeps_attributes_and_rules() {
         assert_ne!(cleared, text, "{key}");
         let retyped = FormDocument::read(&cleared).unwrap().set(section, &field, &shown);
         assert_eq!(read(&retyped), read(&text), "{key}");
+    }
+}
+
+/// Such types were valid before the keys existed, and may be stored.
+#[test]
+fn an_attribute_of_a_users_type_shadows_a_key_of_level_14() {
+    let values = [("string", "\"stop\"", "\"defined a\"", "defined a"), ("integer", "1", "2", "2")];
+    for key in ["on_stray", "require_attributes", "prefer_attributes"] {
+        for (kind, default, value, passed) in values {
+            let mut text = include_str!("base.toml").to_owned();
+            for (header, name, of) in [
+                ("group.resource", "member", "heir"),
+                ("resource", "job", "own"),
+                ("resource", "local", "each"),
+            ] {
+                text += &format!(
+                    "[[{header}]]\nname = \"{name}\"\ntype = \"{of}\"\nstart = \"/opt/job\"\n{key} = {value}\n"
+                );
+            }
+            for (name, base) in [("own", "cluster_resource"), ("heir", "own"), ("each", "local_resource")] {
+                text += &format!("[[type]]\nname = \"{name}\"\nbase = \"{base}\"\n");
+                text += &format!("attributes.{key} = {{ kind = \"{kind}\", default = {default} }}\n");
+            }
+            let config = read(&text);
+            assert!(
+                TypeTree::new(&config.types).is_ok() && of_config(&config) < Level::MAINTENANCE,
+                "{text}"
+            );
+            let member = &config.groups[&"web".into()].resources[&"member".into()];
+            for resource in config.resources.values().map(|alone| &alone.resource).chain([member]) {
+                assert_eq!(resource.attributes[&key.to_uppercase()], passed, "{text}");
+            }
+            assert_eq!(read(&to_toml(&config)), config);
+            let form = FormDocument::read(&text).unwrap();
+            for section in [SectionRef::of(SectionKind::Member, 2), SectionRef::of(SectionKind::Resource, 0)]
+            {
+                assert_eq!(form.fields(section).iter().filter(|field| field.key == key).count(), 1, "{text}");
+            }
+        }
     }
 }

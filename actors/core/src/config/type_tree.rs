@@ -23,6 +23,10 @@ mod fault;
 
 pub use fault::{AttributeError, AttributeFault, TypeError, TypeFault, ValueFault};
 
+/// Built-in attributes that stored user types may predate. A user type's attribute of such a name replaces the
+/// built-in one instead of overriding its default.
+const SHADOWABLE: [&str; 2] = ["prefer_attributes", "require_attributes"];
+
 /// Every type, with its base.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeTree {
@@ -204,10 +208,13 @@ impl TypeTree {
         }
         // Some built-in names, such as `port`, `size` and `data`, are too common to reserve.
         let mut taken = types::attributes().filter(|(of, one)| one.name == name && of.facts.keeps_its_words);
-        if let Some((of, _)) = taken.next().filter(|_| types::attribute_of(line, name).is_none()) {
+        let shadows = SHADOWABLE.contains(&name);
+        if let Some((of, _)) = taken.next().filter(|_| !shadows && types::attribute_of(line, name).is_none())
+        {
             return Some(TypeFault::Elsewhere { name: name.to_owned(), on: of.home().into() });
         }
-        let inherited = self.attribute(base, name);
+        let inherited =
+            self.attribute(base, name).filter(|one| !(shadows && self.is_built_in(&one.defined_by)));
         let kind = inherited.as_ref().map_or(AttributeKind::Value(given.kind), |inherited| inherited.kind);
         let number = matches!(kind, AttributeKind::NumberOr(_)) && given.kind == ValueKind::Integer;
         if kind.as_value() != given.kind && !number {
@@ -336,10 +343,22 @@ impl TypeTree {
         nodes.flat_map(|node| node.own.keys().map(String::as_str))
     }
 
+    /// The built-in attribute of this name in an ancestry, unless a user type shadows it.
+    fn built_in_attribute(
+        &self,
+        ancestry: &[&str],
+        name: &str,
+    ) -> Option<(&'static ResourceType, &'static BuiltIn)> {
+        if SHADOWABLE.contains(&name) && self.own_names(ancestry).any(|own| own == name) {
+            return None;
+        }
+        types::attribute_of(&self.built_in_ancestors(ancestry), name)
+    }
+
     /// Resolves an attribute, applying the overrides from the root down.
     fn inherited(&self, ancestry: &[&str], name: &str) -> Option<Attribute> {
-        let line = self.built_in_ancestors(ancestry);
-        let mut found = types::attribute_of(&line, name).map(|(of, attribute)| Attribute::of(of, attribute));
+        let mut found =
+            self.built_in_attribute(ancestry, name).map(|(of, attribute)| Attribute::of(of, attribute));
         for type_name in ancestry.iter().rev().map(|name| TypeName::from(*name)) {
             let Some(config) = self.types.get(&type_name).and_then(|node| node.own.get(name)) else {
                 continue;
@@ -356,8 +375,8 @@ impl TypeTree {
     #[must_use]
     pub fn presets(&self, type_name: &TypeName) -> BTreeMap<String, Value> {
         let ancestry = self.ancestry(type_name);
-        let line = self.built_in_ancestors(&ancestry);
-        let changed = self.own_names(&ancestry).filter(|name| types::attribute_of(&line, name).is_some());
+        let changed =
+            self.own_names(&ancestry).filter(|name| self.built_in_attribute(&ancestry, name).is_some());
         let attributes = changed.filter_map(|name| self.inherited(&ancestry, name));
         attributes.filter_map(|attribute| Some((attribute.name, attribute.default?))).collect()
     }
@@ -391,8 +410,7 @@ impl TypeTree {
             given.iter().filter_map(|(name, value)| self.check_value(type_name, name, value).err()).collect();
         let mut values = BTreeMap::new();
         let ancestry = self.ancestry(type_name);
-        let line = self.built_in_ancestors(&ancestry);
-        let own = self.own_names(&ancestry).filter(|name| types::attribute_of(&line, name).is_none());
+        let own = self.own_names(&ancestry).filter(|name| self.built_in_attribute(&ancestry, name).is_none());
         let own: BTreeSet<&str> = own.collect();
         for attribute in own.into_iter().filter_map(|name| self.inherited(&ancestry, name)) {
             match given.get(&attribute.name).or(attribute.default.as_ref()) {

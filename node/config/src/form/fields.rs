@@ -252,7 +252,10 @@ impl FormDocument<'_> {
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
         let mut attributes = tree.attributes(&of_type);
         attributes.retain(|one| !["name", "type", "comment", "on_stop_failure"].contains(&one.name.as_str()));
-        attributes.retain(|one| !member || !resource::GROUP_LEVEL_KEYS.contains(&one.name.as_str()));
+        let is_of_group = |one: &Attribute| {
+            tree.is_built_in(&one.defined_by) && resource::GROUP_LEVEL_KEYS.contains(&one.name.as_str())
+        };
+        attributes.retain(|one| !member || !is_of_group(one));
         // The type's own attributes come before the common ones, each in table order.
         attributes.sort_by_key(|one| rank(root, one));
         for attribute in &attributes {
@@ -293,7 +296,8 @@ impl FormDocument<'_> {
                     .in_group(FieldGroup::Front),
             );
         }
-        fields.extend(self.failure_fields(section_ref));
+        let is_shadowed = |field: &Field| attributes.iter().any(|one| one.name == field.key);
+        fields.extend(self.failure_fields(section_ref).into_iter().filter(|field| !is_shadowed(field)));
         fields
     }
 

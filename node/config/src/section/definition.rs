@@ -100,7 +100,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         draft.failover = automatic("failover", Automatic::Auto);
         draft.failback = automatic("failback", default_failback(at_home));
         draft.cardinality = cardinality(&section, is_address);
-        draft.rules = super::rules::read(&section);
+        draft.rules = super::rules::read(&section, |key| known.as_ref().is_some_and(|known| known.adds(key)));
     }
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {

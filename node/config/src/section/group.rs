@@ -74,7 +74,7 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
         exclusive: section.choice("exclusive", &EXCLUSIVE).map_or(Exclusive::No, Spanned::into_inner),
         placement: section.choice("placement", &PLACEMENT).map_or(Placement::Ordered, Spanned::into_inner),
         pools: section.names("server_pools", EXPECTED_POOLS).unwrap_or_default(),
-        rules: super::rules::read(&section),
+        rules: super::rules::read(&section, |_| false),
         load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
         on_quorum_loss: section.choice("on_quorum_loss", &QUORUM_LOSS),

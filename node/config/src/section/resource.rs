@@ -63,7 +63,8 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     });
     let mut draft = read_common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
-    for key in GROUP_LEVEL_KEYS {
+    let is_of_type = |key: &str| known.as_ref().is_some_and(|known| known.adds(key));
+    for key in GROUP_LEVEL_KEYS.into_iter().filter(|key| !is_of_type(key)) {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
         section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }
@@ -138,20 +139,18 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
 /// checked.
 pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
     let is_address = known.is_some_and(|known| known.built_in.is_address());
+    let is_of_type = |key: &str| known.is_some_and(|known| known.adds(key));
     let kind = known.and_then(|known| match known.built_in.name {
         _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in))),
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
         _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
-        _ => {
-            let is_of_type = |key: &str| known.attributes.iter().any(|added| added.name == key);
-            exec::read(section, is_of_type).map(|exec| KindDraft::Exec(Box::new(exec)))
-        }
+        _ => exec::read(section, is_of_type).map(|exec| KindDraft::Exec(Box::new(exec))),
     });
     ResourceDraft {
         name: section.string("name"),
         comment: section.comment(),
         depends_on: None,
-        policies: policies::read(section, is_address),
+        policies: policies::read(section, is_address, is_of_type),
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),

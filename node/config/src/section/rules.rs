@@ -22,12 +22,12 @@ pub(crate) struct RulesDraft {
     pub(crate) prefer_span: Span,
 }
 
-pub(crate) fn read(section: &Section<'_>) -> RulesDraft {
+/// A key for which `is_of_type` holds is skipped.
+pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> RulesDraft {
+    let rule =
+        |key: &str| if is_of_type(key) { Vec::new() } else { conditions(section, key).unwrap_or_default() };
     RulesDraft {
-        rules: PlacementRules {
-            require: conditions(section, REQUIRE).unwrap_or_default(),
-            prefer: conditions(section, PREFER).unwrap_or_default(),
-        },
+        rules: PlacementRules { require: rule(REQUIRE), prefer: rule(PREFER) },
         require_span: section.value_span(REQUIRE),
         prefer_span: section.value_span(PREFER),
     }

@@ -46,6 +46,13 @@ pub(crate) struct ResolvedType<'a> {
     pub(crate) keys_unknown: bool,
 }
 
+impl ResolvedType<'_> {
+    /// Whether a user type adds an attribute of this name, which then shadows a key that is newer than user types.
+    pub(crate) fn adds(&self, key: &str) -> bool {
+        self.attributes.iter().any(|added| added.name == key)
+    }
+}
+
 /// An attribute that a user type adds.
 pub(crate) struct AddedAttribute {
     pub(crate) name: String,

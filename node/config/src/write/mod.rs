@@ -122,8 +122,12 @@ fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
 }
 
 fn placement_rules(section: &mut TomlSection, rules: &PlacementRules) {
-    section.optional_text(REQUIRE, &rules::format(&rules.require));
-    section.optional_text(PREFER, &rules::format(&rules.prefer));
+    // Presets do not apply: one of such a name belongs to a user type's attribute.
+    for (key, conditions) in [(REQUIRE, &rules.require), (PREFER, &rules.prefer)] {
+        if !conditions.is_empty() {
+            section.text(key, &rules::format(conditions));
+        }
+    }
 }
 
 /// Writes the dependencies, except the implicit ones.
