@@ -120,6 +120,11 @@ impl Alarm {
         Self(set)
     }
 
+    /// How long ago the deadline passed; zero if it has not.
+    pub fn overdue(&self) -> Duration {
+        self.0.borrow().map_or(Duration::ZERO, |deadline| deadline.elapsed())
+    }
+
     /// Replaces the deadline; `None` disarms the timer.
     pub fn set(&self, left: Option<Duration>) {
         self.0.send_replace(left.and_then(|left| Instant::now().checked_add(left)));
