@@ -69,6 +69,7 @@ struct Simulations {
 struct CachedStranded {
     key: StrandedCacheKey,
     computed_at: Timestamp,
+    took: Duration,
     groups: Vec<GroupName>,
 }
 
@@ -112,9 +113,9 @@ impl StrandedCache {
         node: &NodeStatus,
     ) -> (Vec<GroupName>, Option<String>) {
         let is_bounded = !self.always_waits && state.groups.len() > BACKGROUND_ABOVE_GROUPS;
-        let deadline = is_bounded.then(|| Instant::now() + MAX_WAIT);
-        let key = StrandedCacheKey::of(state, view, node);
+        let (asked, key) = (Instant::now(), StrandedCacheKey::of(state, view, node));
         let mut simulations = self.simulations.lock().unwrap_or_else(PoisonError::into_inner);
+        let deadline = is_bounded.then(|| asked + simulations.max_wait());
         simulations.refresh(&key, node.now, deadline, || {
             let (snapshot, broken) = (plan::picture(state, view, node), plan::broken(&node.server, view));
             move || matrix::stranded(&snapshot, &broken)
@@ -124,6 +125,11 @@ impl StrandedCache {
 }
 
 impl Simulations {
+    /// Zero if the last simulation took longer than the status would wait.
+    fn max_wait(&self) -> Duration {
+        if self.last.as_ref().is_some_and(|last| last.took > MAX_WAIT) { Duration::ZERO } else { MAX_WAIT }
+    }
+
     /// Brings `last` up to date, if that is possible before `deadline`. `prepare` returns the simulation.
     fn refresh<F: FnOnce() -> Vec<GroupName> + Send + 'static>(
         &mut self,
@@ -143,7 +149,11 @@ impl Simulations {
             return;
         }
         let (key, simulate) = (key.clone(), prepare());
-        let run = move || CachedStranded { key, computed_at: now, groups: simulate() };
+        let run = move || {
+            let began = Instant::now();
+            let groups = simulate();
+            CachedStranded { key, computed_at: now, took: began.elapsed(), groups }
+        };
         let Some(deadline) = deadline else {
             *self = Self { last: Some(run()), running: None };
             return;
@@ -277,6 +287,19 @@ mod tests {
         assert_eq!(ask(3, false), ("at 3".to_owned(), String::new(), 2));
         assert_eq!(ask(7, false), ("at 3".to_owned(), warning("up to 5 s old"), 3));
         assert_eq!(ask(7, true), ("at 7".to_owned(), String::new(), 3));
+    }
+
+    #[test]
+    fn the_status_does_not_wait_after_a_simulation_that_was_too_slow() {
+        let mut simulations = Simulations::default();
+        assert_eq!(simulations.max_wait(), MAX_WAIT);
+        simulations.refresh(&StrandedCacheKey::default(), Timestamp(0), None, || {
+            || {
+                thread::sleep(MAX_WAIT + Duration::from_millis(1));
+                Vec::new()
+            }
+        });
+        assert_eq!(simulations.max_wait(), Duration::ZERO);
     }
 
     #[test]
