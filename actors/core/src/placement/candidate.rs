@@ -29,6 +29,8 @@ pub enum Rule {
     Exclusive,
     /// No external prerequisite, such as a link, is known to be missing there.
     Outside,
+    /// The unit has a stray there, which blocks its start on a server without one.
+    Stray,
     /// Its required attributes are confirmed.
     Confirmed,
     /// The unit has failed over from this server less often.
@@ -66,6 +68,7 @@ impl fmt::Display for Rule {
             Self::Chosen => "it was chosen explicitly",
             Self::Exclusive => "no other exclusive group is there",
             Self::Outside => "its external prerequisites are available",
+            Self::Stray => "a stray runs there, which blocks a start elsewhere",
             Self::HandedOn => "it has a lower fail count",
             Self::Score => "it has a higher promotion score",
             Self::Siblings => "fewer instances of the same resource are there",
@@ -88,6 +91,7 @@ pub(super) struct Rank {
     not_chosen: bool,
     shares_exclusive: bool,
     lacks_prerequisite: bool,
+    stray_elsewhere: bool,
     unconfirmed: bool,
     pub(super) failovers: u32,
     /// The sum of the promotion scores, negated.
@@ -118,6 +122,7 @@ impl Rank {
             (Rule::Chosen, self.not_chosen.cmp(&other.not_chosen)),
             (Rule::Exclusive, self.shares_exclusive.cmp(&other.shares_exclusive)),
             (Rule::Outside, self.lacks_prerequisite.cmp(&other.lacks_prerequisite)),
+            (Rule::Stray, self.stray_elsewhere.cmp(&other.stray_elsewhere)),
             (Rule::Confirmed, self.unconfirmed.cmp(&other.unconfirmed)),
             (Rule::HandedOn, self.failovers.cmp(&other.failovers)),
             (Rule::Score, self.negated_score.cmp(&other.negated_score)),
@@ -195,6 +200,7 @@ impl Board<'_> {
             not_chosen: chosen != Some(at.name),
             shares_exclusive: self.would_share(unit, server).is_some(),
             lacks_prerequisite: self.lacks_prerequisite(unit, server),
+            stray_elsewhere: self.snapshot.state.has_stray_elsewhere(of.name, at.name),
             failovers: failover_count(of.entry, at.name),
             negated_score: -self
                 .promoted_resources(unit)
@@ -234,14 +240,19 @@ impl Board<'_> {
         rank
     }
 
+    /// Whether a start of a unit on a server would wait, for a prerequisite or for a stray on another server.
+    pub(super) fn start_would_wait(&self, unit: UnitId, server: ServerId) -> bool {
+        let (group, name) = (self.snapshot.units[unit].name, self.snapshot.servers[server].name);
+        self.lacks_prerequisite(unit, server) || self.snapshot.state.has_stray_elsewhere(group, name)
+    }
+
     /// Whether an availability check or a monitor has found an external prerequisite of a unit missing on a
-    /// server, or a stray on another server would keep it from starting there.
-    pub(super) fn lacks_prerequisite(&self, unit: UnitId, server: ServerId) -> bool {
+    /// server.
+    fn lacks_prerequisite(&self, unit: UnitId, server: ServerId) -> bool {
         let (unit, server) = (self.snapshot.units[unit].name, self.snapshot.servers[server].name);
         let report = self.snapshot.state.lacking.get(unit);
         report.is_some_and(|report| report.value.is_on(server))
             || is_bad_for(self.snapshot.state, unit, server)
-            || self.snapshot.state.has_stray_elsewhere(unit, server)
     }
 
     /// Whether a member of a target is up or starting on a server.
@@ -290,6 +301,7 @@ mod tests {
             (Rule::Chosen, Rank { not_chosen: true, ..best() }),
             (Rule::Exclusive, Rank { shares_exclusive: true, ..best() }),
             (Rule::Outside, Rank { lacks_prerequisite: true, ..best() }),
+            (Rule::Stray, Rank { stray_elsewhere: true, ..best() }),
             (Rule::Confirmed, Rank { unconfirmed: true, ..best() }),
             (Rule::HandedOn, Rank { failovers: 1, ..best() }),
             (Rule::Score, Rank { negated_score: 1, ..best() }),

@@ -73,7 +73,7 @@ impl Board<'_> {
                 })
         };
         let drawbacks = |server: ServerId| {
-            (self.would_share(unit, server).is_some(), self.lacks_prerequisite(unit, server))
+            (self.would_share(unit, server).is_some(), self.start_would_wait(unit, server))
         };
         let ((shares_best, lacks_best), (shares, lacks)) = (drawbacks(best), drawbacks(other));
         !could_run(best) || (could_run(other) && shares <= shares_best && lacks <= lacks_best)

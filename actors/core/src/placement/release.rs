@@ -360,7 +360,7 @@ impl<'b, 'a> Releases<'b, 'a> {
             !self.board.damped[*server]
                 && self.board.check_eligible(unit, *server).is_ok()
                 && self.board.would_share(unit, *server).is_none()
-                && !self.board.lacks_prerequisite(unit, *server)
+                && !self.board.start_would_wait(unit, *server)
                 && self.board.rules_allow_failback(unit, owner, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()
         });

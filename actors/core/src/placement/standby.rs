@@ -88,7 +88,7 @@ impl Board<'_> {
             && self.snapshot.units[unit].config.is_some_and(|config| config.enabled)
             && self.check_listed(unit, server).is_ok()
             && self.check_eligible(unit, server).is_ok()
-            && !self.lacks_prerequisite(unit, server)
+            && !self.start_would_wait(unit, server)
             && !self.will_share(unit, server)
             && self.hard_dependencies(unit).all(needs)
             && self.stopping_dependency(unit, server).is_none_or(moves_too)
