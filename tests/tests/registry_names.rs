@@ -12,8 +12,9 @@ use std::{
 };
 
 /// The sources below `actors/core/src` that define the types of log entries and snapshots.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "registry",
+    "incidents",
     "reason.rs",
     "config",
     "ids.rs",

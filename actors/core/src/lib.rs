@@ -19,6 +19,7 @@
 //! | [`recovery`] | escalation after a failure |
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
+//! | [`incidents`] | faults and the outages that they cause |
 //! | [`login_throttle`] | login throttling |
 //! | [`leaving`] | graceful shutdown of servers |
 //! | [`config`] | the parsed configuration |
@@ -32,6 +33,7 @@ pub mod config;
 pub mod format;
 pub mod group;
 pub mod ids;
+pub mod incidents;
 pub mod leaving;
 pub mod login_throttle;
 pub mod membership;

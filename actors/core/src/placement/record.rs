@@ -15,7 +15,7 @@ use crate::{
 /// The serializable input of a placement round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedInput {
-    /// The registry without history, old configurations and tokens, which placement never reads.
+    /// The registry without history, old configurations, tokens and incidents, which placement never reads.
     pub state: State,
     /// The servers whose lease the leader was renewing.
     pub fit: BTreeSet<ServerName>,
@@ -49,6 +49,7 @@ impl RecordedInput {
             history: Default::default(),
             versions: Default::default(),
             tokens: Default::default(),
+            incidents: Default::default(),
             ..state.clone()
         };
         Self { state, fit: fit.clone(), since_start, damped: BTreeSet::new() }
