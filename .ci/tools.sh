@@ -52,6 +52,7 @@ zstd zstd
 zsh zsh
 fish fish
 chromium chromium
+certutil libnss3-tools
 shellcheck shellcheck
 fence_ipmilan fence-agents
 END

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Display,
     fs,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
@@ -30,7 +29,6 @@ use tasuki_app::{
         witness::WitnessError,
     },
     wall_now,
-    web::LoginLinks,
 };
 use tasuki_core::{
     config::{ClusterConfig, OnHang},
@@ -46,7 +44,6 @@ use tasuki_net::{
 use tasuki_rpc::server::{PeerFleet, local_roles::LocalRoles, routes, serve_users};
 use tasuki_storage::votes;
 use tasuki_system::{guard, layout::Layout, scheduling};
-use tasuki_web::{Web, WebSettings};
 use tokio::{net::TcpListener, runtime::Handle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -240,7 +237,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         .with_guard(guard.guarded());
     let shutdown = CancellationToken::new();
     names::begin(&node.watch(), &handles.faces, &shutdown);
-    let app = with_web_manager(app, &identity, &config, &handles.faces, &shutdown);
+    let app = tasuki_web::start(app, &identity, data, &config, &handles.faces, &shutdown);
     let app = with_clock(app, &handles.faces, &shutdown);
     let (api_routes, _health) =
         routes(app, identity.lineage().clone()).await.map_err(|e| NodeError::Tree(e.to_string()))?;
@@ -324,43 +321,6 @@ fn with_clock(app: App, api_runtime: &Handle, shutdown: &CancellationToken) -> A
         }
         Err(why) => {
             tracing::error!("{why}; this server's clock is not adjusted");
-            app
-        }
-    }
-}
-
-/// Starts the web manager, unless it is disabled on this server.
-fn with_web_manager(
-    app: App,
-    identity: &Identity,
-    config: &ClusterConfig,
-    api_runtime: &Handle,
-    shutdown: &CancellationToken,
-) -> App {
-    // An invalid setting disables the web manager, but must not stop the services.
-    let without = |why: &dyn Display| tracing::error!("{why}; the web manager is disabled on this server");
-    let settings = match WebSettings::of_this_server() {
-        Ok(Some(settings)) => settings,
-        Ok(None) => return app,
-        Err(why) => {
-            without(&why);
-            return app;
-        }
-    };
-    let shown = identity.clone();
-    let fingerprint = move || shown.certificate_fingerprint();
-    let login_links =
-        LoginLinks::new(settings.place(config, identity.server()), fingerprint).open(settings.always);
-    let login_links = Arc::new(login_links);
-    let served = app.clone().with_web(login_links.clone());
-    let web = Web::new(served.clone(), login_links, identity, settings);
-    match web {
-        Ok(web) => {
-            drop(api_runtime.spawn(tasuki_web::serve(web, identity.web_tls(), shutdown.clone())));
-            served
-        }
-        Err(error) => {
-            without(&error);
             app
         }
     }

@@ -11,6 +11,7 @@
 pub mod access;
 mod address_conflicts;
 pub mod agent_check;
+mod alert_subjects;
 pub mod alerts;
 mod backups;
 pub mod bootstrap;

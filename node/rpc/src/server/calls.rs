@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
-    future::{pending, ready},
+    future::pending,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -131,18 +131,19 @@ impl HandlerTable {
     }
 
     /// Like [`HandlerTable::answer`], for a method that needs the key of the caller's certificate.
-    pub(super) fn answer_by_key<Q, A>(
+    pub(super) fn answer_by_key<Q, A, F>(
         &mut self,
         name: &'static str,
-        act: fn(App, &Caller, Option<Fingerprint>, Q) -> Result<A, AppError>,
+        act: fn(App, Caller, Option<Fingerprint>, Q) -> F,
     ) where
         Q: Call,
-        A: OnWire<Q::Answer> + 'static,
+        A: OnWire<Q::Answer>,
+        F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
         let one = move |app, (by, Peer { key, .. }, request): IncomingCall| -> Answer {
-            let answer =
-                by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, decode_request(request)?)?));
-            Box::pin(ready(answer.map(|answer| answer.into_wire().encode_to_vec())))
+            let acting =
+                by.map_err(Status::from).and_then(|by| Ok(act(app, by, key, decode_request(request)?)));
+            Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }

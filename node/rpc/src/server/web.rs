@@ -17,7 +17,9 @@ calls! {
 
 /// Serves login links, which are bound to the caller's certificate.
 pub(super) fn serve_links(served: &mut HandlerTable) {
-    served.answer_by_key("web_login", |app, by, key, WebLoginRequest {}| app.web_login(by, key));
+    served.answer_by_key("web_login", |app, by, key, WebLoginRequest {}| async move {
+        app.web_login_shared(&by, key).await
+    });
 }
 
 impl Client {
