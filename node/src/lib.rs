@@ -10,6 +10,7 @@
 
 mod compat;
 pub mod config_builder;
+mod drill;
 mod level;
 pub mod mirror_process;
 pub mod ports;

@@ -49,7 +49,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::{
-    level,
+    drill, level,
     mirror_process::VolumeHost,
     ports::{SystemClock, SystemFencer, SystemGuard, SystemProber, SystemWallClock, clones, sync_agent},
     renewal::Renewal,
@@ -141,6 +141,11 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let bootstrap = load_bootstrap(data)?;
     let mut config = bootstrap.config().clone();
     refuse_witness(&config, &identity)?;
+    tokio::select! {
+        biased;
+        () = drill::stay_silent(run) => {}
+        () = guard.stop_requested() => return Ok(()),
+    }
     // Check for a clone before sending to any peer. A machine that holds a lease is the original, and must
     // not be delayed.
     if guard.held_nothing() {
@@ -167,7 +172,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let volumes =
         in_runtime(&handles.work, || VolumeHost::start(&identity, &timing, &cuts, &layout, guard.client()))
             .map_err(|e| NodeError::System("the mirror's listener", e))?;
-    let agent = in_runtime(&handles.work, || SystemAgent::new(layout, clock.boot_id(), timing.lease * 2));
+    let agent =
+        in_runtime(&handles.work, || SystemAgent::new(layout.clone(), clock.boot_id(), timing.lease * 2));
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
     let threads = handles.of_actors(prober.thread());
@@ -224,6 +230,10 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     agent.disks().connect(identity.server().clone(), node.mirrors());
     in_runtime(&handles.work, || volumes.follow(&node));
     identity.follow(node.watch());
+    let server = identity.server().clone();
+    let injector =
+        drill::Injector { node: node.clone(), server, layout, guard: guard.client(), cuts: cuts.clone() };
+    let drills = handles.work.spawn(injector.run());
     // From here on, an empty store means that its data was lost (R23).
     fs::write(&made, b"").map_err(|e| NodeError::System("the data directory", e))?;
 
@@ -301,6 +311,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     shutdown.cancel();
     follow.abort();
     clone_defence.abort();
+    drills.abort();
     backups.abort();
     keys.abort();
     moved.abort();

@@ -7,6 +7,7 @@ mod fault_addresses;
 mod fault_agents;
 mod fault_attributes;
 mod fault_clone;
+mod fault_drill;
 mod fault_guard;
 mod fault_hosts;
 mod fault_latency;

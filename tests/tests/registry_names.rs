@@ -12,7 +12,8 @@ use std::{
 };
 
 /// The sources below `actors/core/src` that define the types of log entries and snapshots.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
+    "drill/record.rs",
     "registry",
     "incidents",
     "reason.rs",

@@ -20,6 +20,7 @@
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
 //! | [`incidents`] | faults and the outages that they cause |
+//! | [`drill`] | whether a drill may run, and when it aborts |
 //! | [`login_throttle`] | login throttling |
 //! | [`leaving`] | graceful shutdown of servers |
 //! | [`config`] | the parsed configuration |
@@ -30,6 +31,7 @@
 
 pub mod alerts;
 pub mod config;
+pub mod drill;
 pub mod format;
 pub mod group;
 pub mod ids;

@@ -23,6 +23,7 @@ pub mod config;
 pub mod consequences;
 pub mod difference;
 mod drift;
+pub mod drill;
 pub mod edits;
 pub mod error;
 pub mod events;

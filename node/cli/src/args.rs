@@ -13,10 +13,10 @@ pub use self::programs::{
 };
 use super::{
     alert::AlertVerb, cluster::ClusterVerb, collect::LogVerb, compat::CompatVerb, config::ConfigVerb,
-    crew::CrewVerb, event::EventVerb, fence::FenceVerb, group::GroupVerb, history::HistoryArgs,
-    keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb, monitor::MonitorVerb, plan::PlanArgs, pool::PoolVerb,
-    profile::ProfileVerb, registry::RegistryVerb, resource::ResourceVerb, server::ServerVerb,
-    single::SingleVerb, stack::StackVerb, type_::TypeVerb, vote::VoteVerb, web::WebVerb,
+    crew::CrewVerb, drill::DrillArgs, event::EventVerb, fence::FenceVerb, group::GroupVerb,
+    history::HistoryArgs, keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb, monitor::MonitorVerb,
+    plan::PlanArgs, pool::PoolVerb, profile::ProfileVerb, registry::RegistryVerb, resource::ResourceVerb,
+    server::ServerVerb, single::SingleVerb, stack::StackVerb, type_::TypeVerb, vote::VoteVerb, web::WebVerb,
 };
 
 const AFTER_HELP: &str = "\
@@ -180,6 +180,8 @@ pub enum AdminCommand {
     },
     /// Simulate a failure or a change without applying it
     Plan(PlanArgs),
+    /// Inject a fault on purpose, measure the outage and write a report
+    Drill(DrillArgs),
     /// Show what changed, when, by whom and why, oldest first
     History(HistoryArgs),
     /// One-line health check for monitoring systems (exit code 0: OK, 1: warning, 2: critical)

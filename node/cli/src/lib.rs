@@ -18,6 +18,7 @@ mod completion;
 mod config;
 mod crew;
 mod demo_http;
+mod drill;
 mod event;
 mod explain;
 pub mod fence;
@@ -178,6 +179,7 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Web(verb) => web::perform(context, verb).await?,
         AdminCommand::Explain { name } => explain::perform(context, name).await?,
         AdminCommand::Plan(arguments) => plan::perform(context, arguments).await?,
+        AdminCommand::Drill(arguments) => return drill::perform(context, arguments).await,
         AdminCommand::History(arguments) => history::perform(context, arguments).await?,
         AdminCommand::Check => return check::perform(context).await,
         AdminCommand::Replay { id, limit, offline } => replay::perform(context, id, limit, offline).await?,

@@ -1,4 +1,4 @@
-//! Simulated link failures, for `tasuki lab cut` and tests.
+//! Simulated link failures, for `tasuki lab cut`, `tasuki drill` and tests.
 //!
 //! Only a node that was started with [`CUTS_VARIABLE`] reads the file. A line `PEER NETWORK` cuts this
 //! server's path to PEER on NETWORK in both directions: calls get no reply, and datagrams are dropped. `*`
@@ -10,13 +10,17 @@ use std::{
     net::IpAddr,
     os::unix::fs::MetadataExt,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use tasuki_core::{
     config::ClusterConfig,
     ids::{NetworkName, ServerName},
+    time::Timestamp,
 };
 pub use tasuki_system::layout::CUTS_VARIABLE;
 
@@ -28,6 +32,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Cuts {
     file: Option<PathBuf>,
     state: Mutex<State>,
+    /// The end of a drill's cut, on the boot clock; zero if there never was one.
+    all_until: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -44,16 +50,16 @@ struct State {
 }
 
 impl Cuts {
-    /// Nothing is ever cut.
+    /// Without a file.
     #[must_use]
     pub fn none() -> Arc<Self> {
-        Arc::new(Self { file: None, state: Mutex::default() })
+        Arc::new(Self { file: None, state: Mutex::default(), all_until: AtomicU64::new(0) })
     }
 
     /// Follows the file as it changes.
     #[must_use]
     pub fn from_file(file: PathBuf) -> Arc<Self> {
-        Arc::new(Self { file: Some(file), state: Mutex::default() })
+        Arc::new(Self { file: Some(file), state: Mutex::default(), all_until: AtomicU64::new(0) })
     }
 
     /// Follows the file in [`CUTS_VARIABLE`], if that is set.
@@ -65,7 +71,17 @@ impl Cuts {
         }
     }
 
-    /// Whether simulated cuts are enabled.
+    /// Cuts every path for calls and datagrams until `end`, with or without a file.
+    pub fn cut_all_until(&self, end: Timestamp) {
+        self.all_until.store(end.0, Ordering::Relaxed);
+    }
+
+    fn cuts_all(&self) -> bool {
+        let end = Timestamp(self.all_until.load(Ordering::Relaxed));
+        end > Timestamp(0) && tasuki_system::clock::now() < end
+    }
+
+    /// Whether a file is followed. Replication streams are cut only then.
     #[must_use]
     pub fn may_cut(&self) -> bool {
         self.file.is_some()
@@ -91,12 +107,15 @@ impl Cuts {
     /// Whether the path to `peer` on `network` is cut.
     #[must_use]
     pub fn is_cut(&self, peer: &ServerName, network: &NetworkName) -> bool {
-        self.file.is_some() && self.refreshed_state().blocks(peer, Some(network))
+        self.cuts_all() || self.file.is_some() && self.refreshed_state().blocks(peer, Some(network))
     }
 
     /// Whether the path to `peer` is cut on the network that `address` belongs to.
     #[must_use]
     pub fn is_cut_at(&self, peer: &ServerName, address: IpAddr) -> bool {
+        if self.cuts_all() {
+            return true;
+        }
         if self.file.is_none() {
             return false;
         }

@@ -18,6 +18,7 @@ mod config;
 pub mod convert_tie_break;
 mod crew;
 mod decision;
+mod drill;
 mod event;
 mod fence;
 mod fleet;
@@ -63,6 +64,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     crew::serve,
     crew::serve_members,
     decision::serve,
+    drill::serve,
     event::serve,
     fence::serve,
     group::serve,
