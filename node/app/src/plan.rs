@@ -1,5 +1,8 @@
 //! What-if forecasts from the core, converted for the front ends. Read-only.
 
+mod redundancy;
+mod restart;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +21,7 @@ use tasuki_core::{
     registry::{Author, Command, Proposal, Refusal, Reply, State, apply, desired_state::DesiredState},
 };
 
+pub use self::restart::restart;
 use super::{
     App, AppError, Caller, Role,
     config::parse,
@@ -159,7 +163,8 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
     let (settled, ending) = describe_outcome(&ended, &isolated);
     let ending = ending
         + &describe_leftovers(snapshot, &ended, &[])
-        + &describe_differences(&snapshot.state, &interruptions);
+        + &describe_differences(&snapshot.state, &interruptions)
+        + &redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions);
     let needs_force = needs_force(snapshot, scenario, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
