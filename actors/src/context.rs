@@ -14,6 +14,7 @@ use tasuki_core::{
     config::{ClusterConfig, Role, profile::Profile},
     group::isolation::IsolationStatus,
     ids::{BootId, GroupName, Incarnation, Lineage, RaftId, ServerName, Term},
+    incidents::Incident,
     membership::{
         adaptive_detect,
         flap_damping::{Wanted, workers},
@@ -153,6 +154,8 @@ pub struct Context {
     pub events: broadcast::Sender<Event>,
     /// Alerts not yet replicated to the other servers, oldest first.
     pub alerts: watch::Sender<VecDeque<Alert>>,
+    /// This server's own incident, while it has no lease.
+    pub local_incident: watch::Sender<Option<Incident>>,
     /// Time of the sync service's last progress, in nanoseconds of the boot clock.
     pub sync_moved: AtomicU64,
     /// The sync monitor's verdict on the sync service and the group actors (R8).
@@ -207,6 +210,7 @@ impl Context {
             view: watch::Sender::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
             alerts: watch::Sender::default(),
+            local_incident: watch::Sender::new(None),
             sync_moved: AtomicU64::new(0),
             healthy: AtomicBool::new(true),
             left: watch::Sender::new(false),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tasuki_core::{
     config::NotifyChannel,
     ids::{FenceName, Revision, ServerName},
+    incidents::Incident,
     membership::view::View,
     reason::Reason,
     registry::{
@@ -165,6 +166,12 @@ impl NodeHandle {
     /// As for [`NodeHandle::propose`]; refused when the claim no longer exists.
     pub async fn give_back(&self, by: Author, id: ClaimId) -> Result<Accepted, RegistryError> {
         self.parts().crs.claims.leave(self.context(), by, id).await
+    }
+
+    /// This server's own incident, while it has no lease.
+    #[must_use]
+    pub fn local_incident(&self) -> Option<Incident> {
+        self.context().local_incident.borrow().clone()
     }
 
     /// Local alerts not yet replicated to the other servers.

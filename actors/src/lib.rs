@@ -28,6 +28,7 @@ mod follow;
 pub mod handle;
 mod isolation;
 pub mod journal;
+mod lease_gaps;
 #[cfg(test)]
 mod mock;
 pub mod node;

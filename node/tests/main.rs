@@ -23,6 +23,7 @@ mod convert;
 mod convert_engine;
 mod grpc_docs;
 mod grpc_roles;
+mod incidents;
 mod joining;
 mod log_collect;
 mod names;

@@ -25,6 +25,8 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
+mod incidents;
+
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 const GROUPS: [&str; 2] = ["web", "mail"];
 const MONITORS: [&str; 2] = ["db-watch", "uplink"];
@@ -196,7 +198,7 @@ impl World {
         world.submit(Command::Initialise { lineage, config: config(), founder, text: None });
         for server in 1..3 {
             let (id, digest) = (server.to_string(), "d".to_owned());
-            let expires = WallTime(10);
+            let expires = WallTime(u64::MAX);
             world.submit(Command::IssueToken {
                 id: id.clone(),
                 digest: digest.clone(),
@@ -224,11 +226,8 @@ impl World {
         reason: Option<Reason>,
         read: Vec<(tasuki_core::registry::Key, Revision)>,
     ) -> Reply {
-        let lineage = self.state.lineage.clone();
-        apply(
-            &mut self.state,
-            &Proposal { id: None, author, at: WallTime(1), lineage, read, reason, command },
-        )
+        let (lineage, at) = (self.state.lineage.clone(), WallTime(self.state.revision.0 * 1000));
+        apply(&mut self.state, &Proposal { id: None, author, at, lineage, read, reason, command })
     }
 
     fn fit(&self) -> BTreeSet<ServerName> {

@@ -33,6 +33,7 @@ pub mod groups;
 mod grpc_status;
 pub mod health;
 pub mod history;
+pub mod incidents;
 pub mod joins;
 pub mod keys;
 pub mod local;

@@ -24,6 +24,7 @@ use tasuki_core::{
     ids::{
         FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
+    incidents::Incident,
     membership::view::View,
     reason::Reason,
     registry::{
@@ -111,6 +112,10 @@ pub trait Node: Send + Sync + 'static {
     /// The voting files as the synchronisation service finds them.
     fn voting_files(&self) -> Vec<FileView> {
         Vec::new()
+    }
+    /// This server's own incident, while it has no lease.
+    fn local_incident(&self) -> Option<Incident> {
+        None
     }
     /// Alerts that are not replicated yet.
     fn own_alerts(&self) -> Vec<Alert> {
@@ -202,6 +207,10 @@ impl Node for NodeHandle {
 
     fn own_alerts(&self) -> Vec<Alert> {
         NodeHandle::own_alerts(self)
+    }
+
+    fn local_incident(&self) -> Option<Incident> {
+        NodeHandle::local_incident(self)
     }
 
     async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {

@@ -14,9 +14,10 @@ pub use self::programs::{
 use super::{
     alert::AlertVerb, cluster::ClusterVerb, collect::LogVerb, compat::CompatVerb, config::ConfigVerb,
     crew::CrewVerb, drill::DrillArgs, event::EventVerb, fence::FenceVerb, group::GroupVerb,
-    history::HistoryArgs, keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb, monitor::MonitorVerb,
-    plan::PlanArgs, pool::PoolVerb, profile::ProfileVerb, registry::RegistryVerb, resource::ResourceVerb,
-    server::ServerVerb, single::SingleVerb, stack::StackVerb, type_::TypeVerb, vote::VoteVerb, web::WebVerb,
+    history::HistoryArgs, incident::IncidentVerb, keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb,
+    monitor::MonitorVerb, plan::PlanArgs, pool::PoolVerb, profile::ProfileVerb, registry::RegistryVerb,
+    resource::ResourceVerb, server::ServerVerb, single::SingleVerb, stack::StackVerb, type_::TypeVerb,
+    vote::VoteVerb, web::WebVerb,
 };
 
 const AFTER_HELP: &str = "\
@@ -153,6 +154,9 @@ pub enum AdminCommand {
     /// Inspect the profile: a server's signed bootstrap configuration
     #[command(subcommand)]
     Profile(ProfileVerb),
+    /// List and show incidents: faults, and the outages that they caused
+    #[command(subcommand)]
+    Incident(IncidentVerb),
     /// List and acknowledge cluster alerts
     #[command(subcommand)]
     Alert(AlertVerb),

@@ -25,6 +25,7 @@ pub mod fence;
 mod group;
 pub mod guard;
 pub mod history;
+mod incident;
 mod keys;
 pub mod lab;
 mod local;
@@ -171,6 +172,7 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Registry(verb) => registry::perform(context, verb).await?,
         AdminCommand::Profile(verb) => profile::perform(context, verb).await?,
         AdminCommand::Alert(verb) => return alert::perform(context, verb).await,
+        AdminCommand::Incident(verb) => incident::perform(context, verb).await?,
         AdminCommand::Event(verb) => event::perform(context, verb).await?,
         AdminCommand::Keys(verb) => keys::perform(context, verb).await?,
         AdminCommand::Lock(arguments) => return lock::perform(context, arguments).await,

@@ -8,6 +8,7 @@ mod claims;
 mod engine;
 mod failover;
 mod fencing;
+mod incidents;
 mod latency;
 mod maintenance;
 mod mirror;

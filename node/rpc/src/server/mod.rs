@@ -23,6 +23,7 @@ mod event;
 mod fence;
 mod fleet;
 mod group;
+mod incident;
 mod join;
 mod keys;
 pub mod local_roles;
@@ -68,6 +69,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     event::serve,
     fence::serve,
     group::serve,
+    incident::serve,
     join::serve,
     keys::serve,
     lock::serve,
