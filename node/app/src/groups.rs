@@ -30,7 +30,9 @@ impl App {
             .iter()
             .filter(|(name, _)| resource_of(name).is_none())
             .map(|(name, entry)| {
-                status::group_with_monitors(&state, name, entry).with_wait(&state, &view, &node)
+                status::group_with_monitors(&state, name, entry)
+                    .with_wait(&state, &view, &node)
+                    .with_quorum_loss(&node)
             })
             .collect())
     }
@@ -47,7 +49,9 @@ impl App {
             .get(group)
             .ok_or_else(|| AppError::NotFound { kind: Kind::Group, name: group.to_string() })?;
         let (view, node) = (self.node.view(), self.node.status());
-        Ok(status::group_with_monitors(&state, group, entry).with_wait(&state, &view, &node))
+        Ok(status::group_with_monitors(&state, group, entry)
+            .with_wait(&state, &view, &node)
+            .with_quorum_loss(&node))
     }
 
     /// Sets a group's desired state to online. `because` is the operator's reason, or empty.
@@ -151,7 +155,9 @@ impl App {
     /// Not allowed, or the name is unknown.
     pub fn explain_named(&self, by: &Caller, name: &str) -> Result<Vec<Explanation>, AppError> {
         by.must_be(Role::Viewer)?;
-        explain::explain_named(&self.state_for_display(), name)
+        let all = explain::explain_named(&self.state_for_display(), name)?;
+        let (view, node) = (self.node.view(), self.node.status());
+        Ok(all.into_iter().map(|one| one.with_quorum_loss(&view, &node)).collect())
     }
 
     /// Explains a group's placement.
@@ -160,6 +166,7 @@ impl App {
     /// Not allowed, or no such group.
     pub fn explain(&self, by: &Caller, group: &GroupName) -> Result<Explanation, AppError> {
         by.must_be(Role::Viewer)?;
-        explain::explain(&self.state_for_display(), group)
+        let explanation = explain::explain(&self.state_for_display(), group)?;
+        Ok(explanation.with_quorum_loss(&self.node.view(), &self.node.status()))
     }
 }

@@ -170,9 +170,12 @@ async fn status(context: &Context, client: &Client, group: Option<String>) -> Re
     let color = context.out.color;
     if let Some(group) = group {
         let group = client.group_status(GroupName::new(group)).await?;
+        context.warn_if_stale();
         return context.out.show(&group, |group| tasuki_render::group(group, wall_now(), color));
     }
-    context.out.show(&client.group_list().await?, |groups| {
+    let groups = client.group_list().await?;
+    context.warn_if_stale();
+    context.out.show(&groups, |groups| {
         if groups.is_empty() {
             return "no groups are configured".to_owned();
         }

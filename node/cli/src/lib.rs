@@ -96,6 +96,13 @@ impl Context {
         Ok(self.target_node().connect().await?.taking_old(self.response_flags.clone()))
     }
 
+    /// Says that the answers so far came from a server without a quorum, if they did.
+    fn warn_if_stale(&self) {
+        if self.response_flags.may_be_old.load(Ordering::Relaxed) {
+            self.out.say(tasuki_render::STALE_WARNING);
+        }
+    }
+
     /// Whether prompts are possible.
     fn is_interactive(&self) -> bool {
         !self.out.json && std::io::stdin().is_terminal()
@@ -130,8 +137,13 @@ pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> Exit
         Ok(runtime) => runtime,
         Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
     };
-    let shows_staleness =
-        matches!(noun, AdminCommand::Status | AdminCommand::Cluster(cluster::ClusterVerb::Status));
+    let shows_staleness = matches!(
+        noun,
+        AdminCommand::Status
+            | AdminCommand::Cluster(cluster::ClusterVerb::Status)
+            | AdminCommand::Group(group::GroupVerb::Status { .. })
+            | AdminCommand::Explain { .. }
+    );
     let done = runtime.block_on(async {
         let done = perform(&context, noun).await;
         certificate::renew_if_due(&context).await;
@@ -144,7 +156,7 @@ pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> Exit
             if code == ExitCode::SUCCESS && context.response_flags.may_be_old.load(Ordering::Relaxed) =>
         {
             if !shows_staleness {
-                context.out.say(tasuki_render::STALE_WARNING);
+                context.warn_if_stale();
             }
             ExitCode::from(Exit::Unreachable as u8)
         }
