@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use ractor::ActorRef;
 use tasuki_core::{
+    config::HeartbeatPath,
     ids::{BootId, Epoch, GroupName, Incarnation, Revision, ServerName},
-    membership::{boot::NewBoot, fencing::is_guarded},
+    membership::{boot::NewBoot, fencing::is_guarded, view::PathState},
     reason::Reason,
     registry::{Author, Command, Key},
 };
@@ -24,6 +25,25 @@ impl State {
         }
     }
 
+    /// How long a server has been silent, for the record. The grantor of a new leader has `counted` only from the
+    /// election, but the paths know when its heartbeats stopped.
+    fn silence_of(&self, server: &ServerName, counted: Duration) -> Duration {
+        let now = self.context.ports.clock.now();
+        let elected = self.context.leading.borrow().as_ref().map(|leading| leading.since);
+        if elected.is_none_or(|elected| now.before(counted) > elected + self.timing.beat) {
+            return counted;
+        }
+        let view = self.context.view.borrow().clone();
+        let paths = view.peers.get(server).into_iter().flat_map(|peer| &peer.paths);
+        let networks = paths
+            .filter(|(name, path)| !HeartbeatPath::is_evidence_only(name) && path.state != PathState::Unused);
+        let silences = networks.map(|(_, path)| match path.state {
+            PathState::Error => now.since(path.since) + self.timing.path_lost,
+            _ => Duration::ZERO,
+        });
+        silences.min().unwrap_or_default().max(counted)
+    }
+
     /// R36: the server's groups fail over once a device or an operator has confirmed the fencing.
     pub(super) fn request_fence(
         &self,
@@ -32,6 +52,7 @@ impl State {
         incarnation: Incarnation,
         silent: Duration,
     ) {
+        let silent = self.silence_of(&server, silent);
         let because = format!("no lease request for {} ms", silent.as_millis());
         let text = format!("{server} sent no lease request for {} ms: fencing it", silent.as_millis());
         self.context.tell("fence-requested", format!("server/{server}"), text);
@@ -46,6 +67,7 @@ impl State {
         incarnation: Incarnation,
         silent: Duration,
     ) {
+        let silent = self.silence_of(&server, silent);
         let text = format!("{server} sent no lease request for {} ms: declared dead", silent.as_millis());
         self.context.tell("server-judged", format!("server/{server}"), text);
         // A server with fencing devices gets here only if it reported its own stop.
@@ -65,6 +87,7 @@ impl State {
         presence: Revision,
         silent: Duration,
     ) {
+        let silent = self.silence_of(&server, silent);
         let read = vec![(Key::Presence(server.clone()), presence)];
         let command = Command::RevokeGroups { server, incarnation, groups };
         self.propose_and_forget(command, Some(Reason::LeaseRanOut { silent }), read);
