@@ -32,6 +32,7 @@ use tokio::{
 
 use crate::{
     journal::Journal,
+    measurements::Measurements,
     ohas::registry::{raft_heartbeats::RaftHeartbeats, raft_node::RaftNode, store_probe::StoreProbe},
     ports::Ports,
     proposal_limiter::ProposalLimiter,
@@ -172,6 +173,7 @@ pub struct Context {
     pub turns: ProposalLimiter,
     /// This server's decisions as leader, for replay.
     pub journal: Journal,
+    pub measurements: Arc<Measurements>,
 }
 
 impl Context {
@@ -218,6 +220,7 @@ impl Context {
             renewed: Mutex::default(),
             still: AtomicBool::new(false),
             turns: ProposalLimiter::default(),
+            measurements: Arc::default(),
             journal: Journal::start(options.journal.clone()),
             ports,
             threads,

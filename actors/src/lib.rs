@@ -29,6 +29,7 @@ pub mod handle;
 mod isolation;
 pub mod journal;
 mod lease_gaps;
+pub mod measurements;
 #[cfg(test)]
 mod mock;
 pub mod node;

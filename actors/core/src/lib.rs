@@ -21,6 +21,7 @@
 //! | [`alerts`] | alerts and notifications |
 //! | [`incidents`] | faults and the outages that they cause |
 //! | [`drill`] | whether a drill may run, and when it aborts |
+//! | [`measure`] | histograms and trends, for metrics and charts |
 //! | [`login_throttle`] | login throttling |
 //! | [`leaving`] | graceful shutdown of servers |
 //! | [`config`] | the parsed configuration |
@@ -38,6 +39,7 @@ pub mod ids;
 pub mod incidents;
 pub mod leaving;
 pub mod login_throttle;
+pub mod measure;
 pub mod membership;
 pub mod mirror;
 pub mod monitor;

@@ -17,6 +17,7 @@ use tasuki_actors::{
     handle::{
         Accepted, ClaimSession, ConfineError, Event, JobProcess, NodeHandle, NodeStatus, RegistryError,
     },
+    measurements::Measurements,
     supervise::TreeNode,
 };
 use tasuki_core::{
@@ -125,6 +126,10 @@ pub trait Node: Send + Sync + 'static {
     async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         Vec::new()
     }
+    /// What this node has measured of itself.
+    fn measurements(&self) -> Option<Arc<Measurements>> {
+        None
+    }
     /// This server's copy of the profile, signed; `None` when it has none.
     fn profile(&self) -> Option<String> {
         None
@@ -191,6 +196,10 @@ impl Node for NodeHandle {
 
     async fn live_tree(&self) -> Option<TreeNode> {
         NodeHandle::live_tree(self).await
+    }
+
+    fn measurements(&self) -> Option<Arc<Measurements>> {
+        Some(self.context().measurements.clone())
     }
 
     fn journal(&self) -> Option<PathBuf> {

@@ -31,6 +31,8 @@ fn writes_reach_both_replicas_and_move_with_the_role() {
             (Role::Primary, LinkState::Connected, false)
         );
         assert!(view.counters.writes >= 52);
+        let received = pair.up(1).volume.view().counters.received_bytes;
+        assert!(received > 0 && view.counters.sent_bytes >= received, "{received}, {view:?}");
         pair.demote(0).await;
         assert!(!pair.up(0).volume.copy().crashed && !pair.up(1).volume.copy().crashed);
         let handle = pair.promote(1).await;

@@ -6,13 +6,14 @@
 
 use std::{
     fs, io,
-    sync::{Arc, mpsc},
+    sync::{Arc, Mutex, PoisonError, mpsc},
     thread,
     time::{Duration, Instant},
 };
 
 use openraft::storage::IOFlushed;
 use rustix::process::{Pid, setpriority_process};
+use tasuki_core::measure::Histogram;
 use tokio::sync::oneshot;
 
 use super::{Flush, engine::Engine};
@@ -24,6 +25,14 @@ const NICE: i32 = -15;
 const SLED_THREADS: &str = "sled-io-";
 /// A sync that takes longer may have waited for a new thread of sled, which starts at its creator's priority.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
+
+static SYNC_DURATIONS: Mutex<Histogram> = Mutex::new(Histogram::DELAYS);
+
+/// How long each group commit of this process has taken, across reopened stores.
+#[must_use]
+pub fn sync_durations() -> Histogram {
+    SYNC_DURATIONS.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
 
 /// A completion that waits for the next sync.
 pub(crate) enum Waiter {
@@ -123,7 +132,12 @@ fn flush_groups(engine: &Engine, waiting: &mpsc::Receiver<Waiter>) {
         for waiter in group {
             waiter.complete(failed.as_ref().map_or(Ok(()), |error| Err(clone_io_error(error))));
         }
-        if began.elapsed() > SLOW_SYNC {
+        let took = began.elapsed();
+        // This thread never waits for a reader.
+        if let Ok(mut durations) = SYNC_DURATIONS.try_lock() {
+            durations.record(took);
+        }
+        if took > SLOW_SYNC {
             set_nice_of_threads(SLED_THREADS, NICE);
         }
     }

@@ -30,6 +30,7 @@ use tokio::{sync::watch, task::spawn_blocking};
 
 use self::{engine::Engine, flusher::Flusher};
 pub use self::{
+    flusher::sync_durations,
     forced_recovery::{SurvivingRegistry, begin_with, left_over},
     identity::{ExpectedIdentity, Identity},
     log_store::LogStore,

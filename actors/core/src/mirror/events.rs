@@ -138,4 +138,10 @@ pub struct VolumeCounters {
     pub written_bytes: u64,
     /// Bytes of writes in flight.
     pub in_flight: u64,
+    /// The data in frames to peers, after compression.
+    #[serde(default)]
+    pub sent_bytes: u64,
+    /// The data in frames from primaries, before decompression.
+    #[serde(default)]
+    pub received_bytes: u64,
 }

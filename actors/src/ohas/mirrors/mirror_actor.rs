@@ -178,7 +178,13 @@ impl Actor for MirrorActor {
             MirrorMsg::OpenAgain => state.open(),
             MirrorMsg::Path(event) => state.on_volume_event(event),
             MirrorMsg::Answers(answers) => state.set_responsive(answers),
-            MirrorMsg::Tick => state.verify_if_due(),
+            MirrorMsg::Tick => {
+                if let Some(path) = state.volume_slot.path() {
+                    let now = state.context.ports.clock.now();
+                    state.context.measurements.record_mirror(&state.volume, &path.view(), now);
+                }
+                state.verify_if_due();
+            }
             MirrorMsg::Event(event) => state.on_event(event),
             MirrorMsg::Attached(attached) => state.on_attached(attached),
             MirrorMsg::Problem(why) => {

@@ -95,6 +95,9 @@ impl Actor for RaftActor {
         let (forward, followed) = (context.clone(), raft.clone());
         let status = task::spawn(async move {
             let why = followed.follow(|status| {
+                if status.leader.is_some() {
+                    forward.measurements.record_leader(status.term);
+                }
                 forward.raft_status.send_if_modified(|old| {
                     let changed = *old != status;
                     *old = status;

@@ -280,6 +280,7 @@ impl Actor for LeaseActor {
 impl State {
     fn on_heartbeat_tick(&mut self, me: &ActorRef<LeaseMsg>) {
         self.context.ports.guard.alive(WatchedComponent::Sync);
+        self.context.measurements.record_stall(self.next_tick.overdue());
         self.context.sync_moved.store(self.context.ports.clock.now().0, Ordering::Relaxed);
         self.update_timing();
         self.request_lease_and_tick(me);

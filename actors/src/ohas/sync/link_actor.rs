@@ -10,6 +10,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::HeartbeatPath,
     ids::{NetworkName, ServerName},
+    measure::HeartbeatDelay,
     membership::{
         heartbeat_rate::{HeartbeatRate, RateSwitch},
         jitter::{JitterTracker, JitterWarning},
@@ -45,6 +46,7 @@ pub struct State {
     path: HeartbeatPath,
     link: Link,
     rate_switch: RateSwitch,
+    delay: HeartbeatDelay,
     jitter: JitterTracker,
     jitter_warning: Option<JitterWarning>,
     one_way: bool,
@@ -91,6 +93,7 @@ impl Actor for LinkActor {
             path,
             link,
             rate_switch: RateSwitch::default(),
+            delay: HeartbeatDelay::default(),
             jitter: JitterTracker::default(),
             jitter_warning: None,
             one_way: false,
@@ -230,6 +233,10 @@ impl State {
         let steady = &self.steady_rate.unwrap_or(*pace);
         if let LinkEvent::Beat { round_trip, .. } = event {
             self.jitter.heard(timing, steady, now);
+            let interval = timing.beat.saturating_mul(u32::try_from(steady.every).unwrap_or(u32::MAX));
+            if let Some(delay) = self.delay.heard(interval, timing.detect, now) {
+                self.context.measurements.record_heartbeat(&self.key, delay, now);
+            }
             round_trip.into_iter().for_each(|round_trip| self.rtt.heard(round_trip, timing, now));
         }
         let change = self.link.on(event, pace, now);

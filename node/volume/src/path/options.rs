@@ -205,6 +205,8 @@ pub struct Counters {
     pub read_bytes: AtomicU64,
     pub written_bytes: AtomicU64,
     pub in_flight: AtomicU64,
+    pub sent_bytes: AtomicU64,
+    pub received_bytes: AtomicU64,
 }
 
 impl Counters {
@@ -221,6 +223,8 @@ impl Counters {
             read_bytes: get(&self.read_bytes),
             written_bytes: get(&self.written_bytes),
             in_flight: get(&self.in_flight),
+            sent_bytes: get(&self.sent_bytes),
+            received_bytes: get(&self.received_bytes),
         }
     }
 }

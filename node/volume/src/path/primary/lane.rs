@@ -13,6 +13,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::path::{
     frame::{Body, Frame, FrameEncoding, decode, encode},
+    options::Counters,
     ranges::RangeGuard,
     stream::{Packet, PacketSink, PacketSource, StreamEnded},
 };
@@ -142,7 +143,7 @@ impl Lane {
     }
 
     /// Sends what is queued, until the stream ends.
-    pub async fn write_out(&self, sink: &mut dyn PacketSink) -> StreamEnded {
+    pub async fn write_out(&self, sink: &mut dyn PacketSink, counters: &Counters) -> StreamEnded {
         let mut packets = Vec::new();
         let mut number = 1; // frame 1 was the handshake
         loop {
@@ -152,7 +153,9 @@ impl Lane {
             {
                 number += 1;
                 bytes += 64 + item.data.len();
-                packets.push(self.pack(number, item));
+                let packet = self.pack(number, item);
+                Counters::add(&counters.sent_bytes, packet.data.len() as u64);
+                packets.push(packet);
             }
             if packets.is_empty() {
                 self.wake.notified().await;

@@ -276,7 +276,7 @@ impl Engine {
         self.shared.tell(VolumeEvent::PeerMet { welcome, differing });
         self.changed();
         let ended = tokio::select! {
-            ended = session.lane.write_out(&mut *duplex.sink) => ended,
+            ended = session.lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
             ended = self.keep_beside(&peer, &session, at) => ended,
             () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),

@@ -29,7 +29,7 @@ impl Engine {
             }
         };
         tokio::select! {
-            ended = lane.write_out(&mut *duplex.sink) => ended,
+            ended = lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
             ended = lane.read_in(&mut *duplex.source, |frame| session.take(self, &lane, frame)) => ended,
         }
     }

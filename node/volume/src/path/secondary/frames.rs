@@ -16,7 +16,7 @@ use crate::path::{
     events::VolumeEvent,
     frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, decode, encode},
     lacking::lacking,
-    options::lacks,
+    options::{Counters, lacks},
     resync::sums,
     stream::{Duplex, Packet, PacketSink, StreamEnded},
 };
@@ -200,6 +200,7 @@ impl Session<'_> {
 
     /// Applies one frame. `Break` means that its reply should be sent before the next frame.
     async fn apply_frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, SessionEnd> {
+        Counters::add(&self.gate.shared.counters.received_bytes, packet.data.len() as u64);
         let frame = decode(packet).map_err(|why| StreamEnded(why.to_string()))?;
         self.received += 1;
         if frame.number != self.received {
