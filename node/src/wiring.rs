@@ -249,6 +249,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     names::begin(&node.watch(), &handles.faces, &shutdown);
     let app = tasuki_web::start(app, &identity, data, &config, &handles.faces, &shutdown);
     let app = with_clock(app, &handles.faces, &shutdown);
+    let telemetry = tasuki_telemetry::run(app.clone(), identity.server().clone());
+    drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(telemetry)));
     let (api_routes, _health) =
         routes(app, identity.lineage().clone()).await.map_err(|e| NodeError::Tree(e.to_string()))?;
     let everything: Routes = api_routes.clone().add_service(peer_service(node.clone(), &identity, cuts));

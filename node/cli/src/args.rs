@@ -189,7 +189,11 @@ pub enum AdminCommand {
     /// Show what changed, when, by whom and why, oldest first
     History(HistoryArgs),
     /// One-line health check for monitoring systems (exit code 0: OK, 1: warning, 2: critical)
-    Check,
+    Check {
+        /// Add performance data, and exit with 3 (unknown) if the node does not answer
+        #[arg(long)]
+        nagios: bool,
+    },
     /// Replay one of this server's decisions from its recorded input; without an ID, list them
     Replay {
         /// Decision ID

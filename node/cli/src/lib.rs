@@ -195,7 +195,7 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Plan(arguments) => plan::perform(context, arguments).await?,
         AdminCommand::Drill(arguments) => return drill::perform(context, arguments).await,
         AdminCommand::History(arguments) => history::perform(context, arguments).await?,
-        AdminCommand::Check => return check::perform(context).await,
+        AdminCommand::Check { nagios } => return check::perform(context, nagios).await,
         AdminCommand::Replay { id, limit, offline } => replay::perform(context, id, limit, offline).await?,
         AdminCommand::Faces(verb) => return compat::perform(context, verb).await,
         AdminCommand::Completion { shell } => completion::perform(shell)?,

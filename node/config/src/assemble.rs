@@ -85,6 +85,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
         votes,
         fences,
         notify: draft.notify.unwrap_or_default().into(),
+        telemetry: draft.telemetry.into(),
         name: cluster.name?.into_inner(),
         timing: cluster.timing?,
         networks,

@@ -41,6 +41,7 @@ pub(crate) struct Draft {
     pub(crate) groups: Vec<GroupDraft>,
     pub(crate) definitions: Vec<DefinitionDraft>,
     pub(crate) monitors: Vec<MonitorDraft>,
+    pub(crate) telemetry: tasuki_core::config::Telemetry,
     pub(crate) notify: Option<Notify>,
 }
 

@@ -16,5 +16,6 @@ mod properties;
 mod reference;
 mod rewrite;
 mod rules;
+mod telemetry;
 mod typed;
 mod witness;

@@ -93,7 +93,7 @@ recovery = { target = "web", restarts = 1 }
 "#;
 
 /// The sections in the order of the page, which is their order in a file.
-const SECTIONS: [&str; 21] = [
+const SECTIONS: &[&str] = &[
     "cluster",
     "network",
     "server",
@@ -114,6 +114,8 @@ const SECTIONS: [&str; 21] = [
     "monitor",
     "user_space",
     "notify",
+    "metrics",
+    "traces",
     "web",
 ];
 

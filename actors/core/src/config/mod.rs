@@ -33,6 +33,7 @@ mod resource_type;
 pub mod rules;
 mod settings;
 pub mod spelling;
+mod telemetry;
 pub mod type_tree;
 mod typed;
 mod votes;
@@ -60,6 +61,7 @@ pub use resource::{
 };
 pub use resource_type::{AttributeConfig, TypeConfig, Value, ValueKind};
 pub use settings::{ClusterSettings, HeartbeatPath, Network, NetworkUse, OnHang};
+pub use telemetry::{METRICS_PORT, MetricsConfig, Telemetry, TracesConfig};
 pub use typed::TypedConfig;
 pub use votes::{AtLeaseEnd, QuorumLoss, Role, TieBreak, Votes};
 pub use web::{WEB_ADDRESS, WEB_COMMENT, WEB_GROUP, web_address};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{FenceConfig, Notify, Votes};
+use super::{FenceConfig, Notify, Telemetry, Votes};
 use crate::{
     ids::{FenceName, NetworkName},
     time::millis,
@@ -48,6 +48,9 @@ pub struct ClusterSettings {
     /// The recipients of alerts.
     #[serde(default, skip_serializing_if = "Notify::is_empty")]
     pub notify: Box<Notify>,
+    /// Needs feature level 15.
+    #[serde(default, skip_serializing_if = "Telemetry::is_off")]
+    pub telemetry: Box<Telemetry>,
 }
 
 /// The response to a hung server (`on_hang`).
@@ -83,6 +86,7 @@ impl ClusterSettings {
             fences: BTreeMap::new(),
             on_hang: OnHang::default(),
             notify: Box::default(),
+            telemetry: Box::default(),
         }
     }
 

@@ -21,7 +21,7 @@ use crate::{
 /// content at the next failure.
 const REPLICA_COUNT: usize = 2;
 /// The web manager's default port.
-const WEB_PORT: u16 = 29003;
+pub(crate) const WEB_PORT: u16 = 29003;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let mut taken = BTreeMap::new();
@@ -231,6 +231,7 @@ fn check_ports(reading: &Reading, draft: &Draft) {
         (cluster.settings.heartbeat_port, "heartbeats".to_owned()),
         (WEB_PORT, "the web manager".to_owned()),
     ]);
+    used.extend(draft.telemetry.metrics.as_ref().map(|metrics| (metrics.port, "metrics".to_owned())));
     let mut common: Option<(u16, &str)> = None;
     for (_, name, disk) in disks(draft) {
         let port = *disk.port.get_ref();

@@ -8,7 +8,7 @@ mod dependencies;
 pub(crate) mod fences;
 mod handovers;
 mod heartbeats;
-mod mirrors;
+pub(crate) mod mirrors;
 mod monitors;
 mod names;
 mod references;

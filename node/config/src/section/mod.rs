@@ -12,6 +12,7 @@ pub(crate) mod floating_ip;
 pub(crate) mod group;
 pub(crate) mod heartbeat;
 pub(crate) mod keys;
+pub(crate) mod metrics;
 pub(crate) mod mirror_disk;
 pub(crate) mod monitor;
 pub(crate) mod network;
@@ -23,6 +24,7 @@ pub(crate) mod resource_type;
 pub(crate) mod rules;
 pub(crate) mod server;
 pub(crate) mod table;
+pub(crate) mod traces;
 pub(crate) mod typed;
 pub(crate) mod types;
 pub(crate) mod user_space;
@@ -75,8 +77,12 @@ pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>) -> Draft {
             .map(notify::read),
         witnesses: file.tables("witness", "[[witness]]").into_iter().map(witness::read).collect(),
         types: Vec::new(),
+        telemetry: Default::default(),
     };
     draft.types = types;
+    draft.telemetry.metrics =
+        file.table("metrics", "one section [metrics]").map(|section| metrics::read(section, &draft));
+    draft.telemetry.traces = file.table("traces", "one section [traces]").and_then(traces::read);
     let short = draft.cluster.as_mut().and_then(|cluster| cluster.witness.take());
     draft.witnesses.extend(short);
     if let Some(web) = file.table("web", "one section [web]").and_then(web::read) {

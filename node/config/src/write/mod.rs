@@ -63,6 +63,8 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let type_defaults = resource::defaults_by_type(&tree);
     let mut sections = settings::to_sections(config);
     sections.extend(notify::to_sections(&config.settings.notify));
+    sections.extend(config.settings.telemetry.metrics.as_ref().map(crate::section::metrics::write));
+    sections.extend(config.settings.telemetry.traces.as_ref().map(crate::section::traces::write));
     sections.extend(config.types.iter().map(|(name, config)| types::sheet(name, config)));
     sections.extend(config.pools.iter().map(|(name, pool)| settings::pool(name, pool)));
     for (name, group) in &config.groups {
