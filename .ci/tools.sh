@@ -53,6 +53,8 @@ zsh zsh
 fish fish
 chromium chromium
 certutil libnss3-tools
+prometheus prometheus
+promtool promtool
 shellcheck shellcheck
 fence_ipmilan fence-agents
 END

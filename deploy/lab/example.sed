@@ -1,5 +1,8 @@
 # All that is different in the lab from the worked example, deploy/samples/postgres-mirror.toml: where its
-# networks are, where the disk is, and that containers have no serial port.
+# networks are, where the disk is, that containers have no serial port, and that metrics are on.
+$a\
+\
+[metrics]
 s/10\.1\.0\./172.30.85./g
 s/192\.168\.0\.0/172.30.86.0/
 s/192\.168\.0\.\([12]\)/172.30.86.1\1/

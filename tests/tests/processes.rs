@@ -21,6 +21,7 @@ mod proc_leaving;
 mod proc_locks;
 mod proc_logs;
 mod proc_membership;
+mod proc_metrics;
 mod proc_probes;
 mod proc_single;
 mod proc_timing;

@@ -18,15 +18,16 @@ use crate::workspace::{Dependency, Package, Target, packages};
 const NARROW: [&str; 4] = ["tasuki-config", "tasuki-core", "tasuki-proto", "tasuki-system"];
 
 /// The crates that the program `tasuki` is layered into.
-const LAYERS: [&str; 8] = ["identity", "net", "app", "agents", "render", "rpc", "web", "cli"];
+const LAYERS: [&str; 9] = ["identity", "net", "app", "agents", "render", "rpc", "web", "telemetry", "cli"];
 /// The crates that may use tonic and prost.
-const WITH_GRPC: [&str; 8] = [
+const WITH_GRPC: [&str; 9] = [
     "tasuki",
     "tasuki-app",
     "tasuki-identity",
     "tasuki-net",
     "tasuki-proto",
     "tasuki-rpc",
+    "tasuki-telemetry",
     "tasuki-tests",
     "tasuki-web",
 ];
@@ -89,6 +90,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             "tasuki-identity" => uses_at_most(&[]),
             "tasuki-net" | "tasuki-app" => uses_at_most(&["identity"]),
             "tasuki-agents" | "tasuki-render" => uses_at_most(&["app"]),
+            "tasuki-telemetry" => uses_at_most(&["app", "net"]),
             "tasuki-rpc" => uses_at_most(&["app", "net", "identity"]),
             "tasuki-web" => uses_at_most(&["app", "render", "net", "identity"]),
             "tasuki-cli" => uses_at_most(&["app", "rpc", "render", "identity"]),
