@@ -54,7 +54,7 @@ fish fish
 chromium chromium
 certutil libnss3-tools
 prometheus prometheus
-promtool promtool
+promtool prometheus
 shellcheck shellcheck
 fence_ipmilan fence-agents
 END
