@@ -180,7 +180,12 @@ impl NodeHandle {
         self.context().alerts.borrow().iter().cloned().collect()
     }
 
-    /// Tests every notification channel from this server and returns the results.
+    /// Tests every receiver of notifications from this server, and returns the results by name.
+    pub async fn test_receivers(&self) -> Vec<(String, Result<String, String>)> {
+        notice_actor::test_receivers(self.context()).await
+    }
+
+    /// Like [`Self::test_receivers`], for the three that have a section of their own.
     pub async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         notice_actor::try_all(self.context()).await
     }

@@ -122,7 +122,12 @@ pub trait Node: Send + Sync + 'static {
     fn own_alerts(&self) -> Vec<Alert> {
         Vec::new()
     }
-    /// Tests every notification channel from this server.
+    /// Tests every receiver of notifications from this server.
+    async fn test_receivers(&self) -> Vec<(String, Result<String, String>)> {
+        let tried = self.try_notices().await;
+        tried.into_iter().map(|(channel, result)| (channel.to_string(), result)).collect()
+    }
+    /// Tests the three receivers that have a section of their own.
     async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         Vec::new()
     }
@@ -224,6 +229,10 @@ impl Node for NodeHandle {
 
     async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         NodeHandle::try_notices(self).await
+    }
+
+    async fn test_receivers(&self) -> Vec<(String, Result<String, String>)> {
+        NodeHandle::test_receivers(self).await
     }
 
     fn profile(&self) -> Option<String> {

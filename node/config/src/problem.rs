@@ -86,6 +86,8 @@ codes! {
     BlockedByMysql = "1030",
     /// Warning: a monitor's password or CA file is missing on this machine.
     MonitorFileMissing = "1031",
+    /// A webhook template that does not produce JSON.
+    BadTemplate = "1032",
     /// Invalid syntax in a placement rule.
     BadRule = "1040",
     /// A requirement that no server's configured attributes meet.

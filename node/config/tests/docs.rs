@@ -105,11 +105,12 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
 
 #[test]
 fn the_example_about_alerts_is_one() {
-    let examples = examples(include_str!("../../../docs/alerts.md"));
+    let examples = examples(include_str!("../../../docs/notifications.md"));
     let file = format!("{BEGINNING}\n{examples}");
     let loaded = tasuki_config::parse(&file, "alerts.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
     let notify = &loaded.config.settings.notify;
+    assert!(notify.receivers.len() > 5 && notify.ping.is_some(), "{notify:?}");
     assert!(notify.mail.is_some() && notify.webhook.is_some() && notify.programs.is_some(), "{notify:?}");
     let again = tasuki_config::to_toml(&loaded.config);
     let again = tasuki_config::parse(&again, "again.toml").unwrap_or_else(|errors| panic!("{errors}"));

@@ -273,7 +273,7 @@ fn every_key_that_is_read_has_its_row() {
                 titles.push("`type = \"floating_ip\"`".to_owned());
             }
         }
-        if header.starts_with("[notify.") {
+        if header.contains("[notify.") {
             titles.push("`[notify]`".to_owned());
         }
         if header == "[[monitor]]" {

@@ -53,7 +53,10 @@ pub use mirror::{
 };
 pub use monitor::{MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget};
 pub use network::AddressExtras;
-pub use notify::{MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter, ProgramNotice, WebhookNotice};
+pub use notify::{
+    HttpEndpoint, HttpFormat, HttpReceiver, MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter,
+    PingNotice, ProgramNotice, REMIND_INTERVAL, Receiver, WebhookNotice,
+};
 pub use pool::PoolConfig;
 pub use resource::{
     FinalAction, FloatingIpConfig, OnStray, ResourceConfig, ResourceKind, StartFailurePolicy,
