@@ -251,6 +251,7 @@ impl Inner {
                 return Err(PeerError::Refused(format!("{from} is a witness and may not propose: {what}")));
             }
         }
+        drop(state); // while it is held, applying a change must clone the registry
         raft.serve_peer(method, &body).await
     }
 

@@ -53,6 +53,7 @@ pub async fn propose(
     if needs > state.level() {
         return Err(RegistryError::Refused(state.not_yet(needs)));
     }
+    drop(state); // while it is held, applying a change must clone the registry
     let at = context.ports.clock.wall();
     let proposal = Proposal { id: None, author, at, lineage, read, reason, command };
     let answer = match term {
