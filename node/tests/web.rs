@@ -1,5 +1,7 @@
 //! HTTP tests of the web manager against a fake registry.
 
+mod console;
+
 use std::sync::Arc;
 
 use axum::{

@@ -3,39 +3,51 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `settings.rs`, `listen.rs` | whether and where it listens |
+//! | `site.rs`, `settings.rs`, `listen.rs` | its start; whether and where it listens, and with which certificate |
 //! | `requests.rs` | request parsing; host, origin and size checks |
-//! | `sessions.rs`, `login.rs`, `passwords.rs` | authentication |
+//! | `sessions.rs`, `login.rs`, `passwords.rs`, `logouts.rs` | authentication |
 //! | `page.rs` | the common layout and state badges |
-//! | `overview.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
+//! | `banner.rs`, `condition.rs` | the top of every page; how a group or a server is doing |
+//! | `picture.rs`, `timeline.rs`, `charts.rs` | drawings, in HTML and inline SVG |
+//! | `overview.rs`, `incidents.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
 //! | `actions/` | actions and their confirmation page |
 //! | `forecast.rs` | forecast rendering |
 //! | `builder/` | `/config/build`: the configuration editor, which also runs standalone |
 //! | `logs.rs` | the log archive of all servers |
+//! | `language.rs` | English and Japanese |
 //! | `live.rs`, `live.js` | live updates |
 
 mod actions;
 mod alerts;
+mod banner;
 pub mod builder;
+mod charts;
+mod condition;
 mod config;
 mod events;
 mod forecast;
 mod group;
 mod history;
+mod incidents;
+mod language;
 mod listen;
 mod live;
 mod login;
+mod logouts;
 mod logs;
 mod mirrors;
 mod monitors;
 mod overview;
 mod page;
 mod passwords;
+mod picture;
 mod requests;
 mod resource;
 mod server;
 mod sessions;
 mod settings;
+mod site;
+mod timeline;
 mod whatif;
 
 use std::{
@@ -58,14 +70,17 @@ use tasuki_identity::{Identity, IdentityError};
 
 use self::{
     actions::Outcome,
+    language::t,
+    logouts::LocalLogouts,
     page::{Page, PageContext, Part, PeerUrls, document, failure, frame},
     passwords::LoginAttempts,
     requests::{HttpRejection, fields, segments},
-    sessions::{Session, Sessions},
+    sessions::Sessions,
 };
 pub use self::{
     listen::serve,
     settings::{VARIABLE, WebSettings},
+    site::{Site, start},
 };
 
 const STYLE: &str = include_str!("style.css");
@@ -87,6 +102,7 @@ struct Parts {
     login_attempts: LoginAttempts,
     me: ServerName,
     settings: WebSettings,
+    site: Site,
 }
 
 impl Web {
@@ -100,7 +116,22 @@ impl Web {
         identity: &Identity,
         settings: WebSettings,
     ) -> Result<Self, IdentityError> {
-        let (sessions, me) = (Sessions::new(identity.voucher()?), identity.server().clone());
+        Self::at(Site::default(), app, login_links, identity, settings)
+    }
+
+    /// Like [`Web::new`], with a data directory and a public URL.
+    ///
+    /// # Errors
+    /// If the server's identity files are invalid.
+    pub fn at(
+        site: Site,
+        app: App,
+        login_links: Arc<LoginLinks>,
+        identity: &Identity,
+        settings: WebSettings,
+    ) -> Result<Self, IdentityError> {
+        let logouts = site.data.as_deref().map(LocalLogouts::load).unwrap_or_default();
+        let (sessions, me) = (Sessions::new(identity.voucher()?, logouts), identity.server().clone());
         Ok(Self(Arc::new(Parts {
             app,
             login_links,
@@ -108,6 +139,7 @@ impl Web {
             login_attempts: LoginAttempts::default(),
             me,
             settings,
+            site,
         })))
     }
 
@@ -132,23 +164,27 @@ impl Web {
         &self.0.settings
     }
 
+    fn site(&self) -> &Site {
+        &self.0.site
+    }
+
     /// The addresses to listen on, according to the local registry; none while the web manager is off.
     fn addresses(&self) -> Vec<IpAddr> {
-        let state = self.app().applied();
-        let floating = state.web_address();
-        if floating.is_none() && !self.settings().always {
-            return Vec::new();
-        }
-        let own = state.servers.get(&self.0.me).map(|server| &server.config.value.addresses);
-        let mut all: Vec<IpAddr> = own.into_iter().flat_map(|own| own.values().copied()).collect();
-        all.extend(self.settings().addresses.iter().copied().chain(floating));
-        all.sort();
-        all.dedup();
-        all
+        self.settings().listen_addresses(&self.app().applied(), &self.0.me)
+    }
+
+    /// Whether a host name, in lower case, is one of the cluster's.
+    fn knows_name(&self, name: &str) -> bool {
+        self.settings().names.iter().any(|own| own == name)
+            || self.app().applied().servers.keys().any(|server| server.as_str().to_lowercase() == name)
     }
 
     /// The URLs of the other servers, on the network that the request came by.
     fn peer_urls(&self, host: &str) -> PeerUrls {
+        if self.site().public_host.as_deref() == Some(host) {
+            // A proxy or a floating address finds the next server.
+            return PeerUrls::default();
+        }
         let state = self.app().applied();
         let asked: Option<IpAddr> = requests::name_of(host).parse().ok();
         let own = state.servers.get(&self.0.me).map(|server| server.config.value.addresses.clone());
@@ -179,20 +215,23 @@ impl Web {
         B::Error: Into<axum::BoxError>,
     {
         let (head, body) = request.into_parts();
+        language::serve(&head, self.route(&head, Body::new(body))).await
+    }
+
+    async fn route(&self, head: &Head, body: Body) -> Response<Body> {
         let host = requests::host(&head.uri, &head.headers);
-        let known = |name: &str| {
-            self.settings().names.iter().any(|own| own == name)
-                || self.app().applied().servers.keys().any(|server| server.as_str().to_lowercase() == name)
-        };
-        if let Err(refused) = requests::check_host(host.as_deref(), known) {
+        if let Err(refused) = requests::check_host(host.as_deref(), |name| self.knows_name(name)) {
             return rejection_response(refused);
         }
         let host = host.unwrap_or_default();
         let response = match head.method {
-            Method::GET | Method::HEAD => self.handle_get(&head, &host).await,
-            _ => self.handle_post(&head, Body::new(body), &host).await.unwrap_or_else(rejection_response),
+            Method::GET | Method::HEAD => self.handle_get(head, &host).await,
+            _ => self.handle_post(head, body, &host).await.unwrap_or_else(rejection_response),
         };
-        with_security_headers(response, &self.peer_urls(&host).places.join(" "))
+        // With the cookies of a login, a long list would not fit into a proxy's header buffer.
+        let others =
+            if response.status().is_redirection() { Vec::new() } else { self.peer_urls(&host).places };
+        with_security_headers(response, &others.join(" "))
     }
 
     /// Handles GET and HEAD.
@@ -206,15 +245,7 @@ impl Web {
             // A liveness probe, for pages that have lost their server.
             ["alive"] => return build_response(StatusCode::NO_CONTENT, "text/plain", Body::empty()),
             [name @ ("build.css" | "build.js")] => return builder::asset(name),
-            ["login", token] => {
-                return match self.0.login_links.expects(token) {
-                    Some(pending) => html_response(StatusCode::OK, login::by_link(&pending)),
-                    None => html_response(
-                        StatusCode::FORBIDDEN,
-                        self.login_page(Some("this link has expired or was already used"), "/"),
-                    ),
-                };
-            }
+            ["login", token] => return self.show_link(token),
             _ => {}
         }
         let registry = self.app().applied();
@@ -223,12 +254,15 @@ impl Web {
             let fields = fields(query);
             let body = match session {
                 Ok(session) => {
-                    live::follow(self.clone(), session, fields.get("page").map_or("/", String::as_str))
+                    live::follow(self.clone(), session, fields.get("page").map_or("/", String::as_str), host)
                 }
                 // Any other status would stop the browser from reconnecting.
                 Err(_) => Body::from("event: over\ndata:\n\n"),
             };
-            return build_response(StatusCode::OK, "text/event-stream", body);
+            let mut response = build_response(StatusCode::OK, "text/event-stream", body);
+            // nginx would otherwise hold the events back until its buffer is full.
+            response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+            return response;
         }
         let session = match session {
             Ok(session) => session,
@@ -247,7 +281,13 @@ impl Web {
 
     async fn full_page(&self, by: &Caller, path: &str, query: &str, host: &str) -> Response<Body> {
         match self.render_page(by, path, query, false).await {
-            Ok((seen, made)) => {
+            Ok((seen, mut made)) => {
+                if let Some(problem) =
+                    self.site().certificate_problem().filter(|_| by.role == tasuki_app::Role::Admin)
+                {
+                    let content = html! { p.failure { (language::generated(problem)) } };
+                    made.parts.insert(0, Part { id: "certificate", content });
+                }
                 html_response(StatusCode::OK, document(&seen, &made, path, &self.peer_urls(host)))
             }
             Err(error) => self.error_page(by, &error, path, host).await,
@@ -265,7 +305,7 @@ impl Web {
             Exit::Failed => StatusCode::INTERNAL_SERVER_ERROR,
         };
         let part = Part { id: "failure", content: failure(error) };
-        let made = Page { is_live: false, ..Page::new("Request failed", vec![part]) };
+        let made = Page { is_live: false, ..Page::new(t!("Request failed"), vec![part]) };
         match PageContext::now(self.app(), by).await {
             Ok(seen) => html_response(status, document(&seen, &made, path, &self.peer_urls(host))),
             Err(_) => html_response(status, frame("Tasuki", html! { main { (failure(error)) } })),
@@ -286,7 +326,9 @@ impl Web {
             let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
             let fields = fields(query);
             let made = match segments[..] {
-                [] => overview::page(&seen)?,
+                [] => overview::page(&seen, &fields).await?,
+                ["incidents"] => incidents::all(&seen, &fields)?,
+                ["incidents", id] => incidents::one(&seen, id)?,
                 ["server", name] => server::page(&seen, name)?,
                 ["group", name] => group::page(&seen, name)?,
                 ["resource", name] => resource::page(&seen, name, is_open).await?,
@@ -309,8 +351,8 @@ impl Web {
                 _ => {
                     return Err(AppError::Coded {
                         code: "TSK-1686".to_owned(),
-                        message: format!("there is no page {path}"),
-                        remedy: "return to the Overview page".to_owned(),
+                        message: t!("there is no page {path}", path),
+                        remedy: t!("return to the Overview page").to_owned(),
                         exit: Exit::NotFound,
                     });
                 }
@@ -329,7 +371,7 @@ impl Web {
         host: &str,
     ) -> Result<Response<Body>, HttpRejection> {
         if head.method != Method::POST {
-            let text = format!("The method {} is not supported.", head.method);
+            let text = t!("The method {method} is not supported.", method = head.method);
             return Err(HttpRejection(StatusCode::METHOD_NOT_ALLOWED, text));
         }
         let segments = segments(head.uri.path());
@@ -337,30 +379,15 @@ impl Web {
         let registry = self.app().applied();
         if segments == ["go-on"] {
             // Cross-origin by design: the token that the other server signed authenticates it.
-            let fields = requests::form(head, body).await?;
-            let pass = fields.get("pass").map_or("", String::as_str);
-            return Ok(match self.sessions().passed(pass, &registry, wall_now()) {
-                Ok(session) => {
-                    let to = local_path_or_root(fields.get("page"));
-                    self.start_session(&session, html_response(StatusCode::OK, login::goes_on(to)))
-                }
-                Err(why) => html_response(StatusCode::FORBIDDEN, self.login_page(Some(&why), "/")),
-            });
+            return self.continue_session(head, body).await;
         }
-        requests::check_origin(&head.headers, host)?;
+        let own: Vec<&str> = std::iter::once(host).chain(self.site().public_host.as_deref()).collect();
+        requests::check_origin(&head.headers, &own, |name| self.knows_name(name))?;
         if segments == ["login"] {
             return Ok(self.handle_password_login(head, &requests::form(head, body).await?).await);
         }
         if let ["login", token] = segments[..] {
-            let session =
-                self.0.login_links.let_in(token).and_then(|pending| Session::of(pending, wall_now()));
-            return Ok(match session {
-                Some(session) => self.start_session(&session, redirect_to("/")),
-                None => html_response(
-                    StatusCode::FORBIDDEN,
-                    self.login_page(Some("this link has expired or was already used"), "/"),
-                ),
-            });
+            return Ok(self.use_link(token).await);
         }
         let session = match self.sessions().shown(&head.headers, &registry, wall_now()) {
             Ok(session) => session,
@@ -370,8 +397,13 @@ impl Web {
         };
         match segments[..] {
             ["logout"] => {
-                let mut response =
-                    html_response(StatusCode::OK, self.login_page(Some("you have logged out"), "/"));
+                let said = match self.log_out(&session).await {
+                    true => t!("you have logged out"),
+                    false => t!(
+                        "you have logged out on this server; the others follow when the cluster has a quorum and feature level 15"
+                    ),
+                };
+                let mut response = html_response(StatusCode::OK, self.login_page(Some(said), "/"));
                 set_cookie(&mut response, &sessions::forget());
                 Ok(response)
             }
@@ -394,7 +426,7 @@ impl Web {
             }
             _ => Err(HttpRejection(
                 StatusCode::NOT_FOUND,
-                format!("There is no action at {}.", head.uri.path()),
+                t!("There is no action at {path}.", path = head.uri.path()),
             )),
         }
     }
@@ -411,19 +443,6 @@ impl Web {
                 html_response(StatusCode::CONFLICT, document(&seen, &made, "/do", &self.peer_urls(host)))
             }
             Err(error) => self.error_page(by, &error, "/do", host).await,
-        }
-    }
-
-    fn start_session(&self, session: &Session, mut response: Response<Body>) -> Response<Body> {
-        match self.sessions().cookie(session) {
-            Ok(cookie) => {
-                set_cookie(&mut response, &cookie);
-                if let Some(known) = self.sessions().known_cookie(session, &self.app().applied()) {
-                    set_cookie(&mut response, &known);
-                }
-                response
-            }
-            Err(error) => html_response(StatusCode::INTERNAL_SERVER_ERROR, frame("Tasuki", failure(&error))),
         }
     }
 }
