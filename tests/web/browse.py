@@ -72,7 +72,7 @@ def main():
 
         paths = ["/", "/server/kiki", "/server/lala", "/group/demo", "/resource/web", "/monitors", "/mirrors"]
         paths += ["/events", "/alerts", "/whatif", "/whatif?off.kiki=on", "/config", "/history"]
-        paths += ["/plan?do=standby&server=kiki"]
+        paths += ["/incidents", "/plan?do=standby&server=kiki", "/plan?do=group-maintenance&group=demo&for=2h"]
         paths += ["/plan?do=monitor-suspend&monitor=gate&for=2h", "/plan?do=reset&group=demo"]
         paths += ["/plan?do=shutdown&server=lala&after=reboot"]
         look_at_pages(browser, cookie_of(context), base, paths, folder)
