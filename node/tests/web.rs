@@ -556,3 +556,31 @@ async fn without_a_majority_the_page_reports_it_and_changes_nothing() {
     let (status, _, text) = server.post("/do", &cookie, "do=stop&group=web&plan=x").await;
     assert!(status != StatusCode::SEE_OTHER, "{text}");
 }
+
+#[tokio::test]
+async fn pages_and_their_live_updates_are_in_the_chosen_language() {
+    use futures::StreamExt as _;
+
+    let server = Server::new();
+    let english = server.log_in("Overview", Role::Operator, None).await;
+    let japanese = format!("{english}; tasuki-lang=ja");
+    for (path, cookie) in [("/", "tasuki-lang=ja"), ("/", &japanese), ("/group/web?lang=ja", &english)] {
+        let (_, page) = server.get(path, cookie).await;
+        assert!(page.contains("<html lang=\"ja\"") && page.contains("機械翻訳"), "{page}");
+        assert_eq!(page.contains("Overview"), cookie.contains(&english), "only the user's name: {page}");
+    }
+    for action in ["move&group=web", "reset&group=web", "shutdown&server=lala"] {
+        let (_, one) = server.get(&format!("/plan?do={action}"), &english).await;
+        let (_, other) = server.get(&format!("/plan?do={action}"), &japanese).await;
+        assert_eq!(hidden(&one, "plan"), hidden(&other, "plan"), "{action}");
+    }
+    let request =
+        Request::get("/live?page=%2Fgroup%2Fweb").header("host", "127.0.2.1").header("cookie", &japanese);
+    let mut events =
+        server.web.answer(request.body(Body::empty()).unwrap()).await.into_body().into_data_stream();
+    let mut text = String::new();
+    while !text.contains("event: beat") {
+        text += std::str::from_utf8(&events.next().await.unwrap().unwrap()).unwrap();
+    }
+    assert!(text.contains("クラスタとともに起動する設定です"), "{text}");
+}
