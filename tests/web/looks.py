@@ -58,7 +58,6 @@ def look_at_pages(browser, cookie, base, paths, folder):
         ("plain", PHONE, "light", False),
     ]:
         context = browser.new_context(
-            ignore_https_errors=True,
             extra_http_headers={"Cookie": cookie},
             viewport=size,
             color_scheme=scheme,
