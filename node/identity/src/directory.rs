@@ -171,14 +171,14 @@ impl IdentityDirectory {
         self.remove(PENDING_RENEWAL_FILE)
     }
 
-    fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), IdentityError> {
+    pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), IdentityError> {
         let mut json = serde_json::to_vec_pretty(content).map_err(|e| self.damaged(name, e.to_string()))?;
         json.push(b'\n');
         self.write(name, &json)
     }
 
     /// Reads an optional file, which must be accessible only to its owner.
-    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, IdentityError> {
+    pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, IdentityError> {
         let text = match fs::read(self.path.join(name)) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -11,6 +11,7 @@
 //! | `link.key` | the 32-byte HMAC key for heartbeats | every server |
 //! | `second.json` | during a key rotation: the next CA and its key set | every server |
 //! | `renewed.json` | briefly: this server's next key and certificates, until they are installed | – |
+//! | `web.json` | the web manager's certificate and key | – |
 //! | `joining.key` | the key of a join in progress | – |
 //! | `admin.pem`, `admin.key` | an administrator's certificate, on the founding server only | operators who copy it |
 //!
@@ -21,7 +22,7 @@
 //! Other operators get expiring certificates from `tasuki cluster certificate`, each in its own directory.
 //!
 //! Server certificates expire after a year, and each server renews its own, with a new key, well before that.
-//! The expiry is for browsers and third-party clients. Members ignore each other's dates, so that a forgotten
+//! The expiry is for third-party clients. Members ignore each other's dates, so that a forgotten
 //! expiry cannot stop the cluster. Instead, the registry records which keys are valid, by fingerprint, and
 //! removing a server revokes its key. The CA certificate does not expire, because clients install it
 //! manually.
@@ -47,6 +48,7 @@ mod signed_token;
 mod signing;
 mod tls;
 mod token;
+mod web_certificate;
 
 use std::{fmt, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
@@ -77,6 +79,7 @@ pub use self::{
     signed_token::TokenSigner,
     tls::{explain_tls, server_domain},
     token::Token,
+    web_certificate::{CertificateFiles, WebCertificate},
 };
 use self::{directory::IdentityDirectory, keys::Keys, pki::Pki};
 

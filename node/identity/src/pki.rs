@@ -4,6 +4,7 @@
 //! certificate, and always yields the same issuer name.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     time::Duration,
 };
@@ -134,6 +135,33 @@ impl Pki {
             set_expiry(&mut params, end);
         }
         self.sign(cluster, &params, &public_key)
+    }
+
+    /// Issues a certificate and key for the web manager, for these host names and addresses. Names below `.tasuki`
+    /// identify members and operators, so they are left out.
+    pub fn issue_web(
+        &self,
+        cluster: &str,
+        lineage: &Lineage,
+        server: &ServerName,
+        names: &BTreeSet<String>,
+        end: WallTime,
+    ) -> Result<Credentials, IdentityError> {
+        if self.ca_key.is_empty() {
+            return Err(IdentityError::NoAuthority);
+        }
+        let names = names.iter().map(|name| name.to_lowercase());
+        let names: Vec<String> =
+            names.filter(|name| !name.trim_end_matches('.').ends_with(".tasuki")).collect();
+        let mut params = CertificateParams::new(names).map_err(crypto_error)?;
+        params.distinguished_name = subject(&format!("web manager on {server}"), lineage);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        never_expires(&mut params);
+        set_expiry(&mut params, end);
+        let key = KeyPair::generate().map_err(crypto_error)?;
+        Ok(Credentials { certificate: self.sign(cluster, &params, &key)?, key: key.serialize_pem() })
     }
 
     /// Issues an operator's certificate and key, valid until `end`.

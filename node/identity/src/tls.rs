@@ -8,7 +8,7 @@ use tokio_rustls::rustls::{
     AlertDescription::{BadCertificate, CertificateExpired, DecryptError, UnknownCA},
     CertificateError,
     crypto::ring,
-    server::NoServerSessionStorage,
+    server::{NoServerSessionStorage, ResolvesServerCert},
 };
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity as PemIdentity};
 
@@ -29,6 +29,14 @@ pub fn server_domain(server: &ServerName) -> String {
 pub(super) fn install_provider() {
     // An error means that a provider is already installed.
     let _ = ring::default_provider().install_default();
+}
+
+/// A configuration for HTTPS, without client certificates.
+pub(super) fn web_config(certificate: Arc<dyn ResolvesServerCert>) -> Arc<rustls::ServerConfig> {
+    install_provider();
+    let mut config = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificate);
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Arc::new(config)
 }
 
 impl Identity {
@@ -66,14 +74,10 @@ impl Identity {
         config
     }
 
-    /// The configuration for the web manager, without client certificates.
+    /// A configuration for HTTPS with the member certificate. See also [`crate::WebCertificate`].
     #[must_use]
     pub fn web_tls(&self) -> Arc<rustls::ServerConfig> {
-        install_provider();
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
-        let mut config = config.with_cert_resolver(Arc::new(self.keys.clone()));
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Arc::new(config)
+        web_config(Arc::new(self.keys.clone()))
     }
 
     /// The SHA-256 fingerprint of this server's certificate, as a browser shows it.
