@@ -6,6 +6,7 @@ use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
 use tasuki_render::{spans::since, stored_text};
 
 use super::{
+    language::{self, t},
     page::{Badge, Page, PageContext, Part, at},
     requests::Fields,
 };
@@ -35,52 +36,52 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     alerts.drain(..alerts.len().saturating_sub(MAX_ALERTS_SHOWN));
     let search = html! {
         form.search method="get" action="/alerts" {
-            label { "About" input name="about" value=(field("about")) placeholder="a server or group"; }
-            label { "Level" select name="level" {
-                option value="" { "all" }
+            label { (t!("About")) input name="about" value=(field("about")) placeholder=(t!("a server, group or resource")); }
+            label { (t!("Level")) select name="level" {
+                option value="" { (t!("all")) }
                 @for known in [Severity::Warning, Severity::Error] {
-                    option value=(known) selected[known.word() == level] { (known) @if known == Severity::Warning { " or worse" } }
+                    option value=(known) selected[known.word() == level] { @if known == Severity::Warning { (t!("warning or worse")) } @else { (language::generated(known)) } }
                 }
             } }
-            label { "Since" input name="since" value=(field("since")) placeholder="12h, or 2026-11-22 23:00"; }
-            label { "Until" input name="until" value=(field("until")) placeholder="2026-11-23 01:00 (UTC)"; }
-            label { "Contains" input name="text" value=(field("text")) placeholder="text or code"; }
-            label { input type="checkbox" name="unseen" value="yes" checked[fields.contains_key("unseen")]; " Unacknowledged" }
-            button { "Show" }
-            a href="/alerts" { "All" }
+            label { (t!("Since")) input name="since" value=(field("since")) placeholder=(t!("12h, or 2026-11-22 23:00")); }
+            label { (t!("Until")) input name="until" value=(field("until")) placeholder="2026-11-23 01:00 (UTC)"; }
+            label { (t!("Contains")) input name="text" value=(field("text")) placeholder=(t!("text or code")); }
+            label { input type="checkbox" name="unseen" value="yes" checked[fields.contains_key("unseen")]; " " (t!("Unacknowledged")) }
+            button { (t!("Show")) }
+            a href="/alerts" { (t!("All")) }
         }
     };
     let parts = vec![
         Part { id: "search", content: search },
         Part { id: "alerts", content: table(&alerts, seen.may_act()) },
     ];
-    Ok(Page::new("Alerts", parts))
+    Ok(Page::new(t!("Alerts"), parts))
 }
 
 fn table(alerts: &[Alert], may_act: bool) -> Markup {
     let unseen: Vec<String> =
         alerts.iter().filter(|one| one.id > 0 && one.seen.is_none()).map(|one| one.id.to_string()).collect();
     html! {
-        @if alerts.is_empty() { p { "No alerts." } }
+        @if alerts.is_empty() { p { (t!("No alerts.")) } }
         @else {
             @if may_act && !unseen.is_empty() {
                 form method="post" action="/seen" {
                     input type="hidden" name="ids" value=(unseen.join(" "));
-                    button { "Acknowledge these alerts" }
+                    button { (t!("Acknowledge these alerts")) }
                 }
             }
             table.cards {
                 thead { tr {
-                    @for word in ["Time", "Level", "Server", "Message", "Code", "Acknowledged by"] { th scope="col" { (word) } }
+                    @for word in [t!("Time"), t!("Level"), t!("Server"), t!("Message"), t!("Code"), t!("Acknowledged by")] { th scope="col" { (word) } }
                 } }
                 tbody { @for alert in alerts.iter().rev() {
                     tr {
-                        td data-label="Time" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
-                        td data-label="Level" { (severity_badge(alert)) }
-                        td data-label="Server" { (alert.server) }
-                        td data-label="Message" { (stored_text::alert(&alert.text)) }
-                        td data-label="Code" { (alert.code) }
-                        td data-label="Acknowledged by" { @if let Some(seen) = &alert.seen { (seen.by) } }
+                        td data-label=(t!("Time")) { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
+                        td data-label=(t!("Level")) { (severity_badge(alert)) }
+                        td data-label=(t!("Server")) { (alert.server) }
+                        td data-label=(t!("Message")) { (language::generated(stored_text::alert(&alert.text))) }
+                        td data-label=(t!("Code")) { (alert.code) }
+                        td data-label=(t!("Acknowledged by")) { @if let Some(seen) = &alert.seen { (seen.by) } }
                     }
                 } }
             }
@@ -90,10 +91,10 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
 
 fn severity_badge(alert: &Alert) -> Markup {
     let badge = match alert.severity {
-        _ if alert.over => return Badge::Good.says("resolved"),
+        _ if alert.over => return Badge::Good.says(t!("resolved")),
         Severity::Info => Badge::Off,
         Severity::Warning => Badge::Caution,
         Severity::Error => Badge::Bad,
     };
-    badge.says(alert.severity)
+    badge.says(language::generated(alert.severity))
 }
