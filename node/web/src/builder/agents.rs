@@ -18,6 +18,7 @@ use tasuki_core::{
 };
 
 use super::notes::Note;
+use crate::language::t;
 
 /// How long metadata is cached: every pause in typing requests the page again.
 const CACHE_TTL: Duration = Duration::from_secs(60);
@@ -96,12 +97,12 @@ impl Agents {
         let own = metadata.iter().map(|one| {
             let needed = one.required && one.default.is_none();
             let kind = match one.kind.as_str() {
-                "boolean" => " (`true` or `false`)",
-                "integer" => " (a number)",
+                "boolean" => t!("(`true` or `false`)"),
+                "integer" => t!("(a number)"),
                 _ => "",
             };
             Field {
-                about: format!("{}{kind}", one.comment),
+                about: format!("{} {kind}", one.comment).trim_end().to_owned(),
                 default: one.default.as_ref().map(|default| format!("`{default}`")).unwrap_or_default(),
                 needed,
                 shelf: if needed { FieldGroup::Front } else { FieldGroup::Told },

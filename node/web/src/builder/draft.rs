@@ -7,6 +7,7 @@ use tasuki_config::form::{Field, FormDocument, Input, SectionKind, SectionRef, l
 
 use super::{
     scripts::{self, Template},
+    services::{ANSWER, Answers, Service},
     steps::Step,
 };
 
@@ -29,6 +30,13 @@ pub struct Draft {
     /// The configuration file: the single source of truth.
     pub text: String,
     pub step: Step,
+    /// The template whose questions are shown instead of the step.
+    pub service: Option<Service>,
+    pub answers: Answers,
+    /// The template was not added for that reason.
+    pub lacks_answers: bool,
+    /// The text has just been saved or pushed.
+    pub is_saved: bool,
     /// The expanded section, in a long list.
     pub open: Option<SectionRef>,
     /// The open section has just been added.
@@ -70,6 +78,8 @@ impl Draft {
             step: one("step").and_then(|text| Step::of(&text)).unwrap_or_default(),
             open: one("open").and_then(|section| section.parse().ok()),
             seen: one("seen").unwrap_or_default(),
+            service: one("service").and_then(|word| Service::of(&word)),
+            answers: typed.iter().filter(|(name, _)| name.starts_with(ANSWER)).cloned().collect(),
             ..Self::default()
         };
         for (name, value) in &typed {
@@ -83,8 +93,57 @@ impl Draft {
             let of_field = |name: &str| ["now ", "was ", "called "].iter().any(|text| name.starts_with(text));
             draft.waiting = typed.iter().filter(|(name, _)| of_field(name)).cloned().collect();
         }
-        draft.press(&one("go").unwrap_or_default());
+        match one("go").unwrap_or_default().as_str() {
+            "apply" => draft.add_service(has_script_dir),
+            button => draft.press(button),
+        }
         draft
+    }
+
+    /// Appends the open template's sections, if all its questions are answered.
+    fn add_service(&mut self, has_script_dir: bool) {
+        let (Some(service), Some(written)) = (self.service, FormDocument::read(&self.text)) else { return };
+        let (sections, true) = service.sections(&written, &self.answers) else {
+            self.lacks_answers = true;
+            return;
+        };
+        let (cluster, name) =
+            (SectionRef::of(SectionKind::Cluster, 0), service.name(&written, &self.answers));
+        let is_unnamed = written.name(cluster).is_empty();
+        self.text = format!("{}\n{sections}", self.text.trim_end());
+        if is_unnamed {
+            self.fill(cluster, "name", |_, _| name.clone());
+        }
+        // The template's program is its last resource.
+        let last =
+            FormDocument::read(&self.text).and_then(|written| written.places(SectionKind::Member).pop());
+        if let (Service::Postgres, Some(resource)) = (service, last) {
+            for (key, script) in [("start", Template::PostgresStart), ("stop", Template::PostgresStop)] {
+                self.fill(resource, key, |draft, field| {
+                    draft.begin_script(script, &name, field, has_script_dir)
+                });
+            }
+        }
+        self.answers.clear();
+        self.go_to_step(Step::Finish);
+    }
+
+    /// Sets one field of a section.
+    fn fill(&mut self, section: SectionRef, key: &str, value: impl FnOnce(&mut Self, &Field) -> String) {
+        let fields =
+            FormDocument::read(&self.text).map(|written| written.fields(section)).unwrap_or_default();
+        if let Some(field) = fields.iter().find(|field| field.key == key) {
+            let value = value(self, field);
+            self.set(section, field, "", &value);
+        }
+    }
+
+    /// The button that leads to what the page shows.
+    pub fn view(&self) -> String {
+        match self.service {
+            Some(service) => format!("service {}", service.word()),
+            None => format!("to {}", self.step.word()),
+        }
     }
 
     /// Applies the changed fields to the text.
@@ -190,10 +249,11 @@ impl Draft {
             ("next", _) => self.go_to_step(self.step.next()),
             ("back", _) => self.go_to_step(self.step.back()),
             ("to", _) => self.go_to_step(Step::of(about).unwrap_or(self.step)),
+            ("service", _) => self.service = Service::of(about),
             ("take", _) => self.wish = ButtonAction::Take,
             ("finish", _) => self.wish = ButtonAction::Finish,
             ("open", Ok(section)) => {
-                self.step = Step::with(section.part);
+                self.go_to_step(Step::with(section.part));
                 self.open = Some(section);
             }
             (_, Ok(section)) => {
@@ -232,6 +292,7 @@ impl Draft {
     }
 
     fn go_to_step(&mut self, step: Step) {
+        self.service = None;
         if step != self.step {
             (self.step, self.open) = (step, None);
         }

@@ -4,7 +4,10 @@ use maud::{Markup, html};
 use tasuki_config::form::{Choice, Field, Input, SectionRef};
 
 use super::{draft::name, notes::Note, scripts::Template};
-use crate::page::Badge;
+use crate::{
+    language::{self, t, t_html},
+    page::Badge,
+};
 
 pub struct FieldView<'a> {
     pub place: SectionRef,
@@ -18,7 +21,7 @@ pub struct FieldView<'a> {
 /// Turns a key such as `on_stop_failure.final` into a label.
 fn key_label(key: &str) -> String {
     let label = match key.split_once('.') {
-        Some(("addresses", network)) => return format!("Address on {network}"),
+        Some(("addresses", network)) => return t!("Address on {network}", network),
         // Agent parameters keep their names.
         Some(("parameters", name)) => return name.to_owned(),
         Some((outer, entry)) => format!("{outer}: {entry}"),
@@ -26,7 +29,8 @@ fn key_label(key: &str) -> String {
     };
     let label = label.replace('_', " ");
     let mut letters = label.chars();
-    letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
+    let label: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
+    language::generated(label)
 }
 
 /// Renders the manual's Markdown: code spans become `<code>`, and links become their text.
@@ -55,7 +59,7 @@ fn render_code_spans(text: &str) -> Markup {
 /// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
     let badge = if note.warning { Badge::Caution } else { Badge::Bad };
-    html! { (badge.says("")) (render_code_spans(&note.text)) " " small { "(" (note.code) ")" } }
+    html! { (badge.says("")) (render_code_spans(&language::generated(&note.text))) " " small { "(" (note.code) ")" } }
 }
 
 impl FieldView<'_> {
@@ -73,15 +77,15 @@ impl FieldView<'_> {
         let group = matches!(field.input, Input::Several(_));
         html! {
             div.field.wrong[wrong] {
-                @let label = html! { (key_label(&field.key)) @if field.needed { " " small { "(required)" } } };
+                @let label = html! { (key_label(&field.key)) @if field.needed { " " small { (t!("(required)")) } } };
                 @if group { span.label id={ (id) "-l" } { (label) } } @else { label for=(id) { (label) } }
                 (self.control(&id, wrong))
                 div.notes id={ (id) "-n" } data-notes=(name("now", self.place, &field.key)) {
                     @for one in &self.notes { p { (note(one)) } }
                 }
                 small.about id={ (id) "-a" } {
-                    (words(&field.about))
-                    @if !field.default.is_empty() { " Default: " (words(&field.default)) "." }
+                    (words(&language::generated(&field.about)))
+                    @if !field.default.is_empty() { " " (t_html!("Default: {value}.", value = words(&language::generated(&field.default)))) }
                 }
                 input type="hidden" name=(name("was", self.place, &field.key)) value=(self.value);
             }
@@ -112,11 +116,11 @@ impl FieldView<'_> {
             let known = value.is_empty() || choices.iter().any(|one| one.word == value);
             html! {
                 select id=(id) name=(name) aria-describedby=(about) aria-invalid=[invalid] autofocus[self.first] {
-                    option value="" { @if field.needed { "choose…" } @else { "not set" } }
-                    @if !known { option value=(value) selected { (value) " (invalid)" } }
+                    option value="" { @if field.needed { (t!("choose…")) } @else { (t!("not set")) } }
+                    @if !known { option value=(value) selected { (value) " " (t!("(invalid)")) } }
                     @for one in choices {
                         option value=(one.word) selected[one.word == value] {
-                            (one.word) @if !one.about.is_empty() { ": " (one.about) }
+                            (one.word) @if !one.about.is_empty() { ": " (language::generated(&one.about)) }
                         }
                     }
                 }
@@ -124,7 +128,7 @@ impl FieldView<'_> {
         };
         match &field.input {
             Input::Flag => choice(&["true", "false"].map(|literal| {
-                let about = if literal == "true" { "yes" } else { "no" };
+                let about = if literal == "true" { t!("yes") } else { t!("no") };
                 Choice { word: literal.to_owned(), about: about.to_owned() }
             })),
             Input::Word(choices) => choice(choices),
@@ -132,19 +136,19 @@ impl FieldView<'_> {
                 let list = format!("{id}-p");
                 html! {
                     (line(Some(&list)))
-                    datalist id=(list) { @for one in choices { option value=(one.word) { (one.about) } } }
+                    datalist id=(list) { @for one in choices { option value=(one.word) { (language::generated(&one.about)) } } }
                 }
             }
             Input::Several(choices) => checkboxes(id, &name, choices, value, &about),
             Input::Names(there) => html! {
                 (line(None))
-                @if !there.is_empty() { small { "Order matters. Available: " (there.join(", ")) "." } }
+                @if !there.is_empty() { small { (t!("Order matters. Available: {names}.", names = there.join(", "))) } }
             },
             Input::Command => html! {
                 (area(1))
                 (template_selector(id, self.place, field))
             },
-            Input::Pairs => html! { (area(2)) small { "One per line: " code { "NAME=value" } } },
+            Input::Pairs => html! { (area(2)) small { (t!("One per line:")) " " code { "NAME=value" } } },
             Input::Text | Input::Number | Input::Time | Input::Told | Input::Any if !value.contains('\n') => {
                 line(None)
             }
@@ -159,12 +163,12 @@ fn checkboxes(id: &str, name: &str, options: &[String], value: &str, about: &str
     let others: Vec<&String> = chosen.iter().filter(|one| !options.contains(one)).collect();
     html! {
         div.boxes role="group" aria-labelledby={ (id) "-l" } aria-describedby=(about) {
-            @if options.is_empty() && others.is_empty() { small { "There is nothing to choose from yet." } }
+            @if options.is_empty() && others.is_empty() { small { (t!("There is nothing to choose from yet.")) } }
             @for word in options {
                 label { input type="checkbox" name=(name) value=(word) checked[chosen.contains(word)]; (word) }
             }
             @for word in others {
-                label { input type="checkbox" name=(name) value=(word) checked; (word) " (unknown)" }
+                label { input type="checkbox" name=(name) value=(word) checked; (word) " " (t!("(unknown)")) }
             }
         }
     }
@@ -174,13 +178,13 @@ fn checkboxes(id: &str, name: &str, options: &[String], value: &str, about: &str
 fn template_selector(id: &str, section: SectionRef, field: &Field) -> Markup {
     html! {
         details.template {
-            summary { "Start from a template" }
-            label for={ (id) "-t" } { "Template" }
+            summary { (t!("Start from a template")) }
+            label for={ (id) "-t" } { (t!("Template")) }
             select id={ (id) "-t" } name=(name("template", section, &field.key)) {
-                option value="" { "none" }
-                @for (word, title, _) in Template::ALL { option value=(word) { (title) } }
+                option value="" { (t!("none")) }
+                @for (word, title, _) in Template::ALL { option value=(word) { (language::text(title)) } }
             }
-            " " button name="go" value="stay" { "Use template" }
+            " " button name="go" value="stay" { (t!("Use template")) }
         }
     }
 }

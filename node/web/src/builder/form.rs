@@ -13,10 +13,13 @@ use super::{
     draft::{Draft, name},
     field::{FieldView, note, words},
     notes::{self, Note},
-    scripts,
+    scripts, services,
     steps::{Step, noun},
 };
-use crate::page::Badge;
+use crate::{
+    language::{t, t_html},
+    page::Badge,
+};
 
 pub struct View<'a> {
     pub draft: &'a Draft,
@@ -25,6 +28,8 @@ pub struct View<'a> {
     pub loaded: Option<&'a Loaded>,
     /// The form's action URL.
     pub to: &'a str,
+    /// The user or the file for which the browser stores the draft.
+    pub user: &'a str,
     /// The file's directory, if any. Scripts in it can be edited too.
     pub folder: Option<&'a Path>,
     pub agents: &'a Agents,
@@ -42,46 +47,68 @@ impl View<'_> {
             link rel="stylesheet" href="/build.css";
             script src="/build.js" defer {}
             // The anchor scrolls to the open section.
-            form #build method="post" action={ (self.to) "#here" } autocomplete="off" data-torn[written.is_none()] {
+            form #build method="post" action={ (self.to) "#here" } autocomplete="off" data-torn[written.is_none()]
+                data-user=(self.user) data-view=(draft.view()) data-saved[draft.is_saved] {
                 // The default button, for Enter in a field.
-                button hidden name="go" value="stay" { "Update" }
+                button hidden name="go" value=(if draft.service.is_some() { "apply" } else { "stay" }) { (t!("Update")) }
                 input type="hidden" name="step" value=(draft.step.word());
                 input type="hidden" name="seen" value=(draft.seen);
                 @if let Some(open) = draft.open { input type="hidden" name="open" value=(open); }
                 @for (name, value) in &draft.waiting { input type="hidden" name=(name) value=(value); }
+                @if let Some(service) = draft.service { input type="hidden" name="service" value=(service.word()); }
+                @let is_shown = |name: &str| written.is_some() && draft.service.is_some_and(|service| service.asks(name));
                 (self.step_nav())
-                #here { (self.said) }
+                p #unchecked .changed role="alert" hidden {}
+                p #restored .changed role="status" hidden {
+                    (t!("This is your unsaved draft.")) " " button #discard type="button" { (t!("Discard the draft")) }
+                }
+                #here tabindex="-1" { (self.said) }
                 div.both {
                     div.forms {
-                        h2 { (draft.step.title()) }
-                        @if !draft.step.about().is_empty() { p { (words(draft.step.about())) } }
-                        @match &written {
-                            None => p.changed role="alert" {
-                                (Badge::Bad.says("The file is not valid TOML, so the form is unavailable."))
-                                " Correct the marked line; your input is kept."
-                            },
-                            Some(written) => {
-                                @if draft.step == Step::Finish { (self.finish) }
-                                @for part in draft.step.parts() { (self.render_sections(written, *part)) }
-                                @if draft.step == Step::Monitors { (self.implicit_monitors(written)) }
-                            }
-                        }
-                        (self.hidden_script_fields(written.as_ref()))
-                        p.bar {
-                            @if draft.step != Step::Cluster { button name="go" value="back" { "Back" } " " }
-                            @if draft.step != Step::Finish { button.go name="go" value="next" { "Next" } " " }
-                            button name="go" value="stay" { "Update the text" }
+                        @for (name, value) in &draft.answers { @if !is_shown(name) { input type="hidden" name=(name) value=(value); } }
+                        @if let (Some(service), Some(written)) = (draft.service, &written) {
+                            h2 { (service.title()) }
+                            (service.form(written, &draft.answers, draft.lacks_answers))
+                            (self.hidden_script_fields(None))
+                        } @else {
+                            (self.step_form(written.as_ref()))
                         }
                     }
-                    (self.file_editor())
+                    (self.file_editor(written.as_ref()))
                 }
+            }
+        }
+    }
+
+    fn step_form(&self, written: Option<&FormDocument<'_>>) -> Markup {
+        let step = self.draft.step;
+        html! {
+            @if step == Step::Cluster && written.is_some() { (services::chooser()) }
+            h2 { (step.title()) }
+            @if !step.about().is_empty() { p { (words(step.about())) } }
+            @match written {
+                None => p.changed role="alert" {
+                    (Badge::Bad.says(t!("The file is not valid TOML, so the form is unavailable.")))
+                    " " (t!("Correct the marked line; your input is kept."))
+                },
+                Some(written) => {
+                    @if step == Step::Finish { (self.finish) }
+                    @for part in step.parts() { (self.render_sections(written, *part)) }
+                    @if step == Step::Monitors { (self.implicit_monitors(written)) }
+                }
+            }
+            (self.hidden_script_fields(written))
+            p.bar {
+                @if step != Step::Cluster { button name="go" value="back" { (t!("Back")) } " " }
+                @if step != Step::Finish { button.go name="go" value="next" { (t!("Next")) } " " }
+                button name="go" value="stay" { (t!("Update the text")) }
             }
         }
     }
 
     fn step_nav(&self) -> Markup {
         html! {
-            div.steps role="group" aria-label="Steps" {
+            div.steps role="group" aria-label=(t!("Steps")) {
                 @for (number, step) in (1..).zip(Step::ALL) {
                     @let wrong = self.notes.iter().filter(|note| !note.warning && note.step() == Some(step)).count();
                     @let current = (step == self.draft.step).then_some("step");
@@ -104,9 +131,9 @@ impl View<'_> {
         }
         let groups = written.places(SectionKind::Group);
         html! {
-            @if groups.is_empty() { p { "There is no group yet: add one in the previous step." } }
+            @if groups.is_empty() { p { (t!("There is no group yet: add one in the previous step.")) } }
             @for group in groups {
-                h3 { "Group " (written.name(group)) }
+                h3 { (t!("Group {name}", name = written.name(group))) }
                 (self.section_list(written, render_sections, group.number))
             }
         }
@@ -124,9 +151,11 @@ impl View<'_> {
             .collect();
         html! {
             p {
-                "Added automatically: " code { "userw" } ", which detects a hung server"
-                @if !others.is_empty() { ", and the monitors of mirrored disks: " (words(&others.join(", "))) }
-                "."
+                @let userw = html! { code { "userw" } };
+                @if others.is_empty() { (t_html!("Added automatically: {userw}, which detects a hung server.", userw)) }
+                @else {
+                    (t_html!("Added automatically: {userw}, which detects a hung server, and the monitors of mirrored disks: {others}.", userw, others = words(&others.join(", "))))
+                }
             }
         }
     }
@@ -136,7 +165,7 @@ impl View<'_> {
         let next = SectionRef { part, group, number: count };
         html! {
             @for number in 0..count { (self.render_section(written, SectionRef { part, group, number }, count)) }
-            p { button name="go" value={ "add " (next) } { "Add a " (noun(part)) } }
+            p { button name="go" value={ "add " (next) } { (t!("Add a {kind}", kind = noun(part))) } }
         }
     }
 
@@ -148,7 +177,7 @@ impl View<'_> {
         let title = match section.part {
             SectionKind::Heartbeat => format!("{} {}", noun(section.part), section.number + 1),
             part if part.is_single() => noun(part).to_owned(),
-            part if name.is_empty() => format!("new {}", noun(part)),
+            part if name.is_empty() => t!("new {kind}", kind = noun(part)),
             part => format!("{} {name}", noun(part)),
         };
         let all = if section.part == SectionKind::Member {
@@ -160,7 +189,7 @@ impl View<'_> {
             let kind = written.text_of(section, "type");
             return html! {
                 p.closed {
-                    button name="go" value={ "open " (section) } { "Edit " (title) }
+                    button name="go" value={ "open " (section) } { (t!("Edit {name}", name = title)) }
                     " " small { (kind) " " (written.text_of(section, "comment")) }
                     span data-item=(section) { @if wrong > 0 { " " (Badge::Bad.says(wrong)) } }
                 }
@@ -169,10 +198,10 @@ impl View<'_> {
         let fields = self.agents.fields(written, section);
         let field_groups = [
             (FieldGroup::Front, ""),
-            (FieldGroup::Told, "Optional agent parameters"),
-            (FieldGroup::Failure, "Failure handling"),
-            (FieldGroup::Times, "Timing overrides"),
-            (FieldGroup::More, "More"),
+            (FieldGroup::Told, t!("Optional agent parameters")),
+            (FieldGroup::Failure, t!("Failure handling")),
+            (FieldGroup::Times, t!("Timing overrides")),
+            (FieldGroup::More, t!("More")),
         ];
         html! {
             fieldset.item {
@@ -192,7 +221,7 @@ impl View<'_> {
                             summary {
                                 (heading)
                                 @let given = shown.iter().filter(|one| !one.value.is_empty()).count();
-                                @if given > 0 { " " small { "(" (given) " set)" } }
+                                @if given > 0 { " " small { (t!("({count} set)", count = given)) } }
                             }
                             (content)
                         }
@@ -201,9 +230,9 @@ impl View<'_> {
                 @if !section.part.is_single() {
                     p.acts {
                         @if section.number > 0 {
-                            button name="go" value={ "earlier " (section) } { "Move up" } " "
+                            button name="go" value={ "earlier " (section) } { (t!("Move up")) } " "
                         }
-                        button name="go" value={ "remove " (section) } { "Remove " (title) }
+                        button name="go" value={ "remove " (section) } { (t!("Remove {name}", name = title)) }
                     }
                 }
             }
@@ -244,7 +273,7 @@ impl View<'_> {
                     p {
                         (note(one))
                         @if written.has(section, about) && !one.warning {
-                            " " button name="go" value={ "drop " (section) " " (about) } { "Remove " (about) }
+                            " " button name="go" value={ "drop " (section) " " (about) } { (t!("Remove {name}", name = about)) }
                         }
                     }
                 }
@@ -264,7 +293,7 @@ impl View<'_> {
         let id = format!("s-{}-{}", shown.place, shown.field.key).replace(['/', '.', ' '], "-");
         html! {
             div.field {
-                label for=(id) { "The script " code { (path) } @if !there { " (does not exist yet)" } }
+                label for=(id) { (t_html!("The script {path}", path = html! { code { (path) } })) @if !there { " " (t!("(does not exist yet)")) } }
                 textarea id=(id) name={ "script " (path) } rows=(text.lines().count().clamp(6, 24)) spellcheck="false" {
                     "\n" (text)
                 }
@@ -299,7 +328,7 @@ impl View<'_> {
     }
 
     /// The file's editor, with marks on the lines that have errors or warnings.
-    fn file_editor(&self) -> Markup {
+    fn file_editor(&self, written: Option<&FormDocument<'_>>) -> Markup {
         let text = &self.draft.text;
         let count = text.split('\n').count();
         let marked = |line: usize| {
@@ -307,7 +336,10 @@ impl View<'_> {
         };
         html! {
             div.text {
-                h2 #text { "The file" }
+                #preview { @if let Some((service, written)) = self.draft.service.zip(written) {
+                    (service.preview(text, written, &self.draft.answers))
+                } }
+                h2 #text { (t!("The file")) }
                 div.paper {
                     pre #lines aria-hidden="true" {
                         @for line in 1..=count {
@@ -325,16 +357,16 @@ impl View<'_> {
                 ul #wrong {
                     @for one in self.notes.iter().take(tasuki_config::MOST_SHOWN) {
                         li {
-                            @if one.line > 0 { "Line " (one.line) ": " }
+                            @if one.line > 0 { (t!("Line {number}:", number = one.line)) " " }
                             (note(one))
                             @if let Some((place, _)) = &one.about {
-                                " " button name="go" value={ "open " (place) } { "Go to field" }
+                                " " button name="go" value={ "open " (place) } { (t!("Go to field")) }
                             }
                         }
                     }
-                    @if self.notes.is_empty() { li { (Badge::Good.says("No errors.")) } }
+                    @if self.notes.is_empty() { li { (Badge::Good.says(t!("No errors."))) } }
                 }
-                p { button name="go" value="take" { "Download the file" } }
+                p { button name="go" value="take" { (t!("Download the file")) } }
             }
         }
     }

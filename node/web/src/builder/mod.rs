@@ -4,6 +4,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | `steps.rs` | the steps, in order |
+//! | `services.rs` | templates of whole services |
 //! | `draft.rs` | applies fields and buttons to the text |
 //! | `agents.rs` | fields for the parameters of OCF agents |
 //! | `notes.rs` | errors and warnings, by field and line |
@@ -18,7 +19,8 @@ mod field;
 mod form;
 mod notes;
 pub mod push;
-mod scripts;
+pub(crate) mod scripts;
+mod services;
 pub mod standalone;
 mod steps;
 

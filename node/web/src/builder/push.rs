@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     Web, forecast,
+    language::{self, t},
     page::{Badge, Page, PageContext, Part, document, failure},
 };
 
@@ -79,7 +80,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
             markup
         }
         (Step::Finish, None) => {
-            html! { p { (Badge::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) } }
+            html! { p { (Badge::Bad.says(t!("The configuration has errors. They are shown below the file and at their fields."))) } }
         }
         _ => html! {},
     };
@@ -88,13 +89,15 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
         notes,
         loaded: loaded.as_ref(),
         to: PAGE_PATH,
+        user: &by.name,
         folder: None,
         agents: &agents,
         said: notice,
         finish,
     };
     let part = Part { id: "builder", content: view.markup() };
-    Page { is_live: false, ..Page::new("Build the configuration", vec![part]) }
+    // Live for its banner, and so that it follows to another server; the form itself is not updated.
+    Page::new(t!("Build the configuration"), vec![part])
 }
 
 /// The dry run of a push.
@@ -122,23 +125,25 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
         Err(error) => return (String::new(), failure(&error)),
     };
     if now == draft.text {
-        return (String::new(), html! { p { (Badge::Good.says("This is the active configuration.")) } });
+        return (String::new(), html! { p { (Badge::Good.says(t!("This is the active configuration."))) } });
     }
     let difference = html! {
-        h3 { "Changes" }
+        h3 { (t!("Changes")) }
         pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
     };
     match dry_run(seen.app, seen.by, &draft.text, loaded).await {
         Ok(PushDryRun { push, plan, digest }) => {
+            let pictures = crate::picture::of_push(seen, &plan, &loaded.config).await;
             let markup = html! {
                 (difference)
-                h3 { "Effect" }
+                h3 { (t!("Effect")) }
+                (pictures)
                 (consequences(&push))
                 (forecast::outcome(&plan))
                 (forecast::steps(&plan))
-                h3 { "Result on each server" }
+                h3 { (t!("Result on each server")) }
                 (answers(&push))
-                p { button.go name="go" value="finish" { "Push this configuration" } }
+                p { button.go name="go" value="finish" { (t!("Push this configuration")) } }
             };
             (digest, markup)
         }
@@ -148,7 +153,7 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
 
 /// Pushes the draft, if its effect is still the one that was shown.
 async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
-    draft.step = Step::Finish;
+    (draft.step, draft.service) = (Step::Finish, None);
     let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
     let pushing = async {
         match dry_run(app, by, &draft.text, &loaded).await {
@@ -163,8 +168,8 @@ async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup)
         Ok(None) => {
             let notice = html! {
                 p.changed role="alert" {
-                    (Badge::Caution.says("The plan has changed since it was shown."))
-                    " Nothing was pushed. The current plan is below."
+                    (Badge::Caution.says(t!("The plan has changed since it was shown.")))
+                    " " (t!("Nothing was pushed. The current plan is below."))
                 }
             };
             (draft, notice)
@@ -173,10 +178,11 @@ async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup)
             let revision = push.revision.unwrap_or_default();
             let notice = html! {
                 div role="status" {
-                    p { (Badge::Good.says(format!("The configuration is revision {revision}."))) }
+                    p { (Badge::Good.says(t!("The configuration is revision {revision}.", revision))) }
                     (answers(&push))
                 }
             };
+            draft.is_saved = true;
             // Reloads the text, for the line that records its revision.
             if let Ok(shown) = app.config_show(by).await {
                 draft.text = shown.text;
@@ -190,10 +196,10 @@ async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup)
 /// The effect of the push on running resources.
 pub fn consequences(push: &Push) -> Markup {
     html! {
-        @if push.consequences.is_empty() { p { "The changes affect no running resource." } }
+        @if push.consequences.is_empty() { p { (t!("The changes affect no running resource.")) } }
         @else {
             ul { @for one in &push.consequences {
-                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (one.says()) }
+                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (language::generated(one.says())) }
             } }
         }
     }
@@ -209,7 +215,7 @@ pub fn answers(push: &Push) -> Markup {
                 PushResult::Behind => Badge::Caution,
                 PushResult::Unreachable | PushResult::Refused => Badge::Bad,
             };
-            li { strong { (one.server) } " " (look.says(&one.detail)) }
+            li { strong { (one.server) } " " (look.says(language::generated(&one.detail))) }
         } }
     }
 }

@@ -8,6 +8,8 @@ use std::{
 
 use tasuki_config::form::program;
 
+use crate::language::msg;
+
 /// The size limit, in bytes, for a script that is edited in the browser.
 const MAX_SCRIPT_BYTES: u64 = 64 << 10;
 
@@ -21,10 +23,10 @@ pub enum Template {
 
 impl Template {
     pub const ALL: [(&str, &str, Self); 4] = [
-        ("start", "start any program", Self::Start),
-        ("stop", "stop any program", Self::Stop),
-        ("postgres-start", "start PostgreSQL", Self::PostgresStart),
-        ("postgres-stop", "stop PostgreSQL", Self::PostgresStop),
+        ("start", msg!("start any program"), Self::Start),
+        ("stop", msg!("stop any program"), Self::Stop),
+        ("postgres-start", msg!("start PostgreSQL"), Self::PostgresStart),
+        ("postgres-stop", msg!("stop PostgreSQL"), Self::PostgresStop),
     ];
 
     pub fn of(name: &str) -> Option<Self> {

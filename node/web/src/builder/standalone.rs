@@ -11,7 +11,7 @@ use std::{
 
 use axum::{
     body::Body,
-    http::{Method, Request, Response, StatusCode},
+    http::{Method, Request, Response, StatusCode, request::Parts as Head},
 };
 use futures::future::BoxFuture;
 use hyper_util::{
@@ -35,7 +35,8 @@ use super::{
     steps::Step,
 };
 use crate::{
-    ICON,
+    ICON, SCRIPT,
+    language::{self, t},
     page::{Badge, frame},
     rejection_response, requests, static_file, with_security_headers,
 };
@@ -130,6 +131,10 @@ impl StandaloneBuilder {
         B::Error: Into<axum::BoxError>,
     {
         let (head, body) = request.into_parts();
+        language::serve(&head, self.route(&head, Body::new(body))).await
+    }
+
+    async fn route(&self, head: &Head, body: Body) -> Response<Body> {
         // Guards against DNS rebinding.
         if let Err(refused) =
             requests::check_host(requests::host(&head.uri, &head.headers).as_deref(), |_| false)
@@ -140,8 +145,9 @@ impl StandaloneBuilder {
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         match (&head.method, &segments[..]) {
             (&Method::GET | &Method::HEAD, ["icon.svg"]) => static_file("image/svg+xml", ICON),
-            // Live updates need a cluster.
-            (&Method::GET | &Method::HEAD, ["live.js"]) => static_file("text/javascript; charset=utf-8", ""),
+            (&Method::GET | &Method::HEAD, ["live.js"]) => {
+                static_file("text/javascript; charset=utf-8", SCRIPT)
+            }
             (&Method::GET | &Method::HEAD, [token]) if *token == self.token => match self.read_text() {
                 Ok(text) => {
                     self.render_page(
@@ -158,14 +164,14 @@ impl StandaloneBuilder {
                 }
             },
             (&Method::POST, [token]) if *token == self.token => {
-                match requests::text(&head, Body::new(body), LARGEST_FORM).await {
+                match requests::text(head, body, LARGEST_FORM).await {
                     Ok(text) => self.handle_draft(Draft::read(requests::pairs(&text), true)).await,
                     Err(refused) => rejection_response(refused),
                 }
             }
             (&Method::GET | &Method::HEAD, [name @ ("build.css" | "build.js")]) => asset(name),
             _ => {
-                let text = "Open the link that `tasuki config build` has printed.".to_owned();
+                let text = t!("Open the link that `tasuki config build` has printed.").to_owned();
                 rejection_response(requests::HttpRejection(StatusCode::NOT_FOUND, text))
             }
         }
@@ -177,11 +183,11 @@ impl StandaloneBuilder {
             ButtonAction::Stay => return self.render_page(draft, html! {}).await,
             ButtonAction::Finish => {}
         }
-        draft.step = Step::Finish;
+        (draft.step, draft.service) = (Step::Finish, None);
         let notice = match self.save(&mut draft) {
             Ok(files) => html! {
                 div role="status" {
-                    p { (Badge::Good.says("Saved:")) }
+                    p { (Badge::Good.says(t!("Saved:"))) }
                     ul { @for file in &files { li { code { (file) } } } }
                 }
             },
@@ -213,9 +219,9 @@ impl StandaloneBuilder {
         let seen = super::digest(&old);
         if seen != draft.seen && !same_lines(&old, &draft.text) {
             draft.seen = seen;
-            return Err(format!(
-                "{} has changed on disk since you opened it. Nothing was saved; save again to overwrite it.",
-                self.path.display()
+            return Err(t!(
+                "{file} has changed on disk since you opened it. Nothing was saved; save again to overwrite it.",
+                file = self.path.display()
             ));
         }
         let mut saved = Vec::new();
@@ -233,6 +239,7 @@ impl StandaloneBuilder {
         scripts::write(&self.path, &text, 0o600)
             .map_err(|error| format!("{}: {error}", self.path.display()))?;
         draft.scripts.clear();
+        draft.is_saved = true;
         draft.seen = super::digest(&text);
         saved.insert(0, self.path.display().to_string());
         Ok(saved)
@@ -255,12 +262,13 @@ impl StandaloneBuilder {
         } else {
             html! {}
         };
-        let to = format!("/{}", self.token);
+        let (to, file) = (format!("/{}", self.token), self.path.display().to_string());
         let view = View {
             draft: &draft,
             notes,
             loaded: loaded.as_ref(),
             to: &to,
+            user: &file,
             folder: Some(self.directory()),
             agents: &agents,
             said: notice,
@@ -268,9 +276,9 @@ impl StandaloneBuilder {
         };
         let body = html! {
             header { span.cluster { "Tasuki" } span { code { (self.path.display()) } } }
-            main { h1 { "Build a configuration" } (view.markup()) }
+            main { h1 { (t!("Build a configuration")) } (view.markup()) }
         };
-        super::super::html_response(StatusCode::OK, frame("Build a configuration · Tasuki", body))
+        super::super::html_response(StatusCode::OK, frame(t!("Build a configuration · Tasuki"), body))
     }
 
     /// Reports missing scripts, as warnings only: they may exist on the servers.
@@ -287,16 +295,16 @@ impl StandaloneBuilder {
         let file = self.path.display();
         html! {
             @if is_right {
-                p { "Save the file, then run on a server:" }
+                p { (t!("Save the file, then run on a server:")) }
                 pre { code {
                     "tasuki config check " (file)
-                    "\ntasuki cluster init --config " (file) " --server NAME   # a new cluster"
-                    "\ntasuki config push " (file) "   # a running cluster"
+                    "\ntasuki cluster init --config " (file) " --server NAME   # " (t!("a new cluster"))
+                    "\ntasuki config push " (file) "   # " (t!("a running cluster"))
                 } }
             } @else {
-                p { (Badge::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) " You can still save it and continue later." }
+                p { (Badge::Bad.says(t!("The configuration has errors. They are shown below the file and at their fields."))) " " (t!("You can still save it and continue later.")) }
             }
-            p { button.go name="go" value="finish" { "Save " (file) } }
+            p { button.go name="go" value="finish" { (t!("Save {file}", file)) } }
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use tasuki_config::form::SectionKind;
 
+use crate::language::t;
+
 /// One page of the builder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
@@ -54,44 +56,50 @@ impl Step {
 
     pub fn title(self) -> &'static str {
         match self {
-            Self::Cluster => "Cluster",
-            Self::Networks => "Networks",
-            Self::Servers => "Servers",
-            Self::Heartbeats => "Heartbeats",
-            Self::Votes => "Quorum and fencing",
-            Self::Web => "Web manager",
-            Self::Groups => "Groups",
-            Self::Resources => "Resources",
-            Self::Monitors => "Monitors",
-            Self::Finish => "Finish",
+            Self::Cluster => t!("Cluster"),
+            Self::Networks => t!("Networks"),
+            Self::Servers => t!("Servers"),
+            Self::Heartbeats => t!("Heartbeats"),
+            Self::Votes => t!("Quorum and fencing"),
+            Self::Web => t!("Web manager"),
+            Self::Groups => t!("Groups"),
+            Self::Resources => t!("Resources"),
+            Self::Monitors => t!("Monitors"),
+            Self::Finish => t!("Finish"),
         }
     }
 
     /// The step's introduction.
     pub fn about(self) -> &'static str {
         match self {
-            Self::Cluster => "The cluster's name, and how quickly it detects a failed server.",
+            Self::Cluster => t!("The cluster's name, and how quickly it detects a failed server."),
             Self::Networks => {
-                "The subnets that the servers share. A dedicated interconnect besides the clients' network is recommended."
-            }
-            Self::Servers => "The machines, with their address on each network.",
-            Self::Heartbeats => {
-                "The heartbeat paths between the servers, in order of preference. Use at least two if you can."
-            }
-            Self::Votes => {
-                "The tie-break decides which side continues after a network partition. Two servers need one; three do not."
-            }
-            Self::Web => {
-                concat!(
-                    "An unused address on the clients' network, as the web manager's floating IP. It gets its own group. ",
-                    "Without one, each server that sets `TASUKI_WEB` listens on its own address."
+                t!(
+                    "The subnets that the servers share. A dedicated interconnect besides the clients' network is recommended."
                 )
             }
-            Self::Groups => "A group is the unit of failover. You add its resources in the next step.",
-            Self::Resources => {
-                "The addresses, disks and programs of each group, and any standalone resources."
+            Self::Servers => t!("The machines, with their address on each network."),
+            Self::Heartbeats => {
+                t!(
+                    "The heartbeat paths between the servers, in order of preference. Use at least two if you can."
+                )
             }
-            Self::Monitors => "Health checks, and the recovery action when one fails.",
+            Self::Votes => {
+                t!(
+                    "The tie-break decides which side continues after a network partition. Two servers need one; three do not."
+                )
+            }
+            Self::Web => {
+                t!(
+                    "An unused address on the clients' network, as the web manager's floating IP. It gets its own group. \
+                 Without one, each server that sets `TASUKI_WEB` listens on its own address."
+                )
+            }
+            Self::Groups => t!("A group is the unit of failover. You add its resources in the next step."),
+            Self::Resources => {
+                t!("The addresses, disks and programs of each group, and any standalone resources.")
+            }
+            Self::Monitors => t!("Health checks, and the recovery action when one fails."),
             Self::Finish => "",
         }
     }
@@ -129,19 +137,19 @@ impl Step {
 /// The display name of a kind of section.
 pub fn noun(part: SectionKind) -> &'static str {
     match part {
-        SectionKind::Cluster => "cluster",
-        SectionKind::Network => "network",
-        SectionKind::Server => "server",
-        SectionKind::Heartbeat => "heartbeat path",
-        SectionKind::Witness => "witness",
-        SectionKind::Votes => "votes",
-        SectionKind::Web => "web manager",
-        SectionKind::Fence => "fencing device",
-        SectionKind::Pool => "server pool",
-        SectionKind::Group => "group",
-        SectionKind::Member => "resource",
-        SectionKind::Resource => "standalone resource",
-        SectionKind::Monitor => "monitor",
+        SectionKind::Cluster => t!("cluster"),
+        SectionKind::Network => t!("network"),
+        SectionKind::Server => t!("server"),
+        SectionKind::Heartbeat => t!("heartbeat path"),
+        SectionKind::Witness => t!("witness"),
+        SectionKind::Votes => t!("votes"),
+        SectionKind::Web => t!("web manager"),
+        SectionKind::Fence => t!("fencing device"),
+        SectionKind::Pool => t!("server pool"),
+        SectionKind::Group => t!("group"),
+        SectionKind::Member => t!("resource"),
+        SectionKind::Resource => t!("standalone resource"),
+        SectionKind::Monitor => t!("monitor"),
     }
 }
 
