@@ -1,4 +1,5 @@
-//! One-time login links for the web manager, valid for a few minutes.
+//! One-time login links for the web manager, valid for a few minutes, and log-outs. A link always works on the server
+//! that issued it, also without quorum. The registry makes links and log-outs known to the other servers.
 
 use std::{
     collections::BTreeMap,
@@ -8,13 +9,20 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use tasuki_core::{ids::Fingerprint, time::WallTime};
+use tasuki_core::{
+    ids::Fingerprint,
+    registry::{
+        Author, Command, Key, Level, State, access,
+        passwords::{LoginLink, MAX_LOGIN_LINKS, SessionCommand},
+    },
+    time::WallTime,
+};
 
 use super::{App, AppError, Caller, Role, error::Exit, wall_after, wall_now};
 
 const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
-/// The maximum number of unused links; the oldest is dropped.
-const MAX_UNUSED_LINKS: usize = 200;
+/// How long a login or a log-out waits for the registry.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A login link, with the fingerprint that authenticates the server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,8 +43,7 @@ pub struct PendingLogin {
     expires_at: WallTime,
 }
 
-/// The web manager's URL and the unused links. They are kept in this node's memory, so other servers do not
-/// know them.
+/// The web manager's URL and the unused links that this node has issued.
 pub struct LoginLinks {
     base_url: String,
     /// It changes with the cluster's keys.
@@ -78,7 +85,7 @@ impl LoginLinks {
         let token = format!("{:032x}", rand::random::<u128>());
         let until = wall_after(LINK_LIFETIME);
         let mut waiting = self.pending();
-        if waiting.len() >= MAX_UNUSED_LINKS
+        if waiting.len() >= MAX_LOGIN_LINKS
             && let Some(oldest) =
                 waiting.iter().min_by_key(|(_, login)| login.expires_at).map(|(token, _)| token.clone())
         {
@@ -132,6 +139,80 @@ impl App {
         })?;
         Ok(links.issue_link(by, key))
     }
+
+    /// Like [`App::web_login`], and the other servers accept the link too if the registry records it in time.
+    ///
+    /// # Errors
+    /// Not allowed, or there is no web manager here.
+    pub async fn web_login_shared(&self, by: &Caller, key: Option<Fingerprint>) -> Result<WebLink, AppError> {
+        let issued = self.web_login(by, key.clone())?;
+        if let (Some((_, token)), Some(role)) =
+            (issued.link.rsplit_once('/'), access::Role::parse(by.role.word()))
+        {
+            let link = LoginLink { name: by.name.clone(), role, key, until: issued.until, used: false };
+            self.replicate_session(&by.name, SessionCommand::IssueLink { digest: hash_token(token), link })
+                .await;
+        }
+        Ok(issued)
+    }
+
+    /// Looks up a link of any server without consuming it. `links` are those of this server.
+    #[must_use]
+    pub fn web_link(&self, links: &LoginLinks, token: &str) -> Option<PendingLogin> {
+        find_link(&self.applied(), links, token)
+    }
+
+    /// Consumes a link; `None` if it is unknown, used or expired.
+    ///
+    /// # Errors
+    /// If it is another server's, and the registry does not record its use.
+    pub async fn web_use_link(
+        &self,
+        links: &LoginLinks,
+        token: &str,
+    ) -> Result<Option<PendingLogin>, AppError> {
+        let (state, digest) = (self.applied(), hash_token(token));
+        let Some(login) = find_link(&state, links, token) else { return Ok(None) };
+        let (is_own, is_shared) = (links.let_in(token).is_some(), state.login_link(&digest).is_some());
+        let command = SessionCommand::UseLink { digest };
+        if is_own {
+            self.replicate_session(&login.by.name, command).await;
+        } else if is_shared {
+            let read = vec![(Key::Access, state.revision_of(&Key::Access))];
+            self.propose_if_unchanged(&login.by, Command::Session { command }, read).await?;
+        }
+        Ok((is_own || is_shared).then_some(login))
+    }
+
+    /// Ends a user's session on every server. Returns whether the registry has recorded that in time.
+    pub async fn web_log_out(&self, name: &str, until: WallTime) -> bool {
+        self.replicate_session(name, SessionCommand::LogOut { name: name.to_owned(), until }).await
+    }
+
+    async fn replicate_session(&self, name: &str, command: SessionCommand) -> bool {
+        if self.applied().level() < Level::INCIDENTS {
+            return false;
+        }
+        let proposing = self.propose_as(
+            Author::Operator(name.to_owned()),
+            Command::Session { command },
+            None,
+            Vec::new(),
+        );
+        matches!(tokio::time::timeout(REPLICATION_TIMEOUT, proposing).await, Ok(Ok(_)))
+    }
+}
+
+/// A link that is neither used nor expired, by this server's memory and its copy of the registry.
+fn find_link(state: &State, links: &LoginLinks, token: &str) -> Option<PendingLogin> {
+    match state.login_link(&hash_token(token)) {
+        Some(link) if link.used || link.until <= wall_now() => None,
+        Some(link) => {
+            let by = Caller { name: link.name.clone(), role: link.role.into() };
+            Some(PendingLogin { by, key: link.key.clone(), expires_at: link.until })
+        }
+        None => links.expects(token),
+    }
 }
 
 /// The environment variable, set in `/etc/default/tasuki` for example.
@@ -164,8 +245,8 @@ mod tests {
     fn the_oldest_link_goes_for_a_new_one() {
         let links = LoginLinks::new(String::new(), String::new);
         let mei = Caller { name: "mei".into(), role: Role::Viewer };
-        let all: Vec<WebLink> = (0..MAX_UNUSED_LINKS + 5).map(|_| links.issue_link(&mei, None)).collect();
-        assert_eq!(links.pending().len(), MAX_UNUSED_LINKS);
+        let all: Vec<WebLink> = (0..MAX_LOGIN_LINKS + 5).map(|_| links.issue_link(&mei, None)).collect();
+        assert_eq!(links.pending().len(), MAX_LOGIN_LINKS);
         assert!(links.expects(all.last().unwrap().link.trim_start_matches("/login/")).is_some());
     }
 }

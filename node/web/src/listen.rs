@@ -34,14 +34,21 @@ use super::{Web, passwords::ClientAddress};
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long is disconnected.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval between checks for new addresses of this server.
-const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks for new addresses, new certificate files and log-outs that the registry lacks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The most concurrent requests on one connection.
 const MAX_CONCURRENT_STREAMS: u32 = 64;
 
 /// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
 /// A port in use is only logged: no group depends on the web manager.
 pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken) {
+    let replicating = web.clone();
+    tokio::spawn(run_until_cancelled(shutdown.clone(), async move {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            replicating.replicate_logouts().await;
+        }
+    }));
     let slots = ConnectionSlots::new(ConnectionLimits::default());
     let mut registry = web.app().watch();
     let mut open: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
@@ -50,6 +57,9 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
         let port = web.settings().port;
         let wanted = web.addresses().into_iter().map(|address| SocketAddr::new(address, port));
         let wanted: Vec<SocketAddr> = wanted.collect();
+        if !wanted.is_empty() {
+            web.site().refresh_certificate().await;
+        }
         open.retain(|socket, ends| {
             let keep = wanted.contains(socket);
             if !keep {
@@ -83,7 +93,7 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
             () = shutdown.cancelled() => return,
             // A server that has just joined learns its addresses from the registry.
             changed = registry.changed() => if changed.is_err() { return },
-            () = sleep(ADDRESS_CHECK_INTERVAL) => {}
+            () = sleep(CHECK_INTERVAL) => {}
         }
     }
 }

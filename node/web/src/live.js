@@ -1,4 +1,7 @@
 "use strict";
+const messages = JSON.parse(document.querySelector("[data-messages]")?.dataset.messages ?? "{}");
+const t = (text, values = {}) => (messages[text] ?? text).replace(/\{(\w+)\}/g, (_, name) => values[name]);
+
 // Shows the page's UTC times in the browser's zone, with the offset. UTC appears on hover.
 function localise(times) {
   for (const time of times) {
@@ -11,12 +14,78 @@ function localise(times) {
 }
 localise(document.querySelectorAll("time"));
 
+// What an element stands for. Its position does not tell, because rows come and go.
+function identify(node) {
+  if (node.nodeType !== Node.ELEMENT_NODE) return node.nodeName;
+  const link = node.matches("tr, li, article") ? node.querySelector("a[href]") : node;
+  const summary = node.matches("details") ? node.querySelector("summary")?.textContent.replace(/\d+/g, "") : "";
+  const form = node.matches("form") ? node.getAttribute("action") : "";
+  const value = node.matches("button, [type=checkbox], [type=radio]") ? node.getAttribute("value") : "";
+  return [node.nodeName, node.id, link?.getAttribute("href"), node.getAttribute("name"), summary, form, value].join(" ");
+}
+
+// Makes the children of `old` equal to those of `next`. Nodes that remain keep their focus, input and scroll position.
+function patch(old, next) {
+  const kept = new Map();
+  for (const node of old.childNodes) {
+    const key = identify(node);
+    if (kept.has(key)) kept.get(key).push(node); else kept.set(key, [node]);
+  }
+  const pairs = [...next.childNodes].map((node) => [kept.get(identify(node))?.shift(), node]);
+  for (const node of [...kept.values()].flat()) node.remove();
+  let at = old.firstChild;
+  for (const [here, wanted] of pairs) {
+    if (here && here === at) at = at.nextSibling; else old.insertBefore(here ?? wanted, at);
+    if (!here || here.isEqualNode(wanted)) continue;
+    if (here.nodeType !== Node.ELEMENT_NODE) {
+      here.nodeValue = wanted.nodeValue;
+      continue;
+    }
+    for (const name of new Set([...here.getAttributeNames(), ...wanted.getAttributeNames()])) {
+      const value = wanted.getAttribute(name);
+      if (name === "open" || here.getAttribute(name) === value) continue; // the reader opens and closes details
+      if (value === null) here.removeAttribute(name); else here.setAttribute(name, value);
+    }
+    patch(here, wanted);
+  }
+}
+
+// Replaces an element's content with markup that the server has rendered and escaped.
+function update(element, markup) {
+  const next = document.createElement("template"), active = document.activeElement;
+  next.innerHTML = markup;
+  localise(next.content.querySelectorAll("time"));
+  const place = (node) => identify(node) + identify(node.closest("tr, li, article") ?? element);
+  const focus = element.contains(active) && place(active);
+  const open = new Set([...element.querySelectorAll("details[open]")].map(place));
+  const before = new Set(element.querySelectorAll("details"));
+  patch(element, next.content);
+  // A row that has moved to another parent is new.
+  for (const details of element.querySelectorAll("details")) {
+    if (!before.has(details) && open.has(place(details))) details.open = true;
+  }
+  if (!focus || document.activeElement === active) return;
+  // If the control is gone, no other takes its focus: Enter would trigger an action that was never chosen.
+  const again = active.isConnected ? active : [...element.querySelectorAll(active.localName)].find((one) => place(one) === focus);
+  if (!again) element.tabIndex = -1;
+  (again ?? element).focus({ preventScroll: true });
+}
+
+// The builder's draft (build.js) arrives with a session from another server, and ends with the log-out.
+(() => {
+  const { user, draft } = document.querySelector("[data-draft]")?.dataset ?? {};
+  if (draft) sessionStorage.setItem("draft " + user, draft);
+  document.querySelector("form[action='/logout']")?.addEventListener("submit", () => {
+    if (document.getElementById("lost").hidden) sessionStorage.clear();
+  });
+})();
+
 // Live updates. Without this script a page is complete, but does not change after loading.
 (() => {
   const live = document.getElementById("live");
   if (!live) return;
   const lost = document.getElementById("lost");
-  const others = live.dataset.others.split(" ").filter(Boolean);
+  let others = live.dataset.others.split(" ").filter(Boolean);
   const floats = "floats" in live.dataset;
   const page = location.pathname + location.search;
   const back = location.pathname === "/do" ? "/" : page;
@@ -43,17 +112,9 @@ localise(document.querySelectorAll("time"));
     const [id, version] = data.slice(0, end).split(" ");
     const element = document.getElementById(id);
     if (!element || element.dataset.v === version) return;
-    const reachable = () => [...element.querySelectorAll("a, button, input, summary")];
-    const focus = reachable().indexOf(document.activeElement);
-    const unfolded = () => [...element.querySelectorAll("details")];
-    const open = unfolded().map((details) => details.open);
     delete element.dataset.long; // only the first paint skips off-screen content
-    element.innerHTML = data.slice(end + 1); // rendered and escaped by the server
+    update(element, data.slice(end + 1));
     element.dataset.v = version;
-    localise(element.querySelectorAll("time"));
-    const now = unfolded();
-    if (now.length === open.length) now.forEach((details, which) => { details.open = open[which]; });
-    if (focus >= 0) reachable()[focus]?.focus({ preventScroll: true });
   }
 
   function open() {
@@ -64,19 +125,22 @@ localise(document.querySelectorAll("time"));
     const on = (kind, act) => source.addEventListener(kind, ({ data }) => { hear(); act(data); });
     on("beat", () => {});
     on("here", () => {});
+    // Behind a reverse proxy, the page stays with the proxy.
+    on("host", (host) => { if (host !== location.host) others = []; });
     on("part", put);
     on("pass", (data) => { pass = data; live.dataset.ready = ""; });
     on("over", () => { source.close(); location.replace(back); });
     source.onerror = () => {
       source.close();
       broken = true;
-      miss("Connection lost. This page is stale; reconnecting.");
+      miss(t("Connection lost. This page is stale; reconnecting."));
     };
   }
 
   async function alive(place, after) {
     await new Promise((done) => setTimeout(done, after));
-    await fetch(place + "/alive", { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(2000) });
+    const answer = await fetch(place + "/alive", { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(2000) });
+    if (answer.type !== "opaque" && !answer.ok) throw new Error("only a proxy answers");
     return place;
   }
 
@@ -84,8 +148,10 @@ localise(document.querySelectorAll("time"));
   function goOn(place) {
     const form = document.createElement("form");
     form.method = "post";
-    form.action = place + "/go-on";
-    for (const [name, value] of [["pass", pass], ["page", wanted ?? back]]) {
+    form.action = place + "/go-on?lang=" + document.documentElement.lang;
+    const user = document.getElementById("build")?.dataset.user;
+    const draft = user ? sessionStorage.getItem("draft " + user) ?? "" : "";
+    for (const [name, value] of [["pass", pass], ["page", wanted ?? back], ["draft", draft]]) {
       const field = document.createElement("input");
       [field.type, field.name, field.value] = ["hidden", name, value];
       form.append(field);
@@ -101,8 +167,11 @@ localise(document.querySelectorAll("time"));
     const elsewhere = pass ? others.map((one) => alive(one, after)) : [];
     try {
       const place = await Promise.any([alive("", 0), ...elsewhere]);
-      if (place !== "") goOn(place);
-      else if (wanted) location.assign(wanted);
+      if (place !== "") {
+        goOn(place);
+        // A second jump would cancel this one, and find its token used.
+        await new Promise((done) => setTimeout(done, 10000));
+      } else if (wanted) location.assign(wanted);
       else open();
     } catch { /* no server answers yet */ }
     seeking = false;
@@ -111,7 +180,7 @@ localise(document.querySelectorAll("time"));
   setInterval(() => {
     if (document.hidden) return;
     const quiet = Date.now() - heard;
-    if (quiet > QUIET) miss(`No answer for ${Math.round(quiet / 1000)} s. This page is stale; reconnecting.`);
+    if (quiet > QUIET) miss(t("No answer for {seconds} s. This page is stale; reconnecting.", { seconds: Math.round(quiet / 1000) }));
     if (broken || (quiet > QUIET && Date.now() - opened > QUIET)) seek(quiet);
   }, 500);
 
@@ -125,7 +194,7 @@ localise(document.querySelectorAll("time"));
   document.addEventListener("submit", (event) => {
     if (lost.hidden || event.target.method === "dialog") return;
     event.preventDefault();
-    miss("No server is reachable, so nothing was sent. Reconnecting.");
+    miss(t("No server is reachable, so nothing was sent. Reconnecting."));
   });
 
   // Only the visible tab keeps a stream open.

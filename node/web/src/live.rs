@@ -20,7 +20,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Web,
+    Web, language,
     page::{Part, top},
     sessions::Session,
 };
@@ -68,8 +68,9 @@ fn sse_event(kind: &str, data: &str) -> Bytes {
     text.into()
 }
 
-/// The stream for one page. A client that stops reading blocks only its own stream.
-pub fn follow(web: Web, session: Session, page: &str) -> Body {
+/// The stream for one page. A client that stops reading blocks only its own stream. The first event has the
+/// requested `host`, by which the page recognises a reverse proxy.
+pub fn follow(web: Web, session: Session, page: &str, host: &str) -> Body {
     let (path, query) = page.split_once('?').unwrap_or((page, ""));
     let follower = PageStream {
         registry: web.app().watch(),
@@ -78,19 +79,20 @@ pub fn follow(web: Web, session: Session, page: &str) -> Body {
         web,
         session,
         sent_versions: BTreeMap::new(),
-        pending: VecDeque::new(),
+        pending: VecDeque::from([sse_event("host", host)]),
         pass_sent_at: None,
         started: false,
         finished: false,
     };
     let over = CancellationToken::new();
     let ends = over.clone().drop_guard();
-    let events = stream::unfold((follower, ends), |(mut follower, ends)| async move {
+    let language = language::current();
+    let events = stream::unfold((follower, ends), move |(mut follower, ends)| async move {
         while follower.pending.is_empty() {
             if follower.finished {
                 return None;
             }
-            follower.wait_and_refresh().await;
+            language.scope(follower.wait_and_refresh()).await;
         }
         let next = follower.pending.pop_front()?;
         Some((next, (follower, ends)))

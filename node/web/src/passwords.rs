@@ -16,7 +16,9 @@ use tasuki_app::wall_now;
 use tasuki_core::{login_throttle::LoginThrottle, time::Timestamp};
 use tokio::sync::Semaphore;
 
-use super::{Web, html_response, local_path_or_root, redirect_to, requests::Fields, sessions::Session};
+use super::{
+    Web, html_response, language::t, local_path_or_root, redirect_to, requests::Fields, sessions::Session,
+};
 
 /// The most sources tracked. Beyond that, the one with the oldest attempt is evicted.
 const MAX_TRACKED_SOURCES: usize = 10_000;
@@ -111,12 +113,12 @@ impl Web {
         let source = known.or(from.map(LoginSource::from_address)).unwrap_or(LoginSource::Browser(0));
         if let Err(wait) = self.login_attempts().begin_attempt(source) {
             let seconds = wait.as_secs() + 1;
-            let why = format!("too many failed logins; try again in {seconds} s, or use a login link");
+            let why = t!("too many failed logins; try again in {seconds} s, or use a login link", seconds);
             return again(StatusCode::TOO_MANY_REQUESTS, &why);
         }
         let turn = self.login_attempts().unknown_browser_permits.try_acquire();
         if known.is_none() && turn.is_err() {
-            let why = "too many concurrent logins; try again, or use a login link";
+            let why = t!("too many concurrent logins; try again, or use a login link");
             return again(StatusCode::SERVICE_UNAVAILABLE, why);
         }
         match self.app().knows(name, field("password").to_owned()).await {
@@ -127,7 +129,7 @@ impl Web {
             }
             Ok(None) => {
                 tracing::warn!(name, ?from, "failed login to the web manager: wrong name or password");
-                again(StatusCode::FORBIDDEN, "wrong name or password")
+                again(StatusCode::FORBIDDEN, t!("wrong name or password"))
             }
             Err(error) => again(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
         }

@@ -8,8 +8,10 @@ use axum::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
+use super::language::t;
+
 /// In bytes; far above the size of any ordinary form.
-const MAX_FORM_BYTES: usize = 16 << 10;
+pub const MAX_FORM_BYTES: usize = 16 << 10;
 /// The timeout for reading a form.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -82,27 +84,42 @@ pub fn check_host(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<()
     if name.parse::<IpAddr>().is_ok() || name == "localhost" || known(name) {
         return Ok(());
     }
-    let text = format!(
-        "Unknown host name {name:?}. Use the server's address, or add the name to TASUKI_WEB on every server."
+    let text = t!(
+        "Unknown host name {name}. Use the server's address, or add the name to TASUKI_WEB on every server.",
+        name = format!("{name:?}")
     );
     Err(HttpRejection(StatusCode::MISDIRECTED_REQUEST, text))
 }
 
-/// Checks that a form is same-origin, against CSRF.
+/// Checks that a form is same-origin, against CSRF. `own` are the requested host and that of the public URL.
+///
+/// A reverse proxy replaces the host. Then the browser's `Sec-Fetch-Site`, which no page can set, must confirm that the
+/// form is same-origin, and the origin must pass the host check.
 ///
 /// # Errors
 /// If the origin is another site, or the browser does not send it.
-pub fn check_origin(headers: &HeaderMap, host: &str) -> Result<(), HttpRejection> {
+pub fn check_origin(
+    headers: &HeaderMap,
+    own: &[&str],
+    known: impl Fn(&str) -> bool,
+) -> Result<(), HttpRejection> {
     let header_value = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let own = match header_value("origin") {
-        Some(origin) => origin.to_lowercase() == format!("https://{host}"),
-        None => header_value("sec-fetch-site") == Some("same-origin"),
+    let is_same_origin = header_value("sec-fetch-site") == Some("same-origin");
+    let origin = header_value("origin").map(str::to_lowercase);
+    let is_own = match origin.as_deref().map(|origin| origin.strip_prefix("https://")) {
+        Some(Some(host)) => own.contains(&host) || is_same_origin && check_host(Some(host), known).is_ok(),
+        Some(None) => false,
+        None => is_same_origin,
     };
-    if own {
+    if is_own {
         return Ok(());
     }
-    let from = header_value("origin").unwrap_or("an unknown origin");
-    let text = format!("The request came from {from}, not from https://{host}: nothing was done.");
+    let text = t!(
+        "The request came from {from}, not from https://{host}: nothing was done. Behind a reverse proxy, set \
+         TASUKI_WEB_URL to its https URL on every server. (TSK-1936)",
+        from = origin.as_deref().unwrap_or(t!("an unknown origin")),
+        host = own.first().copied().unwrap_or_default()
+    );
     Err(HttpRejection(StatusCode::FORBIDDEN, text))
 }
 
@@ -122,17 +139,17 @@ pub async fn text(head: &Parts, body: Body, largest: usize) -> Result<String, Ht
     let kind =
         head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if !kind.starts_with("application/x-www-form-urlencoded") {
-        let text = "The content type must be application/x-www-form-urlencoded.".to_owned();
+        let text = t!("The content type must be application/x-www-form-urlencoded.").to_owned();
         return Err(HttpRejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
     match tokio::time::timeout(FORM_TIMEOUT, to_bytes(body, largest)).await {
         Ok(Ok(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Ok(Err(_)) => {
-            let text = format!("The form is larger than {largest} bytes, or incomplete.");
+            let text = t!("The form is larger than {largest} bytes, or incomplete.", largest);
             Err(HttpRejection(StatusCode::PAYLOAD_TOO_LARGE, text))
         }
         Err(_) => {
-            let text = format!("The form did not arrive within {} s.", FORM_TIMEOUT.as_secs());
+            let text = t!("The form did not arrive within {seconds} s.", seconds = FORM_TIMEOUT.as_secs());
             Err(HttpRejection(StatusCode::REQUEST_TIMEOUT, text))
         }
     }
@@ -171,9 +188,18 @@ mod tests {
         let headers = |all: &[(&'static str, &str)]| -> HeaderMap {
             all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
         };
-        let host = "192.0.2.1:29003";
-        assert!(check_origin(&headers(&[("origin", "https://192.0.2.1:29003")]), host).is_ok());
-        assert!(check_origin(&headers(&[("sec-fetch-site", "same-origin")]), host).is_ok());
+        let check = |headers: &HeaderMap| {
+            check_origin(headers, &["192.0.2.1:29003", "ha.example"], |name| name == "proxy")
+        };
+        for right in [
+            headers(&[("origin", "https://192.0.2.1:29003")]),
+            headers(&[("origin", "https://ha.example")]),
+            headers(&[("sec-fetch-site", "same-origin")]),
+            headers(&[("origin", "https://proxy:8443"), ("sec-fetch-site", "same-origin")]),
+            headers(&[("origin", "https://192.0.2.9"), ("sec-fetch-site", "same-origin")]),
+        ] {
+            assert_eq!(check(&right), Ok(()), "{right:?}");
+        }
         for wrong in [
             headers(&[]),
             headers(&[("origin", "null")]),
@@ -181,8 +207,13 @@ mod tests {
             headers(&[("origin", "https://192.0.2.1")]),
             headers(&[("origin", "https://evil.example"), ("sec-fetch-site", "same-origin")]),
             headers(&[("sec-fetch-site", "same-site")]),
+            headers(&[("origin", "https://ha.example:8443")]),
+            headers(&[("origin", "https://proxy")]),
+            headers(&[("origin", "https://proxy:8443"), ("sec-fetch-site", "same-site")]),
+            headers(&[("origin", "https://192.0.2.9"), ("sec-fetch-site", "cross-site")]),
+            headers(&[("origin", "http://proxy"), ("sec-fetch-site", "same-origin")]),
         ] {
-            assert_eq!(check_origin(&wrong, host).unwrap_err().0, StatusCode::FORBIDDEN, "{wrong:?}");
+            assert_eq!(check(&wrong).unwrap_err().0, StatusCode::FORBIDDEN, "{wrong:?}");
         }
     }
 }

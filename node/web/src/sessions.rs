@@ -1,6 +1,6 @@
 //! Login sessions. A session is a cookie signed by the server that started it. Every member accepts it, so it
-//! survives a failover and needs no server-side state. It ends after ten hours, or at once when its
-//! certificate or password becomes invalid or the signing server leaves the cluster.
+//! survives a failover and needs no server-side state. It ends after ten hours, or at once when it is logged out, its
+//! certificate or password becomes invalid, or the signing server leaves the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -17,6 +17,8 @@ use tasuki_core::{
     time::WallTime,
 };
 use tasuki_identity::{TokenSigner, check_certificate};
+
+use super::{language::t, logouts::LocalLogouts};
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(10 * 3600);
 /// The lifetime of a token that moves a session to another server.
@@ -63,6 +65,7 @@ struct KnownBrowser {
 #[derive(Debug)]
 pub struct Sessions {
     signer: TokenSigner,
+    pub logouts: LocalLogouts,
     /// The tokens already used on this server, kept until they expire.
     used_tokens: Mutex<BTreeMap<u64, WallTime>>,
 }
@@ -98,12 +101,15 @@ impl Session {
     }
 
     /// Why the session is no longer valid, if it is not.
-    fn invalid_reason(&self, registry: &State, now: WallTime) -> Option<String> {
+    fn invalid_reason(&self, local: &LocalLogouts, registry: &State, now: WallTime) -> Option<String> {
         if self.until <= now {
-            return Some("your session has expired".to_owned());
+            return Some(t!("your session has expired").to_owned());
+        }
+        if local.contains(&self.name, self.until) || registry.has_logged_out(&self.name, self.until) {
+            return Some(t!("you have logged out").to_owned());
         }
         if self.password.is_some() && registry.password(&self.name).map(|now| now.since) != self.password {
-            return Some("your password was changed or withdrawn".to_owned());
+            return Some(t!("your password was changed or withdrawn").to_owned());
         }
         let key = self.key.as_ref()?;
         let name = self.name.strip_suffix(BY_CERTIFICATE).unwrap_or(&self.name).to_owned();
@@ -115,8 +121,8 @@ impl Session {
 
 impl Sessions {
     #[must_use]
-    pub fn new(signer: TokenSigner) -> Self {
-        Self { signer, used_tokens: Mutex::default() }
+    pub fn new(signer: TokenSigner, logouts: LocalLogouts) -> Self {
+        Self { signer, logouts, used_tokens: Mutex::default() }
     }
 
     fn verify_token<T: DeserializeOwned>(
@@ -176,8 +182,8 @@ impl Sessions {
         let text = find_cookie(headers, COOKIE_NAME).ok_or(None)?;
         let session: Session = self
             .verify_token(SESSION_PURPOSE, text, registry)
-            .map_err(|why| Some(format!("your session is invalid: {why}")))?;
-        match session.invalid_reason(registry, now) {
+            .map_err(|why| Some(t!("your session is invalid: {why}", why)))?;
+        match session.invalid_reason(&self.logouts, registry, now) {
             None => Ok(session),
             why => Err(why),
         }
@@ -188,7 +194,7 @@ impl Sessions {
     /// # Errors
     /// Why it is not.
     pub fn lasts(&self, session: &Session, registry: &State) -> Result<(), String> {
-        session.invalid_reason(registry, wall_now()).map_or(Ok(()), Err)
+        session.invalid_reason(&self.logouts, registry, wall_now()).map_or(Ok(()), Err)
     }
 
     /// Issues a token with which a page continues its session on another server.
@@ -210,14 +216,14 @@ impl Sessions {
     pub fn passed(&self, text: &str, registry: &State, now: WallTime) -> Result<Session, String> {
         let pass: HandoverToken = self.verify_token(HANDOVER_PURPOSE, text, registry)?;
         if pass.until <= now {
-            return Err("the page was disconnected for too long".to_owned());
+            return Err(t!("the page was disconnected for too long").to_owned());
         }
         let mut used = self.used_tokens.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, until| *until > now);
         if used.insert(pass.id, pass.until).is_some() {
-            return Err("the token that moves your session was already used".to_owned());
+            return Err(t!("the token that moves your session was already used").to_owned());
         }
-        match pass.session.invalid_reason(registry, now) {
+        match pass.session.invalid_reason(&self.logouts, registry, now) {
             None => Ok(pass.session),
             Some(why) => Err(why),
         }

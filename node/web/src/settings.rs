@@ -10,9 +10,10 @@ pub use tasuki_app::web::VARIABLE;
 use tasuki_core::{
     config::{ClusterConfig, NetworkUse},
     ids::{NetworkName, ServerName},
+    registry::State,
 };
 
-use super::listen::base_url;
+use super::{listen::base_url, requests::name_of};
 
 /// The default port.
 pub const PORT: u16 = 29003;
@@ -61,6 +62,20 @@ impl WebSettings {
         base_url(address.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |(_, address)| *address), self.port)
     }
 
+    /// The addresses to listen on; none while the web manager is off.
+    pub(super) fn listen_addresses(&self, state: &State, me: &ServerName) -> Vec<IpAddr> {
+        let floating = state.web_address();
+        if floating.is_none() && !self.always {
+            return Vec::new();
+        }
+        let own = state.servers.get(me).map(|server| &server.config.value.addresses);
+        let mut all: Vec<IpAddr> = own.into_iter().flat_map(|own| own.values().copied()).collect();
+        all.extend(self.addresses.iter().copied().chain(floating));
+        all.sort();
+        all.dedup();
+        all
+    }
+
     fn parse(text: &str) -> Result<Option<Self>, String> {
         let parts: Vec<&str> = text.split([',', ' ', '\t']).filter(|part| !part.is_empty()).collect();
         if parts == ["off"] {
@@ -81,6 +96,21 @@ impl WebSettings {
             }
         }
         Ok(Some(settings))
+    }
+}
+
+/// The host and port of `https://HOST[:PORT]`, written as a browser does.
+pub fn parse_url(url: &str) -> Option<String> {
+    let url = url.to_lowercase();
+    let host = url.strip_prefix("https://")?.trim_end_matches('/');
+    let name = name_of(host);
+    let shown = match name.parse() {
+        Ok(IpAddr::V6(_)) => format!("[{name}]"),
+        _ => is_host_name(name).then(|| name.to_owned())?,
+    };
+    match host.strip_prefix(&shown)? {
+        "" | ":443" => Some(shown),
+        port => Some(format!("{shown}:{}", port.strip_prefix(':')?.parse::<u16>().ok()?)),
     }
 }
 
@@ -110,6 +140,29 @@ mod tests {
             assert!(!WebSettings::parse(unsaid).unwrap().unwrap().always, "{unsaid:?}");
         }
         assert_eq!(WebSettings::parse("on"), Ok(Some(WebSettings::default())));
+    }
+
+    #[test]
+    fn the_public_url_is_an_https_origin() {
+        for (url, host) in [
+            ("https://HA.example.com/", "ha.example.com"),
+            ("https://ha.example.com:443", "ha.example.com"),
+            ("https://192.0.2.1:8443", "192.0.2.1:8443"),
+            ("https://[2001:db8::1]:8443", "[2001:db8::1]:8443"),
+        ] {
+            assert_eq!(parse_url(url).as_deref(), Some(host));
+        }
+        for wrong in [
+            "ha",
+            "http://ha",
+            "https://",
+            "https://ha/tasuki",
+            "https://ha:1/x",
+            "https://a@ha",
+            "https://[ha]",
+        ] {
+            assert_eq!(parse_url(wrong), None, "{wrong}");
+        }
     }
 
     #[test]
