@@ -12,12 +12,16 @@ use crate::process::succeeded;
 
 /// A package that bundles axe-core, the accessibility checker.
 const AXE: &str = "axe-playwright-python==0.1.8";
+/// Chromium's certificate store, below its home directory.
+const CERTIFICATE_STORE: &str = ".pki/nssdb";
 
 /// A browser, and the Python that drives it.
 #[derive(Debug)]
 pub struct Browser {
     program: PathBuf,
     python: PathBuf,
+    /// Holds the certificate store.
+    home: tempfile::TempDir,
 }
 
 fn scripts() -> PathBuf {
@@ -29,9 +33,16 @@ impl Browser {
     /// `kept`.
     #[must_use]
     pub fn find(kept: &Path) -> Option<Self> {
-        let both =
-            || Ok::<_, io::Error>(Self { program: installed()?, python: python(&kept.join("web-python"))? });
-        both()
+        let all = || {
+            let (program, home) = (installed()?, tempfile::tempdir()?);
+            let browser = Self { program, python: python(&kept.join("web-python"))?, home };
+            fs::create_dir_all(browser.home.path().join(CERTIFICATE_STORE))?;
+            let created = browser.certutil(&["-N", "--empty-password"]);
+            created
+                .map_err(|error| io::Error::other(format!("certutil (package libnss3-tools): {error}")))?;
+            Ok::<_, io::Error>(browser)
+        };
+        all()
             .map_err(|error| {
                 let why = error.to_string();
                 println!(
@@ -40,6 +51,17 @@ impl Browser {
                 );
             })
             .ok()
+    }
+
+    /// Trusts the CA of the server with this data directory. The browser checks every certificate.
+    pub fn trust(&self, data: &Path) -> io::Result<()> {
+        let authority = data.join("identity/ca.pem");
+        self.certutil(&["-A", "-t", "C,,", "-n", "cluster", "-i", &authority.to_string_lossy()])
+    }
+
+    fn certutil(&self, args: &[&str]) -> io::Result<()> {
+        let store = format!("sql:{}", self.home.path().join(CERTIFICATE_STORE).display());
+        succeeded(&Command::new("certutil").args(["-d", &store]).args(args).output()?).map(drop)
     }
 
     /// Runs a script with a login link, a screenshot directory and `more` as arguments. `begin` builds the
@@ -56,6 +78,7 @@ impl Browser {
         let screenshots =
             env::var_os("TASUKI_SCREENSHOTS").map_or_else(|| screenshots.to_owned(), PathBuf::from);
         let mut command = begin(&self.python)?;
+        command.env("HOME", self.home.path()).env_remove("XDG_DATA_HOME");
         command.arg("-B").arg(scripts().join(script)).arg(&self.program).arg(link.trim()).arg(screenshots);
         let mut browsing = command.args(more).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let stdout = browsing.stdout.take().ok_or_else(|| io::Error::other("it cannot be heard"))?;

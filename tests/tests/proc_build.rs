@@ -16,9 +16,12 @@ use tasuki_tests::{
     turn,
 };
 
-/// Runs one part of `build.py` in the browser.
-fn browse(part: &str, link: &str, dir: &Path) -> bool {
+/// Runs one part of `build.py` in the browser, which trusts the CA of the server with the data directory `data`.
+fn browse(part: &str, link: &str, dir: &Path, data: Option<&Path>) -> bool {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return false };
+    if let Some(data) = data {
+        browser.trust(data).unwrap();
+    }
     let begin = |python: &Path| Ok(Command::new(python));
     let seen =
         browser.look("build.py", (link, &dir.join("screenshots")), &[part.to_owned()], begin, |_, _| {});
@@ -37,7 +40,7 @@ fn a_cluster_is_described_from_nothing_without_a_cluster() {
         .unwrap();
     let mut link = String::new();
     BufReader::new(builder.stdout.take().unwrap()).read_line(&mut link).unwrap();
-    let seen = std::panic::catch_unwind(|| browse("alone", &link, home.path()));
+    let seen = std::panic::catch_unwind(|| browse("alone", &link, home.path(), None));
     builder.kill().unwrap();
     builder.wait().unwrap();
     if !seen.unwrap() {
@@ -62,7 +65,7 @@ fn a_running_cluster_is_changed_by_its_plan() {
     let config = trio.subnet.config("build", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
     let link = succeeded(&trio.servers[0].tasuki(&["web", "login"]).unwrap()).unwrap();
-    if !browse("cluster", &link, trio.folder()) {
+    if !browse("cluster", &link, trio.folder(), Some(trio.servers[0].data())) {
         return;
     }
     let now = succeeded(&trio.servers[1].tasuki(&["config", "show"]).unwrap()).unwrap();

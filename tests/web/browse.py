@@ -39,9 +39,7 @@ def suspend(page, base):
 
 def read_times(browser, cookie, base):
     """Far from the cluster: times are those of who looks, and fields take them."""
-    context = browser.new_context(
-        ignore_https_errors=True, extra_http_headers={"Cookie": cookie}, timezone_id="Asia/Tokyo"
-    )
+    context = browser.new_context(extra_http_headers={"Cookie": cookie}, timezone_id="Asia/Tokyo")
     page = context.new_page()
     page.goto(base + "/events")
     newest = page.locator("#events time").first
@@ -61,14 +59,18 @@ def main():
     folder.mkdir(parents=True, exist_ok=True)
     base = link.split("/login/")[0]
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=QUIET)
-        context = browser.new_context(ignore_https_errors=True, viewport=DESK)
+        names = "--host-resolver-rules=MAP kiki " + base.removeprefix("https://").split(":")[0]
+        browser = playwright.chromium.launch(executable_path=program, args=[*QUIET, names])
+        context = browser.new_context(viewport=DESK)
         page = context.new_page()
         log_in(page, link)
         say("logged in by the keyboard alone")
-        answer = context.request.get(f"https://{floating}:29003/alive")
-        assert answer.status == 204, answer.status
-        say("it answers at the address that the configuration gives it")
+        visitor = context.new_page()
+        for host in (floating, "kiki"):
+            answer = visitor.goto(f"https://{host}:29003/icon.svg")
+            assert answer.status == 200, answer.status
+        visitor.close()
+        say("its certificate is valid for the address that the configuration gives it, and for its host name")
 
         paths = ["/", "/server/kiki", "/server/lala", "/group/demo", "/resource/web", "/monitors", "/mirrors"]
         paths += ["/events", "/alerts", "/whatif", "/whatif?off.kiki=on", "/config", "/history"]

@@ -33,6 +33,7 @@ class Builder:
     def press(self, name):
         self.page.get_by_role("button", name=re.compile(f"^{re.escape(name)}")).first.click()
         self.page.wait_for_load_state()
+        expect(self.page.locator("#build[inert]")).to_have_count(0, timeout=30_000)
 
     def text(self):
         return self.page.locator("[name=file]").input_value()
@@ -196,6 +197,11 @@ def change(builder, base):
 
     builder.page.goto(base + "/config")
     builder.page.get_by_role("link", name="Edit step by step").click()
+    discard = builder.page.get_by_role("button", name="Discard the draft")
+    expect(discard).to_be_visible()
+    with builder.page.expect_event("load"):
+        discard.click()
+    expect(builder.field("cluster/0 comment")).to_have_value("")
     builder.field("cluster/0 comment").fill("changed <i>here</i>")
     builder.page.get_by_role("group", name="Steps").get_by_text("Finish").click()
     expect(builder.page.locator(".difference")).to_contain_text('+comment = "changed <i>here</i>"')
@@ -215,7 +221,7 @@ def main():
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
 
         def begin(size, scripts):
-            context = browser.new_context(ignore_https_errors=True, viewport=size, java_script_enabled=scripts)
+            context = browser.new_context(viewport=size, java_script_enabled=scripts)
             context.set_default_timeout(15_000)
             page = context.new_page()
             open_soon(page, link)

@@ -23,7 +23,7 @@ def main():
     base = link.split("/login/")[0]
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
-        context = browser.new_context(ignore_https_errors=True, viewport=DESK)
+        context = browser.new_context(viewport=DESK)
         page = context.new_page()
         log_in(page, link)
         page.goto(f"{base}/mirror/{disk}")
