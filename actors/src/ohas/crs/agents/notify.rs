@@ -128,7 +128,7 @@ pub async fn recover(context: &Context, request: &ResourceRequest, has_role: boo
         false
     });
     if recovered {
-        warn(context, request, "failed, and its agent recovered it in place");
+        warn(context, &request, "failed, and its agent recovered it in place");
     }
     recovered
 }
