@@ -121,6 +121,9 @@ fn is_routine(before: &State, after: &State) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
     use tasuki_core::{
         ids::{Epoch, Revision},
         registry::{
@@ -198,6 +201,19 @@ mod tests {
             let revision = commit(&context, Command::SetMode { mode }).await;
             assert_eq!(wake_ups.borrow().last(), Some(&revision));
         }
+    }
+
+    /// The state machine reuses a state only if nobody holds it, and clones every group otherwise.
+    #[tokio::test(start_paused = true)]
+    async fn a_proposal_in_flight_holds_no_state() {
+        let context = mock::node(mock::with_a_group(), &Machine::new());
+        mock::found(&context).await;
+        let holders = || Arc::strong_count(&context.state());
+        let before = holders();
+        let mut proposal = pin!(mock::tell(&context, Command::SetMode { mode: ClusterMode::Suspended }));
+        assert!(proposal.as_mut().now_or_never().is_none());
+        assert_eq!(holders(), before);
+        proposal.await.expect("it is accepted");
     }
 
     #[test]
