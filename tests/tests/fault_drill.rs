@@ -1,10 +1,6 @@
 //! `tasuki drill` on hosts, beside an independent client outside the cluster.
 
-use std::{
-    fs,
-    process::Output,
-    time::{Duration, Instant},
-};
+use std::{fs, process::Output, time::Duration};
 
 use serde_json::Value;
 use tasuki_tests::{
@@ -31,21 +27,23 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap()
 }
 
-/// The bounds of the outage that ended the first instance. A client knows an outage only to lie between the span of
-/// its failed requests and the pause in its answers, and a busy machine widens that range.
-fn outside_bounds(history: &History) -> (u64, u64) {
+/// The outage that ended the first instance: at least, as seen, and at most. A busy machine delays requests and
+/// answers, which widens the bounds but does not falsify them.
+fn outside_outage(history: &History) -> (u64, u64, u64) {
     let gap = history.gaps().into_iter().find(|gap| gap.before != gap.after).unwrap();
-    let failed = history
-        .samples()
-        .iter()
-        .filter(|one| one.outcome.is_err() && (gap.from..gap.to).contains(&one.asked));
-    let asked: Vec<Instant> = failed.map(|one| one.asked).collect();
-    (asked.first().zip(asked.last()).map_or(0, |(first, last)| millis(*last - *first)), millis(gap.length()))
+    let samples = || history.samples().iter();
+    let last_answered = samples().rfind(|one| one.outcome.as_ref() == Ok(&gap.before)).unwrap();
+    let failed = || samples().filter(|one| one.outcome.is_err() && (gap.from..gap.to).contains(&one.asked));
+    let first = failed().map(|one| if one.refused() { one.ended } else { one.asked }).min();
+    let last = failed().map(|one| one.asked).max();
+    let at_least =
+        first.zip(last).map_or(Duration::ZERO, |(first, last)| last.saturating_duration_since(first));
+    (millis(at_least), millis(gap.length()), millis(gap.to.saturating_duration_since(last_answered.asked)))
 }
 
 #[test]
 fn every_fault_is_measured_as_an_outside_client_sees_it_and_undone() {
-    let _turn = turn::beside();
+    let _turn = turn::alone();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
@@ -61,7 +59,7 @@ fn every_fault_is_measured_as_an_outside_client_sees_it_and_undone() {
 
     let mut closest = u64::MAX;
     for fault in ["service", "move", "kill", "cut"] {
-        // The drill's own patience, so that both clients give up on a request alike.
+        // Nearly the drill's timeout, so that a slow answer is no failure for either client.
         let pace = Pace { every: Duration::from_millis(10), patience: Duration::from_millis(900) };
         let client = Client::start(cluster.lab().client(), cluster.target(), pace).unwrap();
         client.wait_for(LIMIT, |_| true).unwrap();
@@ -87,17 +85,18 @@ fn every_fault_is_measured_as_an_outside_client_sees_it_and_undone() {
         let status: Value = serde_json::from_slice(&status.stdout).unwrap();
         assert_eq!(status["failed_at"], Value::Array(Vec::new()), "{fault}");
 
-        let (lower, upper) = outside_bounds(&history);
+        let (lower, seen, upper) = outside_outage(&history);
         let parts = report["outages"].as_array().unwrap();
-        let at_least = parts.iter().map(|one| one["at_least_ms"].as_u64().unwrap()).max().unwrap_or(0);
-        let figure = report["outage_ms"].as_u64().unwrap();
-        println!(
-            "{fault}: the drill saw {at_least} to {figure} ms, the outside client {lower} to {upper} ms"
-        );
-        assert!(at_least <= upper + TOLERANCE_MS && lower <= figure + TOLERANCE_MS, "{fault}: {report}");
-        if fault != "service" {
-            closest = closest.min(figure.abs_diff(upper));
+        // A client that is not scheduled can miss a short outage, but not a takeover.
+        if parts.is_empty() && ["service", "move"].contains(&fault) {
+            continue;
         }
+        let each = |key: &'static str| parts.iter().map(move |one| one[key].as_u64().unwrap());
+        let (at_least, at_most) = (each("at_least_ms").max().unwrap(), each("at_most_ms").sum::<u64>());
+        let figure = report["outage_ms"].as_u64().unwrap();
+        println!("{fault}: drill {figure} ms ({at_least}..{at_most}), outside {seen} ms ({lower}..{upper})");
+        assert!(at_least <= upper + TOLERANCE_MS && lower <= at_most + TOLERANCE_MS, "{fault}: {report}");
+        closest = closest.min(figure.abs_diff(seen));
     }
     // Wide ranges always overlap, so the figures themselves must agree at least once.
     assert!(closest <= TOLERANCE_MS, "{closest} ms");

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The timeout of one attempt.
+pub const ATTEMPT_TIMEOUT_MS: u64 = 1000;
 /// A pause in the answers is an outage if an attempt failed, or if this many were waiting.
 const WAITING_ATTEMPTS: usize = 5;
 
@@ -13,15 +15,25 @@ pub struct Attempt {
     pub answered: bool,
 }
 
-/// A time without answers.
+impl Attempt {
+    /// From when a failed attempt proves that the service did not answer. One that was refused or reset may have
+    /// been sent while the service still ran.
+    fn failed_since_ms(&self) -> u64 {
+        if self.ended_ms >= self.sent_ms + ATTEMPT_TIMEOUT_MS { self.sent_ms } else { self.ended_ms }
+    }
+}
+
+/// A time without answers. Its bounds hold on a busy client too, which sends and reads late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOutage {
     /// The last answer before it.
     pub from_ms: u64,
-    /// Until the next answer. An upper bound, because the client does not ask all the time.
+    /// Until the next answer.
     pub length_ms: u64,
-    /// From the first failed attempt to the last. A lower bound.
+    /// From the first failure to the sending of the last attempt that failed.
     pub at_least_ms: u64,
+    /// From the sending of the last attempt that was answered, until the next answer.
+    pub at_most_ms: u64,
     pub failed_attempts: usize,
     /// False if the client stopped before the next answer.
     pub ended: bool,
@@ -32,18 +44,20 @@ pub struct ClientOutage {
 pub fn outages(attempts: &[Attempt], now_ms: u64) -> Vec<ClientOutage> {
     let mut by_start = attempts.to_vec();
     by_start.sort_by_key(|attempt| attempt.sent_ms);
-    let mut answers: Vec<u64> = attempts.iter().filter(|one| one.answered).map(|one| one.ended_ms).collect();
-    answers.sort_unstable();
-    let outage = |(index, &from_ms): (usize, &u64)| {
+    let mut answers: Vec<&Attempt> = attempts.iter().filter(|one| one.answered).collect();
+    answers.sort_by_key(|answer| (answer.ended_ms, answer.sent_ms));
+    let outage = |(index, last): (usize, &&Attempt)| {
         let next = answers.get(index + 1);
-        let to_ms = next.copied().unwrap_or(now_ms);
+        let (from_ms, to_ms) = (last.ended_ms, next.map_or(now_ms, |answer| answer.ended_ms));
         let later = by_start.iter().skip(by_start.partition_point(|attempt| attempt.sent_ms < from_ms));
         let during = later.take_while(|attempt| attempt.sent_ms < to_ms);
-        let failed: Vec<u64> = during.clone().filter(|one| !one.answered).map(|one| one.sent_ms).collect();
+        let failed: Vec<&Attempt> = during.clone().filter(|one| !one.answered).collect();
+        let first_failure_ms = failed.iter().map(|one| one.failed_since_ms()).min().unwrap_or_default();
         (!failed.is_empty() || during.count() > WAITING_ATTEMPTS).then(|| ClientOutage {
             from_ms,
             length_ms: to_ms.saturating_sub(from_ms),
-            at_least_ms: failed.last().zip(failed.first()).map_or(0, |(last, first)| last - first),
+            at_least_ms: failed.last().map_or(0, |one| one.sent_ms.saturating_sub(first_failure_ms)),
+            at_most_ms: to_ms.saturating_sub(last.sent_ms),
             failed_attempts: failed.len(),
             ended: next.is_some(),
         })

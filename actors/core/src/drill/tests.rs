@@ -491,8 +491,16 @@ fn an_outage_lasts_from_one_answer_to_the_next() {
         found.map(|one| (one.from_ms, one.length_ms, one.at_least_ms, one.ended)).collect::<Vec<_>>()
     };
     let attempts: Vec<Attempt> = (0..200).step_by(20).map(attempt).collect();
-    assert_eq!(figures(&attempts, 200), [(41, 120, 80, true)]);
-    assert_eq!(figures(&attempts[..6], 110), [(41, 69, 40, false)]);
+    assert_eq!(figures(&attempts, 200), [(41, 120, 79, true)]);
+    assert_eq!(figures(&attempts[..6], 110), [(41, 69, 39, false)]);
+    // A late reset and an answer that is read late widen the bounds. A timeout counts from its sending.
+    for (ended_ms, at_least_ms) in [(700, 100), (1300, 500)] {
+        let failed = |sent_ms, ended_ms| Attempt { sent_ms, ended_ms, answered: false };
+        let late =
+            [Attempt { ended_ms: 200, ..attempt(0) }, failed(300, ended_ms), failed(800, 801), attempt(900)];
+        let found = outages(&late, 910)[0];
+        assert_eq!((found.at_least_ms, found.length_ms, found.at_most_ms), (at_least_ms, 701, 901));
+    }
     // A client that was not scheduled has seen no outage; one whose attempts all had to wait has.
     assert!(figures(&[attempt(0), attempt(900)], 910).is_empty());
     let waiting = (20..400).step_by(20).map(|sent_ms| Attempt { sent_ms, ended_ms: 400, answered: true });

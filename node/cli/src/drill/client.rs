@@ -7,7 +7,10 @@ use std::{
 
 use tasuki_app::{AppError, drill::refused};
 use tasuki_core::{
-    drill::{outage::Attempt, probe::DrillProbe},
+    drill::{
+        outage::{ATTEMPT_TIMEOUT_MS, Attempt},
+        probe::DrillProbe,
+    },
     monitor::{ProbeError, ProbeRequest},
 };
 use tasuki_probes::{BlockingSlots, probe_in_process};
@@ -19,7 +22,7 @@ use tokio::{
 /// Attempts do not wait for each other, so an outage is overestimated by at most two intervals.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Also bounds the attempts in flight, at 50.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(ATTEMPT_TIMEOUT_MS);
 /// The service must answer this many attempts in a row, within [`BASELINE_TIMEOUT`], before the drill begins.
 const BASELINE_ATTEMPTS: usize = 20;
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -55,7 +55,7 @@ pub(super) fn page(report: &Report) -> String {
                 h2 { "Timeline" }
                 (timeline(report))
                 p.note {
-                    "Green is up, amber starting or stopping, red down; the dashed line is the fault. "
+                    "Green is up, amber starting or stopping, red down; the dashed line is the drill's beginning. "
                     "Servers and groups are shown as the cluster saw them."
                 }
                 table {
@@ -192,6 +192,7 @@ mod tests {
             from_ms,
             length_ms,
             at_least_ms: 0,
+            at_most_ms: length_ms,
             failed_attempts: 1,
             ended: true,
         };

@@ -86,7 +86,7 @@ pub(super) struct Report {
     /// The outages that began before the restoration.
     pub(super) outages: Vec<ClientOutage>,
     pub(super) restore_outages: Vec<ClientOutage>,
-    /// From the fault until the cluster reported the groups as online again.
+    /// From the drill's beginning until the cluster reported the groups as online again.
     pub(super) recovered_after_ms: Option<u64>,
     pub(super) placement_restored: bool,
     pub(super) fail_counts_restored: bool,
@@ -120,10 +120,7 @@ impl Report {
             },
             problem: conductor.problem.as_ref().map(ToString::to_string),
             outage_ms: plan.probe.as_ref().map(|_| total(&outages)),
-            recovered_after_ms: conductor
-                .recovered_ms
-                .zip(conductor.injected_ms)
-                .map(|(at, fault)| at - fault),
+            recovered_after_ms: conductor.recovered_ms.map(|at| at.saturating_sub(*began_ms)),
             placement_restored: progress.restored && silent_for == 0,
             fail_counts_restored: course.counts_restored,
             left_to_do: left_to_do(&plan, &course, silent_for),

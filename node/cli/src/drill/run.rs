@@ -69,6 +69,7 @@ impl Run<'_> {
     pub(super) async fn conduct(&self, began_ms: u64, limit: Duration) -> Course {
         let mut conductor = Conductor::new(self.plan, limit, began_ms);
         let mut events = self.initial_events();
+        self.note(&mut events, Lane::Drill, Tone::Changing, "the drill has begun".to_owned());
         let (mut progress, mut heard_ms) = (DrillProgress::default(), began_ms);
         let (restore, ended) = loop {
             match bounded(self.client.drill_progress(self.id)).await {
@@ -159,7 +160,7 @@ impl Run<'_> {
 
     fn note_changes(&self, events: &mut Vec<Event>, before: &DrillProgress, now: &DrillProgress) {
         if now.injected && !before.injected {
-            self.note(events, Lane::Drill, Tone::Down, format!("fault injected: {}", self.plan.fault));
+            self.note(events, Lane::Drill, Tone::Down, "the registry confirms the fault".to_owned());
         }
         let server = &self.plan.server;
         let (tone, what) = if now.server_ready { (Tone::Up, "up") } else { (Tone::Down, "lost") };

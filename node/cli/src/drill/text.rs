@@ -66,6 +66,7 @@ pub(super) fn headline(report: &Report) -> String {
     let title = format!("Drill of {} ({})", report.plan.group, report.plan.fault);
     match &report.problem {
         None => format!("{title} passed"),
+        Some(_) if report.outcome == Outcome::Interrupted => format!("{title} was interrupted"),
         Some(problem) => format!("{title} was aborted: {problem}"),
     }
 }
@@ -79,7 +80,7 @@ pub(super) fn results(report: &Report) -> Vec<(&'static str, String)> {
     } else {
         rows.push(("outage", "not measured".to_owned()));
     }
-    let recovered = report.recovered_after_ms.map(|ms| format!("{} after the fault", seconds(ms)));
+    let recovered = report.recovered_after_ms.map(|ms| format!("{} after the drill began", seconds(ms)));
     rows.push(("online again", recovered.unwrap_or_else(|| "not seen".to_owned())));
     if !report.restore_outages.is_empty() {
         rows.push(("moving back", outage(&report.restore_outages)));
@@ -91,13 +92,14 @@ pub(super) fn results(report: &Report) -> Vec<(&'static str, String)> {
 }
 
 fn outage(outages: &[ClientOutage]) -> String {
-    let (length, at_least) =
-        (seconds(total(outages)), seconds(outages.iter().map(|one| one.at_least_ms).sum()));
+    let sum = |of: fn(&ClientOutage) -> u64| seconds(outages.iter().map(of).sum());
+    let length = seconds(total(outages));
+    let bounds = format!("between {} and {}", sum(|one| one.at_least_ms), sum(|one| one.at_most_ms));
     match outages {
         [] => "none".to_owned(),
         [.., last] if !last.ended => format!("{length}, and not over when the drill ended"),
-        [_] => format!("{length} (at least {at_least})"),
-        _ => format!("{length} in {} parts (at least {at_least})", outages.len()),
+        [_] => format!("{length} ({bounds})"),
+        _ => format!("{length} in {} parts ({bounds})", outages.len()),
     }
 }
 
