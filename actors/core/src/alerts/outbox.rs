@@ -18,7 +18,7 @@ use super::{
     schedule::Schedule,
 };
 use crate::{
-    config::Receiver,
+    config::{HttpFormat, Receiver},
     ids::ServerName,
     incidents::{Incident, local::is_planned},
     membership::view::View,
@@ -159,8 +159,12 @@ impl Outbox {
                 Some((Some(notification), Some(QuorumAnnouncement { key, since, at: schedule.now })))
             }
             (QuorumState::Held { since }, Some(known)) => {
-                let told = schedule.progress().into_iter().flat_map(|progress| progress.incidents.values());
-                let leader_has_sent = told.map(|told| &told.key).any(|key| *key == known.key);
+                let mut told =
+                    schedule.progress().into_iter().flat_map(|progress| progress.incidents.values());
+                // The leader cannot know of this server's message, and makes Alertmanager fire for what is over.
+                let still_fires = schedule.receiver.format() == Some(HttpFormat::Alertmanager);
+                let leader_has_sent =
+                    told.any(|told| told.key == known.key && (told.open.is_some() || !still_fires));
                 let sender = (schedule.state, schedule.me, schedule.now);
                 let resolution =
                     || Notification::of_regained_quorum(sender, (known.since, *since), known.thread());

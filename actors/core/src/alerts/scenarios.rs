@@ -289,7 +289,7 @@ fn alerts_without_an_incident_are_batched_or_keyed_by_their_condition() {
     let mut history = History::at(Level::INCIDENTS, named(HttpFormat::Alertmanager));
     history.note("backup-failed", "full");
     history.note("not-moving", "stuck");
-    history.lose("kiki");
+    history.lose("lala");
     let mut got = history.pass(60);
     let active = |history: &History| -> Vec<String> {
         let me = "momo".into();
@@ -371,6 +371,16 @@ fn the_leader_resolves_the_message_of_a_server_without_quorum() {
     got.extend(history.pass(600));
     assert_eq!((statuses(&got), &got[1].key), (vec![Status::Open, Status::Resolved], &got[0].key));
     assert_eq!((got[1].server.as_str(), &history.outbox), ("momo", &Outbox::default()));
+}
+
+#[test]
+fn alertmanager_gets_the_end_of_the_alert_that_a_server_without_quorum_sent() {
+    let mut history = History::at(Level::INCIDENTS, named(HttpFormat::Alertmanager));
+    let since = history.lose_quorum();
+    let key = history.pass(60)[0].key.clone();
+    history.regain_quorum(since);
+    let last = history.pass(60).pop().unwrap();
+    assert_eq!((last.status, last.first, last.key), (Status::Resolved, false, key));
 }
 
 #[test]
