@@ -169,6 +169,10 @@ async fn an_incident_has_a_card_while_it_is_open_and_a_measured_outage_afterward
         assert_eq!(server.get(path, &viewer).await.0.as_u16(), status, "{path}");
     }
 
+    report(&mut registry, "web", GroupState::OnlinePending, "", WallTime(failed.0 + 1000));
+    let retrying = page(&Server::before(registry.clone()), "/").await;
+    assert!(part(&retrying, "top").contains("web</a> is down"), "{retrying}");
+
     report(&mut registry, "web", GroupState::Online, "", WallTime(failed.0 + 3900));
     let server = Server::before(registry);
     for path in ["/", "/incidents", "/incidents/1", "/group/web"] {
@@ -212,7 +216,7 @@ async fn a_plan_says_when_a_mirror_loses_its_only_partner() {
     assert!(page(&server, "/").await.contains("Disk md, from kiki to lala: in sync"));
     let stranded = "redundancy is lost: no other server could take web";
     assert!(page(&server, "/plan?do=standby&server=lala").await.contains(stranded));
-    assert!(!page(&server, "/plan?do=standby&server=mimi").await.contains("redundancy"));
+    assert!(!page(&server, "/plan?do=move&group=web").await.contains("redundancy"));
     let moved = page(&server, "/plan?do=standby&server=kiki").await;
     assert!(moved.contains(stranded) && moved.contains("Disk md, from lala to kiki: in sync"), "{moved}");
     let lost = page(&server, "/whatif?off.lala=on").await;
@@ -262,6 +266,7 @@ async fn without_quorum_every_page_says_so_first() {
         let first = between(&text, "<p", "</p>");
         assert!(first.contains("No quorum: kiki cannot reach lala, mimi"), "{path}: {first}");
     }
+    assert!(!page(&server, "/whatif").await.contains("state good"), "a forecast from stale data");
     let overview = page(&server, "/").await;
     let lala = member(part(&overview, "cluster"), "lala");
     assert!(lala.contains("unreachable") && lala.contains("/group/web") && !lala.contains("good"), "{lala}");

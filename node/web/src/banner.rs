@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use tasuki_app::{health::HealthLevel, status::ClusterStatus};
+use tasuki_core::{ids::GroupName, incidents::Incidents};
 
 use crate::{
     condition::{Condition, worst_first},
@@ -16,9 +17,11 @@ const MAX_PROBLEMS: usize = 30;
 pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
     let health = tasuki_render::health(status, false);
-    let (badge, answer) = verdict(status, health.level);
     let state = seen.app.applied();
-    let (incidents, alerts) = (state.incidents.open().count(), state.alerts.unseen());
+    let (badge, answer) = verdict(status, &state.incidents, health.level);
+    // The list includes this server's own loss of quorum, which the registry lacks.
+    let incidents = seen.app.incident_list(seen.by, true, Some(usize::MAX)).map_or(0, |open| open.len());
+    let alerts = state.alerts.unseen();
     let confirmed = if status.confirmed { t!("confirmed by a quorum") } else { t!("no quorum") };
     html! {
         div class={ "banner " (badge.class()) } {
@@ -54,10 +57,12 @@ pub fn top(seen: &PageContext<'_>) -> Markup {
 }
 
 /// How many groups run, or which ones are down.
-fn verdict(status: &ClusterStatus, level: HealthLevel) -> (Badge, Markup) {
+fn verdict(status: &ClusterStatus, incidents: &Incidents, level: HealthLevel) -> (Badge, Markup) {
     let groups = worst_first(status);
     let total = groups.len();
-    let down = groups.iter().filter(|(condition, _)| condition.is_down());
+    // A group stays down while the cluster tries to start it again.
+    let has_outage = |group: &GroupName| incidents.down.get(group).is_some_and(|one| one.incident.is_some());
+    let down = groups.iter().filter(|(condition, group)| condition.is_down() || has_outage(&group.name));
     let down: Vec<Markup> = down.map(|(_, group)| group_link(&group.name)).collect();
     let runs = |condition: &Condition| matches!(condition, Condition::Running | Condition::Impaired);
     let running = groups.iter().filter(|(condition, _)| runs(condition)).count();
@@ -110,15 +115,18 @@ fn no_quorum(status: &ClusterStatus) -> Markup {
     }
 }
 
-/// The worst problem, which unfolds to the others.
+/// One line of the worst problem, which unfolds to all of them.
 fn problems(all: &[String]) -> Markup {
     let Some((first, rest)) = all.split_first() else { return html! {} };
     let first = language::generated(first);
     html! {
-        @if rest.is_empty() { p { (t!("1 problem:")) " " (first) } }
-        @else {
-            details {
-                summary { (t!("{count} problems; the first:", count = all.len())) " " (first) }
+        details {
+            summary {
+                @if rest.is_empty() { (t!("1 problem:")) }
+                @else { (t!("{count} problems; the first:", count = all.len())) }
+                " " (first)
+            }
+            @if !rest.is_empty() {
                 ul {
                     @for why in rest.iter().take(MAX_PROBLEMS) { li { (language::generated(why)) } }
                     @if rest.len() > MAX_PROBLEMS {

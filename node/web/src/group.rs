@@ -49,11 +49,15 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
 fn state_summary(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
     // The cluster's status knows the monitors and the lack of a quorum.
     let listed = seen.status.groups.iter().find(|listed| listed.name == group.name).unwrap_or(group);
-    let (state, time) = (Condition::of(&seen.status, listed).markup(), at(group.since));
+    let condition = Condition::of(&seen.status, listed);
+    let (state, time) = (condition.markup(), at(group.since));
     let name = group.name.as_str();
     html! {
         p.big {
-            @if let Some(server) = &group.server {
+            @if condition == Condition::Unknown {
+                // `since` is the time of its last known state.
+                (state) @if let Some(server) = &group.server { " · " (server_link(server)) }
+            } @else if let Some(server) = &group.server {
                 (t_html!("{state} on {server} since {time}", state, server = server_link(server), time))
             } @else { (t_html!("{state} since {time}", state, time)) }
         }

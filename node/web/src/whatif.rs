@@ -21,6 +21,10 @@ use super::{
 const SERVER_DOWN_PREFIX: &str = "off.";
 
 pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+    if !seen.status.confirmed {
+        let content = html! { p { (t!("A simulation needs a quorum.")) } };
+        return Ok(Page::new(t!("What if"), vec![Part { id: "follows", content }]));
+    }
     let ticked =
         fields.keys().filter_map(|field| field.strip_prefix(SERVER_DOWN_PREFIX).map(ServerName::new));
     let off: Vec<ServerName> = ticked.collect();

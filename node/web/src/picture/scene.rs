@@ -122,15 +122,18 @@ impl Scene {
             }
             None => before.clone(),
         };
+        after.has_quorum &= !loses_quorum(plan);
         for member in &mut after.members {
             member.undergo(scenario);
+            member.is_leader &= after.has_quorum;
         }
-        after.has_quorum &= !loses_quorum(plan);
         for one in &plan.interruptions {
             let (leaves, arrives) = match (&one.from, &one.to) {
                 (Some(from), Some(to)) if from == to => (t!("restarts").into(), t!("restarted").into()),
                 (Some(from), Some(to)) => (t!("moves to {to}", to), t!("moved from {from}", from)),
                 (None, Some(to)) => (t!("starts on {to}", to), t!("started").into()),
+                // It may be frozen rather than stopped; the plan's ending says which.
+                (_, None) if !after.has_quorum => (t!("goes offline").into(), t!("no quorum").into()),
                 (_, None) => (t!("stops").into(), t!("stopped").into()),
             };
             if let Some(group) = before.groups.get_mut(&one.group) {
