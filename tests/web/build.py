@@ -198,7 +198,7 @@ def change(builder, base):
     builder.page.goto(base + "/config")
     builder.page.get_by_role("link", name="Edit step by step").click()
     discard = builder.page.get_by_role("button", name="Discard the draft")
-    expect(discard).to_be_visible()
+    discard.wait_for()
     with builder.page.expect_event("load"):
         discard.click()
     expect(builder.field("cluster/0 comment")).to_have_value("")
@@ -217,6 +217,7 @@ def change(builder, base):
 def main():
     program, link, folder, part = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3]), sys.argv[4]
     folder.mkdir(parents=True, exist_ok=True)
+    expect.set_options(timeout=15_000)  # as for a page load: with scripts, a button fetches its page
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
 

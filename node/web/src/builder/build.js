@@ -80,14 +80,13 @@
     body.set("go", go);
     let next, why = t("The server does not answer, so the draft is not checked. It is kept in this tab.");
     try {
-      if (part("lost")?.hidden !== false) {
-        const signal = AbortSignal.timeout(go === "stay" ? 15000 : 120000);
-        const answer = await fetch(form.action.split("#")[0], { method: "POST", body, signal });
-        const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-        next = page.getElementById("build");
-        const reason = (page.querySelector("[role=alert]") ?? page.body).textContent.trim().slice(0, 300);
-        if (answer.status < 502) why = t("The draft is not checked, but kept in this tab: {reason}", { reason });
-      }
+      const isQuick = go === "stay" || part("lost")?.hidden === false; // a push may wait for every server
+      const signal = AbortSignal.timeout(isQuick ? 15000 : 120000);
+      const answer = await fetch(form.action.split("#")[0], { method: "POST", body, signal });
+      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+      next = page.getElementById("build");
+      const reason = (page.querySelector("[role=alert]") ?? page.body).textContent.trim().slice(0, 300);
+      if (answer.status < 502) why = t("The draft is not checked, but kept in this tab: {reason}", { reason });
     } catch { /* reported below */ }
     if (own !== turn) return null;
     report(next ? "" : why);
@@ -120,9 +119,8 @@
     const stays = view === form.dataset.view && !part("here").textContent;
     const button = [...form.querySelectorAll("button:not([hidden])")].find((one) => one.value === go);
     const target = form.querySelector("[autofocus]") ?? (stays ? part(active.id) ?? button : null);
-    if (target) return target.focus(), true;
-    part("here").focus({ preventScroll: true });
-    if (form.getBoundingClientRect().top < 0) form.scrollIntoView();
+    (target ?? part("here")).focus({ preventScroll: !target });
+    if (!target && form.getBoundingClientRect().top < 0) form.scrollIntoView();
     return true;
   }
 
@@ -144,8 +142,9 @@
   });
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
+    event.stopPropagation(); // live.js would report that nothing was sent
     const go = event.submitter?.value ?? "stay";
-    if (go === "take") return event.stopPropagation(), download();
+    if (go === "take") return download();
     if (!await press(go) || history.state?.view === form.dataset.view) return;
     // Back must not lead to a template that has been added.
     history[go === "apply" ? "replaceState" : "pushState"]({ view: form.dataset.view }, "");
