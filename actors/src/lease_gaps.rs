@@ -32,6 +32,7 @@ async fn observe(context: &Context, log: &watch::Sender<LeaseLog>) {
     let (mut turns, mut isolation) = (context.lease_turns.subscribe(), context.isolation.clone());
     let mut registry = context.registry.subscribe();
     let mut resumed_at = isolation.borrow().resumed.as_ref().map(|resumed| resumed.at);
+    let mut had_lease = false;
     loop {
         let (state, wall, now) = (context.state(), context.ports.clock.wall(), context.ports.clock.now());
         let to_wall = |at: Timestamp| {
@@ -45,7 +46,10 @@ async fn observe(context: &Context, log: &watch::Sender<LeaseLog>) {
             // Otherwise the guard still holds the lease of the previous node.
             (None, false) => context.stopped_before.map(|_| LeaseState::NotYet),
         };
-        let (is_held, is_planned) = (lease == Some(LeaseState::Held), is_planned(&state, context.me(), wall));
+        had_lease |= end.is_some();
+        // Only a server that stops on purpose hands its lease back.
+        let is_planned = had_lease && end.is_none() || is_planned(&state, context.me(), wall);
+        let is_held = lease == Some(LeaseState::Held);
         let resumed = resumed.filter(|resumed| resumed_at.replace(resumed.at) != Some(resumed.at));
         log.send_if_modified(|log| {
             let before = log.clone();

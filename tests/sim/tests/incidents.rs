@@ -103,10 +103,10 @@ async fn planned_work_raises_nothing() {
     assert!(state.incidents.ended.len() >= 4, "the timeline has them");
 }
 
-/// Each sequence of two faults, so that the second meets the incident of the first.
+/// Two faults in a row, so that the second meets the incident of the first.
 #[tokio::test(start_paused = true)]
 async fn every_fault_leaves_an_outage_in_an_incident_that_is_resolved_with_it() {
-    for faults in (0..9).map(|number| [number / 3, number % 3]) {
+    for faults in [[0, 1], [1, 2], [2, 0]] {
         let cluster = three().await;
         for fault in faults {
             let (owner, before) = (cluster.online("web").unwrap(), cluster.newest().incidents.last_outage);

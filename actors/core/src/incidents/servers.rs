@@ -206,22 +206,20 @@ impl Tracker<'_> {
             absence.gap.is_none() && absence.lost.is_some_and(|lost| later(lost, SLACK) >= gap.since)
         };
         let lost_in = self.log.newest(|incident| has(incident, &was_lost_in_it));
-        let id = match lost_in {
-            Some(id) => id,
-            // The registry knows that it stopped cleanly.
-            None if gap.restarted => return,
-            None => self
-                .continued_by(server, gap.since, true)
-                .unwrap_or_else(|| self.log.add(Cause::QuorumLost, gap.since, self.now)),
-        };
+        // A node that restarts on the same boot may be back before it is declared dead.
+        let cause =
+            if gap.restarted { Cause::ServerLost { server: server.clone() } } else { Cause::QuorumLost };
+        let known = lost_in.or_else(|| self.continued_by(server, gap.since, true));
+        let id = known.unwrap_or_else(|| self.log.add(cause, gap.since, self.now));
         if self.state.presence(server).is_some_and(|presence| presence.up) {
             self.on_back(server, gap.until);
         }
         let voters = self.state.servers.values().filter(|entry| entry.config.value.role.may_vote()).count();
         let Some(incident) = self.log.get_mut(id) else { return };
         if lost_in.is_none() && !incident.is_away(server) {
-            let absence =
-                Absence { since: gap.since, lost: None, back: Some(gap.until), gap: None, heard: true };
+            incident.note_fault(self.state.is_drilled(server, None, self.now));
+            let lost = gap.restarted.then_some(gap.until);
+            let absence = Absence { since: gap.since, lost, back: Some(gap.until), gap: None, heard: true };
             incident.servers.insert(server.clone(), absence);
         }
         if let Some(absence) = incident.servers.get_mut(server) {
@@ -230,13 +228,13 @@ impl Tracker<'_> {
         let overlaps =
             |other: &&Absence| other.since <= gap.until && other.back.is_none_or(|at| at >= gap.since);
         let absent = incident.servers.values().filter(overlaps).count();
-        let had_no_quorum = lost_in.is_none() || absent > 1 && absent * 2 >= voters;
+        let had_no_quorum = lost_in.is_none() && !gap.restarted || absent > 1 && absent * 2 >= voters;
         if had_no_quorum && incident.cause.is_of_servers() {
             (incident.cause, incident.drill) = (Cause::QuorumLost, false);
         }
         self.changed.insert(id);
         self.backdate(id, (!had_no_quorum).then_some(server), gap);
-        self.add_isolated_groups(id, server, gap);
+        self.add_kept_groups(id, server, gap);
     }
 
     /// Moves the start of what was noticed only after a gap back to the gap's start: for one server, or for all.
@@ -273,33 +271,40 @@ impl Tracker<'_> {
     }
 
     /// Records the outages of the groups that a server has kept through a gap.
-    fn add_isolated_groups(&mut self, id: u64, server: &ServerName, gap: &Gap) {
+    fn add_kept_groups(&mut self, id: u64, server: &ServerName, gap: &Gap) {
         let state = self.state;
-        let overlapping =
-            self.log.ended.iter().enumerate().filter(|(_, outage)| outage.until > Some(gap.since));
+        // The latest time at which the gap can have begun.
+        let began = match gap.restarted {
+            true => later(gap.since, STAMP_INTERVAL).min(earlier(gap.until, Duration::from_secs(1))),
+            false => gap.since,
+        };
+        let overlapping = self.log.ended.iter().enumerate().filter(|(_, outage)| outage.until > Some(began));
         // Of several, the first counts.
         let known: BTreeMap<GroupName, (usize, Shared<Outage>)> = overlapping
             .rev()
             .map(|(index, outage)| (outage.group.clone(), (index, outage.clone())))
             .collect();
-        let kept = state.owned_by(server).filter(|(_, entry)| {
-            let was_there =
-                entry.ownership.value.assigned.as_ref().is_some_and(|assigned| assigned.at <= gap.since);
-            was_there && is_wanted(entry) && needs_lease(state, entry)
+        let kept = state.owned_by(server).filter_map(|(group, entry)| {
+            let assigned = entry.ownership.value.assigned.as_ref()?.at;
+            let was_interrupted = assigned <= began && is_wanted(entry) && needs_lease(state, entry);
+            was_interrupted.then_some((group, entry, gap.since.max(assigned)))
         });
-        let mut frozen = Vec::new();
-        for (group, entry) in kept {
+        let mut unrecorded = Vec::new();
+        for (group, entry, since) in kept {
             match known.get(group) {
                 Some((_, outage)) if outage.incident.is_some() => {}
                 // The guard stopped some of its resources, and they have been started again.
-                Some((index, outage)) => self.log.join_ended(id, *index, gap.since.min(outage.since)),
-                None => frozen.push((group, is_serving(entry))),
+                Some((index, _)) => self.log.join_ended(id, *index, since),
+                None => unrecorded.push((group, is_serving(entry), since)),
             }
         }
         // Only now, because ending an outage shifts the indices.
-        for (group, is_back) in frozen {
+        for (group, is_back, since) in unrecorded {
             self.begin_outage(group, Some(server));
-            self.join(id, group, gap.since);
+            if let Some(outage) = self.log.down.get_mut(group).filter(|outage| outage.incident.is_none()) {
+                outage.detected = Phase { at: since, server: server.clone() };
+            }
+            self.join(id, group, since);
             if is_back {
                 self.end_outage(group, Some(Phase { at: gap.until, server: server.clone() }));
             }

@@ -143,7 +143,7 @@ fn cause(incident: &Incident, now: WallTime) -> String {
     let lost_names = list(lost().map(|(server, _)| server));
     match &incident.cause {
         Cause::ServerLost { .. } if lost().all(|(_, absence)| absence.lost == absence.back) => {
-            format!("{lost_names} rebooted without a shutdown")
+            format!("{lost_names} restarted without a shutdown")
         }
         Cause::ServerLost { .. } => format!("{lost_names} stopped responding"),
         Cause::QuorumLost => {

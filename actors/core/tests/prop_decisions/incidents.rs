@@ -54,9 +54,13 @@ fn checked_step(world: &mut World, step: &Step) {
         if has_exited || is_lost || has_failed {
             assert!(incident_of(state, group).is_some(), "{group} is down after {step:?}, in no incident");
         }
+        // One step may adopt a group and begin its release.
+        let mut changes = state.history.iter().filter(|change| change.revision > before.revision);
+        let was_online_meanwhile =
+            changes.any(|change| change.what.starts_with(&format!("{group} is Online on")));
         if serving_on(state, group).is_some() {
             assert_eq!(state.incidents.down.get(group), None, "it is online");
-        } else if let Some(id) = incident_of(&before, group) {
+        } else if let Some(id) = incident_of(&before, group).filter(|_| !was_online_meanwhile) {
             assert_eq!(incident_of(state, group), Some(id), "{group} has left its incident after {step:?}");
             let mut clears =
                 state.alerts.kept.iter().filter(|alert| alert.id > before.alerts.last && alert.over);

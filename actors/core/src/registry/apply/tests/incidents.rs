@@ -158,7 +158,10 @@ impl Story {
 fn a_failing_start_is_one_incident_with_few_alerts_and_stays_open_while_it_is_down() {
     let mut story = Story::new();
     for server in ["lala", "kiki"].repeat(10) {
-        (0..3).for_each(|_| story.wait(500).retry("web"));
+        for _ in 0..3 {
+            story.wait(500).retry("web");
+            story.report("web", GroupState::OnlinePending);
+        }
         story.report("web", GroupState::Error);
         story.ask_release("web", Reason::StartFailed { resource: "app".into(), server: "kiki".into() });
         story.stop("web");

@@ -58,7 +58,6 @@ fn planned_shutdowns_raise_nothing() {
     story.stop("web");
     story.wait(600_000).boot("lala");
     story.lose("momo", 1000);
-    story.gap("lala", 100_000, true);
     story.start("web", "lala");
     assert_eq!((story.state().incidents.last, story.alert_kinds()), (0, vec![]));
 }
@@ -147,6 +146,22 @@ fn the_outage_of_all_servers_is_on_record_with_its_length() {
             story.summary()
         );
     }
+}
+
+#[test]
+fn nodes_that_crash_together_and_restart_on_the_same_boot_are_on_record_too() {
+    let mut story = Story::new();
+    story.wait(60_000);
+    ["kiki", "lala", "momo"].into_iter().for_each(|server| story.ok(started(server, 2, "boot-1")));
+    story.report("web", GroupState::OnlinePending);
+    story.wait(100).report("web", GroupState::Online);
+    ["lala", "kiki", "momo"].into_iter().for_each(|server| story.gap(server, 100_000, true));
+    let summary = story.summary();
+    assert!(
+        summary.starts_with("resolved | web: running again on kiki, 1 min 0 s outage | the quorum"),
+        "{summary}"
+    );
+    assert_eq!(story.state().incidents.ended.len(), 1);
 }
 
 #[test]
