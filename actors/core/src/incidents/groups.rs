@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailure, tracker::Tracker};
 use crate::{
-    config::RecoveryTarget,
+    config::{MonitorConfig, RecoveryTarget},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     reason::Reason,
     registry::state::{
@@ -89,6 +89,12 @@ impl Tracker<'_> {
     }
 
     pub(super) fn end_outage(&mut self, group: &GroupName, online: Option<Phase>) {
+        let checked = online.clone().filter(|online| self.has_passed_early(group, &online.server));
+        if let Some(checked) = checked
+            && let Some(outage) = self.log.down.get_mut(group)
+        {
+            outage.checked = Some(checked);
+        }
         self.changed.extend(self.log.end(group, online, self.now));
     }
 
@@ -257,23 +263,37 @@ impl Tracker<'_> {
         recent.find(|outage| outage.group == *group).map(|outage| &**outage)
     }
 
+    fn watches(&self, monitor: &MonitorConfig, name: &GroupName) -> bool {
+        let group = self.state.groups.get(name).and_then(|entry| entry.config.as_ref());
+        match (&monitor.target, &monitor.recovery.target) {
+            (Some(resource), _) | (None, RecoveryTarget::Resource(resource)) => {
+                group.is_some_and(|group| group.value.resources.contains_key(resource))
+            }
+            (None, RecoveryTarget::Group(group)) => group == name,
+            (None, RecoveryTarget::Cluster) => false,
+        }
+    }
+
+    /// Whether a check of a group that is still starting has passed. A monitor starts with its target.
+    fn has_passed_early(&self, group: &GroupName, server: &ServerName) -> bool {
+        let Some((outage, entry)) = self.log.down.get(group).zip(self.state.groups.get(group)) else {
+            return false;
+        };
+        self.state.monitors.values().any(|monitor| {
+            let has_passed = monitor.reports.get(server).is_some_and(|report| {
+                let is_new = report.at >= outage.detected.at && report.modified > entry.ownership.modified;
+                is_new && report.value.state == MonitorState::Normal
+            });
+            has_passed && self.watches(&monitor.config.value, group)
+        })
+    }
+
     /// Notes the first good check of a group that has come back.
     pub(super) fn on_check(&mut self, monitor: &MonitorName, server: &ServerName, report: &MonitorReport) {
         let entry = self.state.monitors.get(monitor).filter(|_| report.state == MonitorState::Normal);
         let Some(config) = entry.map(|entry| &entry.config.value) else { return };
-        let is_watched = |name: &GroupName| {
-            let group = self.state.groups.get(name).and_then(|entry| entry.config.as_ref());
-            let has = |resource: &ResourceName| {
-                group.is_some_and(|group| group.value.resources.contains_key(resource))
-            };
-            match (&config.target, &config.recovery.target) {
-                (Some(resource), _) | (None, RecoveryTarget::Resource(resource)) => has(resource),
-                (None, RecoveryTarget::Group(group)) => group == name,
-                (None, RecoveryTarget::Cluster) => false,
-            }
-        };
         let mut recent = self.log.ended.iter().enumerate().rev().take(SEARCHED_OUTAGES);
-        let found = recent.find(|(_, outage)| is_watched(&outage.group)).filter(|(_, outage)| {
+        let found = recent.find(|(_, outage)| self.watches(config, &outage.group)).filter(|(_, outage)| {
             let is_here =
                 |online: &Phase| online.server == *server && later(online.at, FLAP_WINDOW) >= self.now;
             outage.checked.is_none() && outage.online.as_ref().is_some_and(is_here)

@@ -232,6 +232,26 @@ fn an_outage_counts_from_the_first_failed_check_and_notes_the_first_good_one() {
 }
 
 #[test]
+fn a_good_check_counts_even_if_it_is_reported_before_the_group_is_online() {
+    let mut story = Story::new();
+    let watch = MonitorConfig { target: Some("app".into()), ..monitor() };
+    story.fixture.configure(|config| drop(config.monitors.insert("watch".into(), watch)));
+    let found = |state| Command::MonitorReport {
+        monitor: "watch".into(),
+        server: "kiki".into(),
+        report: MonitorReport { state, detail: String::new() },
+    };
+    story.ok(found(MonitorState::Error));
+    let (monitor, resource, server) = ("watch".into(), "app".into(), "kiki".into());
+    story.ok(Command::CountRestart { group: web(), epoch: Epoch(1), monitor, resource, server });
+    story.report("web", GroupState::OnlinePending);
+    story.wait(300).ok(found(MonitorState::Normal));
+    story.wait(10).report("web", GroupState::Online);
+    let outage = story.state().incidents.ended[0].clone();
+    assert!(outage.checked.is_some() && outage.checked == outage.online, "{outage:?}");
+}
+
+#[test]
 fn a_move_is_a_planned_outage_until_its_start_fails() {
     let mut story = Story::new();
     for to in ["lala", "kiki"] {
