@@ -7,7 +7,10 @@ use std::{
 };
 
 use axum::http::Request;
-use tasuki_core::{reason::Reason, registry::state::ResourceState};
+use tasuki_core::{
+    reason::Reason,
+    registry::{Author, state::ResourceState},
+};
 use tasuki_render::stored_text;
 
 use super::{
@@ -150,6 +153,8 @@ fn generated_sentences_are_translated_with_their_reasons() {
     let alert = stored_text::alert(&format!("db fails over to lala: {lost}")).into_owned();
     assert_eq!(generated(&alert), alert);
     assert_eq!(japanese(|| generated(&alert)), "db を lala へフェイルオーバ: kiki がダウンしました");
+    let moved = Reason::OperatorMoved { by: Author::Operator("mei".into()).to_string() };
+    assert_eq!(japanese(|| generated(moved)), "オペレータ mei が移動しました");
     assert_eq!(japanese(|| generated(ResourceState::OnlineFailure)), "起動失敗");
     assert_eq!(
         japanese(|| generated("db is Error on kiki (in maintenance; something new)")),
