@@ -20,7 +20,7 @@ pub fn top(seen: &PageContext<'_>) -> Markup {
     let state = seen.app.applied();
     let (badge, answer) = verdict(status, &state.incidents, health.level);
     // The list includes this server's own loss of quorum, which the registry lacks.
-    let incidents = seen.app.incident_list(seen.by, true, Some(usize::MAX)).map_or(0, |open| open.len());
+    let incidents = seen.app.incident_list(seen.by, true, None).map_or(0, |open| open.len());
     let alerts = state.alerts.unseen();
     let confirmed = if status.confirmed { t!("confirmed by a quorum") } else { t!("no quorum") };
     html! {
