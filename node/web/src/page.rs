@@ -239,7 +239,7 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
                     }
                 }
                 form.who method="post" action="/logout" {
-                    span { (seen.by.name) " (" (seen.by.role.word()) ")" }
+                    span { (seen.by.name) " (" (language::generated(seen.by.role.word())) ")" }
                     button { (t!("Log out")) }
                 }
             }
