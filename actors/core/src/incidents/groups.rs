@@ -89,12 +89,6 @@ impl Tracker<'_> {
     }
 
     pub(super) fn end_outage(&mut self, group: &GroupName, online: Option<Phase>) {
-        let checked = online.clone().filter(|online| self.has_passed_early(group, &online.server));
-        if let Some(checked) = checked
-            && let Some(outage) = self.log.down.get_mut(group)
-        {
-            outage.checked = Some(checked);
-        }
         self.changed.extend(self.log.end(group, online, self.now));
     }
 
@@ -274,24 +268,22 @@ impl Tracker<'_> {
         }
     }
 
-    /// Whether a check of a group that is still starting has passed. A monitor starts with its target.
-    fn has_passed_early(&self, group: &GroupName, server: &ServerName) -> bool {
-        let Some((outage, entry)) = self.log.down.get(group).zip(self.state.groups.get(group)) else {
-            return false;
-        };
-        self.state.monitors.values().any(|monitor| {
-            let has_passed = monitor.reports.get(server).is_some_and(|report| {
-                let is_new = report.at >= outage.detected.at && report.modified > entry.ownership.modified;
-                is_new && report.value.state == MonitorState::Normal
-            });
-            has_passed && self.watches(&monitor.config.value, group)
-        })
-    }
-
     /// Notes the first good check of a group that has come back.
     pub(super) fn on_check(&mut self, monitor: &MonitorName, server: &ServerName, report: &MonitorReport) {
         let entry = self.state.monitors.get(monitor).filter(|_| report.state == MonitorState::Normal);
         let Some(config) = entry.map(|entry| &entry.config.value) else { return };
+        // A monitor starts with its target, so it may pass before the group is reported online.
+        let starts_here = |group: &&GroupName| {
+            let owner = self.state.groups.get(*group).and_then(|entry| entry.ownership.value.owner.as_ref());
+            owner == Some(server) && self.watches(config, group)
+        };
+        let starting = self.log.down.keys().take(SEARCHED_OUTAGES).find(starts_here).cloned();
+        if let Some(group) = starting
+            && let Some(outage) = self.log.down.get_mut(&group)
+        {
+            outage.checked = Some(Phase { at: self.now, server: server.clone() });
+            return;
+        }
         let mut recent = self.log.ended.iter().enumerate().rev().take(SEARCHED_OUTAGES);
         let found = recent.find(|(_, outage)| self.watches(config, &outage.group)).filter(|(_, outage)| {
             let is_here =

@@ -154,6 +154,9 @@ impl Incidents {
         self.last_outage += 1;
         outage.number = self.last_outage;
         outage.until = Some(online.as_ref().map_or(now, |online| online.at));
+        // A check that has passed there already counts from now.
+        let checked_on = outage.checked.take().map(|checked| checked.server);
+        outage.checked = online.clone().filter(|online| checked_on.as_ref() == Some(&online.server));
         outage.online = online;
         let id = outage.incident;
         if let Some(incident) = id.and_then(|id| self.get_mut(id)) {
