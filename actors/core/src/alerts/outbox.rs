@@ -145,6 +145,13 @@ impl Outbox {
         let known = self.announced.get(schedule.name);
         match (quorum, known) {
             (QuorumState::Lost { incident, is_sender: true }, _) => {
+                // The leader may have resolved an earlier loss before this server's turn came.
+                let known = known.filter(|known| {
+                    let mut told =
+                        schedule.progress().into_iter().flat_map(|progress| progress.incidents.values());
+                    known.key == schedule.key(incident)
+                        || !told.any(|told| told.key == known.key && told.open.is_none())
+                });
                 let status = match known {
                     None => schedule.wants(incident).then_some(NotificationStatus::Open),
                     Some(known) => schedule.needs_reminder(known.at).then_some(NotificationStatus::Reminder),

@@ -384,6 +384,17 @@ fn alertmanager_gets_the_end_of_the_alert_that_a_server_without_quorum_sent() {
 }
 
 #[test]
+fn a_loss_of_quorum_soon_after_the_resolution_is_announced() {
+    let mut history = History::new();
+    let since = history.lose_quorum();
+    assert_eq!(statuses(&history.pass(60)), [Status::Open]);
+    history.regain_quorum(since);
+    assert_eq!(statuses(&history.pass(25)), [Status::Resolved]);
+    history.lose_quorum();
+    assert_eq!(statuses(&history.pass(600)), [Status::Open]);
+}
+
+#[test]
 fn a_server_resolves_its_own_message_if_the_leader_does_not() {
     let mut history = History::new();
     history.lose_quorum();
