@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lettre::{
     Address, Message,
+    address::Envelope,
     message::{
         Mailbox,
         header::{ContentType, HeaderName, HeaderValue},
@@ -134,7 +135,10 @@ impl Session<'_> {
         self.step("MAIL", connection.command(Mail::new(Some(from), parameters))).await?;
         let mut receipt = Receipt { nobody_accepted: true, ..Receipt::default() };
         for to in mail.text("recipients").split(' ') {
-            let command = Rcpt::new(address(to)?, Vec::new());
+            // Servers accept more addresses than the standard does. The configuration allows none that could end
+            // the command.
+            let (user, domain) = to.rsplit_once('@').unwrap_or((to, ""));
+            let command = Rcpt::new(Address::new_dangerous(user, domain), Vec::new());
             let asking = async {
                 match connection.command(command).await {
                     Err(error) if error.status().is_none() => Err(error),
@@ -202,7 +206,10 @@ fn compose(mail: &TypedConfig) -> Result<Vec<u8>, ProbeError> {
     };
     let date = mail.number("date").and_then(|millis| u64::try_from(millis).ok()).unwrap_or_default();
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
+    // It is not sent, but without one the builder requires a recipient in the header.
+    let envelope = Envelope::new(None, vec![from.clone()]);
     let mut message = Message::builder()
+        .envelope(envelope.map_err(|error| ProbeError::NotRun(error.to_string()))?)
         .from(Mailbox::new(Some("Tasuki".to_owned()), from.clone()))
         // A mail client would decode an encoded word in a program's output.
         .subject(mail.text("subject").replace(char::is_control, " ").replace("=?", "= ?"))
@@ -211,8 +218,8 @@ fn compose(mail: &TypedConfig) -> Result<Vec<u8>, ProbeError> {
         .references(id(mail.text("thread")))
         .header(ContentType::TEXT_PLAIN)
         .raw_header(HeaderValue::new(automatic, "auto-generated".to_owned()));
-    for to in mail.names("to") {
-        message = message.to(Mailbox::new(None, address(to)?));
+    for to in mail.names("to").filter_map(|to| address(to).ok()) {
+        message = message.to(Mailbox::new(None, to));
     }
     let message = message.body(mail.text("text").to_owned());
     message.map(|message| message.formatted()).map_err(|error| ProbeError::NotRun(error.to_string()))

@@ -143,6 +143,16 @@ async fn a_mail_arrives_whole_and_no_text_of_it_is_a_command_or_a_header() {
 }
 
 #[tokio::test]
+async fn an_address_outside_the_standard_is_submitted() {
+    for to in ["mei.@example.com mei@example.com", "mei.@example.com"] {
+        let server = MailServer::start(Tls::Refused).await;
+        let receipt = server.send(&[("to", text(to)), ("recipients", text(to))]).await.unwrap();
+        assert_eq!(receipt.problems(), None);
+        assert!(server.received().contains("RCPT TO:<mei.@example.com>\r\n"));
+    }
+}
+
+#[tokio::test]
 async fn deferred_and_refused_recipients_are_named() {
     let all = [("recipients", text("full@example.com gone@example.com mei@example.com"))];
     let receipt = MailServer::start(Tls::Refused).await.send(&all).await.unwrap();
