@@ -131,7 +131,12 @@ async fn deliver(
         let mail = DeferredMail { receiver: lane.name(), to: to.clone(), notification: notification.clone() };
         outbox.send_modify(|outbox| outbox.defer(mail));
     }
-    report(context, lane, &receipt);
+    // A receiver that refuses only resolutions would otherwise raise and resolve its own alert for ever.
+    let own = format!("notify/{}", lane.name());
+    let is_own_recovery = notification.alerts.iter().all(|alert| alert.over && alert.object == own);
+    if receipt.refused.is_empty() || !is_own_recovery {
+        report(context, lane, &receipt);
+    }
     Ok(())
 }
 
