@@ -20,7 +20,7 @@ use serde_json::Value;
 use tasuki_core::config::METRICS_PORT;
 use tasuki_tests::{
     hosts::{GROUP, await_some, await_true},
-    process::{Server, Trio, succeeded, web},
+    process::{Server, Trio, succeeded},
     turn,
 };
 
@@ -178,10 +178,11 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
     let (mut trio, (collector, requests)) = (Trio::new().unwrap(), collector());
     let targets = [0, 1, 2].map(|server| SocketAddr::new(trio.subnet.address(server), METRICS_PORT));
     let monitor = format!(
-        "[[monitor]]\nname = \"port\"\ntype = \"exec\"\ncommand = \"/bin/true\"\ntarget = \"web\"\n\
+        "[[monitor]]\nname = \"port\"\ntype = \"exec\"\ncommand = \"/bin/true\"\ntarget = \"address\"\n\
          timing = \"while_active\"\ninterval = \"1s\"\ntimeout = \"60s\"\nrecovery = {{ target = \"{GROUP}\" }}\n"
     );
-    let config = trio.subnet.config("watched", &(web(trio.subnet).unwrap() + &monitor));
+    // The group has no program, which would outlive a killed guard and keep its port from the next owner.
+    let config = trio.subnet.config("watched", &monitor);
     trio.found_all(&config).unwrap();
     assert!(TcpStream::connect(targets[0]).is_err(), "off by default");
     let config =
