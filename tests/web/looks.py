@@ -101,6 +101,7 @@ def log_in(page, link):
     open_soon(page, link)
     expect(page.get_by_role("button", name="Log in")).to_be_focused()
     page.keyboard.press("Enter")
+    page.wait_for_url(lambda url: "/login/" not in url)
     expect(page.get_by_role("heading", name="Overview")).to_be_visible()
 
 
