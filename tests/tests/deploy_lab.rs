@@ -82,11 +82,11 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
             lines.iter().filter(|line| !parts.iter().any(|part| line.contains(part))).collect();
         assert!(stray.is_empty(), "different for another reason: {stray:#?}");
     };
-    // Addresses, the areas of the disk, and the serial port, which containers do not have.
+    // Addresses, the areas of the disk, the serial port, which containers do not have, and metrics.
     let (here, there) = (only_in(&sample, &lab), only_in(&lab, &sample));
     all(&here, &["10.1.0.", "192.168.0.", "\"/dev/sdb", "\"com\"", "\"/dev/ttyS0\""]);
-    all(&there, &["172.30.85.", "172.30.86.", "/mirror/oracle.", "size = "]);
-    assert_eq!((here.len(), there.len()), (11, 10), "{here:#?} {there:#?}");
+    all(&there, &["172.30.85.", "172.30.86.", "/mirror/oracle.", "size = ", "[metrics]"]);
+    assert_eq!((here.len(), there.len()), (11, 11), "{here:#?} {there:#?}");
     for address in ["10.1.0.", "192.168.0.", "/dev/sdb", "/dev/ttyS"] {
         assert!(!lab.contains(address), "{address} is left in the lab:\n{lab}");
     }
