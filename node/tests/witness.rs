@@ -248,6 +248,20 @@ async fn call(pair: &Pair, person: &Credentials, lineage: &str) -> tonic::Status
 }
 
 #[tokio::test]
+async fn a_witness_raises_its_priority_where_that_is_permitted() {
+    let is_permitted = std::thread::spawn(tasuki_system::scheduling::thread_in_time).join().unwrap();
+    let (pair, dir) = (Pair::new("busy"), TempDir::new().unwrap());
+    pair.admit(dir.path());
+    let process = Process::start(dir.path());
+    assert_eq!(pair.answers(&pair.client(&pair.kiki)).await, Ok(None));
+    let threads = fs::read_dir(format!("/proc/{}/task", process.0.id())).unwrap();
+    let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    // The nice value is the 17th field after the name.
+    let is_raised = |stat: String| stat.rsplit_once(") ").unwrap().1.split(' ').nth(16) == Some("-15");
+    assert_eq!(stats.any(is_raised), is_permitted);
+}
+
+#[tokio::test]
 async fn one_process_serves_clusters_as_they_come_and_go() {
     let (one, two) = (Pair::new("one"), Pair::new("two"));
     let dir = TempDir::new().unwrap();

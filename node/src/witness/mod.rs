@@ -23,6 +23,7 @@ use std::{
 };
 
 use tasuki_core::config::Role;
+use tasuki_system::scheduling;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::JoinHandle,
@@ -53,8 +54,14 @@ enum StopReason {
 /// Serves every cluster in the directory until SIGTERM or SIGINT.
 #[must_use]
 pub fn run(dir: &WitnessDirectory) -> ExitCode {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(WORKER_THREADS).enable_all().build();
+    // A witness shares its machine with other work, and a server that has lost its peer needs it for every lease.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .on_thread_start(|| {
+            scheduling::thread_in_time(); // as far as permitted
+        })
+        .enable_all()
+        .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
