@@ -137,6 +137,11 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     await_value(&[0, 1, 2], "later");
     assert_eq!(redis(first, &["set", "k", "one"]).as_deref(), Some("OK"));
     await_value(&[0, 1, 2], "one");
+    let is_online = |group: &wire::GroupStatus| group.state == i32::from(wire::RunState::Online);
+    await_true("its restart", || {
+        Ok(cluster.status().is_ok_and(|status| status.groups.iter().all(is_online)))
+    })
+    .unwrap();
 
     cluster.power_off(first).unwrap();
     let second = promoted(Some(first));

@@ -74,6 +74,10 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
                     && is_primary
                     && other_primary() == primary_before
                 {
+                    // It stops before anything probes it: Redis's agent would name it as the primary to follow.
+                    if let Err(error) = context.ports.agent.stop(request).await {
+                        tracing::warn!(resource = %request.resource, %error, "cannot stop a second primary");
+                    }
                     let why = format!("it runs as a primary, although {server} has that role");
                     checked = CheckResult::Is(CheckedState::Failed(why.clone()), why);
                 }
