@@ -87,6 +87,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             "tasuki-config" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-probes"])),
             "tasuki-actors" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-storage"])),
             "tasuki-looks" => assert_eq!(inside, BTreeSet::from(["tasuki-probes"])),
+            "tasuki-import" => assert_eq!(inside, BTreeSet::from(["tasuki-config", "tasuki-core"])),
             "tasuki-identity" => uses_at_most(&[]),
             "tasuki-net" | "tasuki-app" => uses_at_most(&["identity"]),
             "tasuki-agents" | "tasuki-render" => uses_at_most(&["app"]),

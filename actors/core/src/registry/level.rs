@@ -63,11 +63,13 @@ impl Level {
     pub const MAINTENANCE: Self = Self(14);
     /// Incidents, named receivers of notifications, and the settings of metrics and traces.
     pub const INCIDENTS: Self = Self(15);
+    /// Health ports, routed addresses, and groups that prefer a healthy server.
+    pub const RECIPES: Self = Self(16);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::INCIDENTS;
+pub const KNOWN: Level = Level::RECIPES;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
