@@ -13,6 +13,7 @@
 //! | `server_pools` | Restricts the group to servers in these pools | any |
 //! | `require_attributes` | Conditions on [server attributes](placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
 //! | `prefer_attributes` | Conditions that make a server the better choice at a start, the most important first. Needs feature level 14 | none |
+//! | `prefer_healthy` | Monitors that the group [follows](placement.md#follow-a-healthy-service), the most important first: it leaves a server where one fails for a server where it passes, and keeps running if there is none. Needs feature level 16 | none |
 //! | `load` | The group's weight in load balancing | 1 |
 //! | `enabled` | If `false`, the group is never started | `true` |
 //! | `on_quorum_loss` | The action when the server loses its lease. `isolate` freezes or stops each resource as its type requires, and resumes the group unless another server has taken over; a group with one permitted server and no disk, promoted role or stop dependency keeps running. `stop` kills the resources; `freeze` suspends them all, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are removed, unless the whole group keeps running. Below feature level 12, `isolate` acts as `stop` | `isolate` |
@@ -74,7 +75,7 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
         exclusive: section.choice("exclusive", &EXCLUSIVE).map_or(Exclusive::No, Spanned::into_inner),
         placement: section.choice("placement", &PLACEMENT).map_or(Placement::Ordered, Spanned::into_inner),
         pools: section.names("server_pools", EXPECTED_POOLS).unwrap_or_default(),
-        rules: super::rules::read(&section, |_| false),
+        rules: super::rules::read_of_group(&section),
         load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
         enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
         on_quorum_loss: section.choice("on_quorum_loss", &QUORUM_LOSS),
