@@ -68,6 +68,9 @@ pub struct Options {
     /// Print JSON instead of tables
     #[arg(long, global = true)]
     pub json: bool,
+    /// Succeed if the requested state already holds, and report `changed` in the JSON
+    #[arg(long, global = true)]
+    pub idempotent: bool,
     /// When to use colours
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub color: Color,

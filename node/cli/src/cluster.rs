@@ -34,6 +34,7 @@ use super::{
     Context,
     args::WaitOptions,
     certificate::{self, CertificateArgs},
+    idempotent,
     recover::{self, RecoverArgs},
     shutdown::{ShutdownTarget, ShutdownWatch},
 };
@@ -172,7 +173,7 @@ async fn shutdown(
 /// Prints that an operation was accepted, with its revision.
 pub(super) fn show_accepted(context: &Context, accepted: Accepted, text: &str) -> Result<(), AppError> {
     let revision = accepted.revision;
-    context.out.show(&json!({ "revision": revision }), |_| format!("{text} (revision {revision})"))
+    context.show_outcome(&json!({ "revision": revision }), |_| format!("{text} (revision {revision})"))
 }
 
 impl From<PowerOptions> for AfterStop {
@@ -202,7 +203,7 @@ pub(super) fn show_token(
 ) -> Result<(), AppError> {
     let IssuedToken { text, expires, join_at, witness } = token;
     let value = json!({ "token": text, "expires": expires, "join_at": join_at, "witness": witness });
-    context.out.show(&value, |_| {
+    context.out.outcome(true, &value, |_| {
         let at = if join_at.is_empty() { "ADDRESS".to_owned() } else { join_at.join(" ") };
         let name = server.unwrap_or("NAME");
         let (who, verb, option) = match witness {
@@ -240,23 +241,30 @@ pub(super) fn bootstrap_cluster(
         });
     };
     let data = &context.options.data;
-    ensure_blank(&config.settings.votes.files)?;
-    let mut addresses: Vec<_> = entry.addresses.values().copied().chain(extra_addresses).collect();
-    addresses.sort();
-    addresses.dedup();
-    let identity = tasuki_identity::create_cluster(data, &config.settings.name, &server, &addresses)?;
-    create_voting_files(&identity, &config)?;
-    init_local_state(data, &identity, &config)?;
-    let text = if text.len() > MOST_KEPT { String::new() } else { text };
-    let bootstrap = Bootstrap::Found { config, text: Some(text) };
-    save(&bootstrap, data)?;
+    let existing =
+        context.options.idempotent.then(|| idempotent::initialised_identity(data, &server, &config));
+    let (identity, changed) = match existing.flatten() {
+        Some(identity) => (identity, false),
+        None => {
+            ensure_blank(&config.settings.votes.files)?;
+            let mut addresses: Vec<_> = entry.addresses.values().copied().chain(extra_addresses).collect();
+            addresses.sort();
+            addresses.dedup();
+            let identity = tasuki_identity::create_cluster(data, &config.settings.name, &server, &addresses)?;
+            create_voting_files(&identity, &config)?;
+            init_local_state(data, &identity, &config)?;
+            let text = if text.len() > MOST_KEPT { String::new() } else { text };
+            save(&Bootstrap::Found { config, text: Some(text) }, data)?;
+            (identity, true)
+        }
+    };
     let value = json!({
         "cluster": identity.cluster(),
         "server": server,
         "lineage": identity.lineage(),
         "data": data,
     });
-    context.out.show(&value, |_| {
+    context.out.outcome(changed, &value, |_| {
         format!(
             "cluster {} was created, with {server} as its first member, in {}\n\n\
              Start it:            systemctl enable --now tasuki\n\
@@ -308,6 +316,11 @@ async fn join(
 ) -> Result<(), AppError> {
     let token = Token::parse(token)?;
     let data = &context.options.data;
+    if context.options.idempotent
+        && let Some(identity) = idempotent::member_identity(data, &server, &token, members).await?
+    {
+        return show_joined(context, &identity, false);
+    }
     // Prepared before anything is sent, so that a data directory in use does not waste the token.
     let request = KeyRequest::again(data, &server, &token)?;
     let joining = JoinAttempt { token: &token, server: &server, key: &request, witness: false };
@@ -317,15 +330,19 @@ async fn join(
     // The identity is written last: until it exists, the join can be repeated.
     init_local_state(data, &admitted.identity, &admission.config)?;
     save(&Bootstrap::Join { raft_id, config: admission.config, members: admission.members }, data)?;
-    let identity = admitted.keep()?;
+    show_joined(context, &admitted.keep()?, true)
+}
+
+fn show_joined(context: &Context, identity: &Identity, changed: bool) -> Result<(), AppError> {
+    let (server, data) = (identity.server(), &context.options.data);
     let value = json!({
         "cluster": identity.cluster(),
         "server": server,
         "lineage": identity.lineage(),
-        "raft_id": raft_id,
+        "raft_id": identity.raft_id(),
         "data": data,
     });
-    context.out.show(&value, |_| {
+    context.out.outcome(changed, &value, |_| {
         format!(
             "{server} is a member of cluster {} now, in {}\n\nStart it:  systemctl enable --now tasuki",
             identity.cluster(),

@@ -8,7 +8,7 @@ use tasuki_core::ids::{GroupName, ServerName};
 use tasuki_render::spans::span;
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{Context, args::WaitOptions, cluster::show_accepted, wait};
+use super::{Context, args::WaitOptions, cluster::show_accepted, idempotent, wait};
 /// `tasuki group …`
 #[derive(Debug, Subcommand)]
 pub enum GroupVerb {
@@ -138,7 +138,8 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
         }
         GroupVerb::Move { group, to, force, because, wait } => {
             let (group, on) = (GroupName::new(group), to.map(ServerName::new));
-            let not_on = client.group_status(group.clone()).await?.server;
+            let not_on =
+                client.group_status(group.clone()).await?.server.filter(|now| on.as_ref() != Some(now));
             let because = because.unwrap_or_default();
             let moved = client.group_move(group.clone(), on.clone(), force, because).await?;
             (moved, group, Goal::Online { on, not_on }, wait)
@@ -160,6 +161,7 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
         }
     };
     if waiting.no_wait {
+        idempotent::ensure_reached(context, &client, &[(group.clone(), goal)]).await?;
         show_accepted(context, accepted, &format!("{group}: accepted"))?;
         return Ok(ExitCode::SUCCESS);
     }

@@ -25,6 +25,7 @@ pub mod fence;
 mod group;
 pub mod guard;
 pub mod history;
+mod idempotent;
 mod incident;
 mod keys;
 pub mod lab;
@@ -65,6 +66,7 @@ use std::{
 };
 
 use futures::future::LocalBoxFuture;
+use serde::Serialize;
 use tasuki_app::{AppError, error::Exit};
 use tasuki_rpc::client::{Client, NodeEndpoint, ResponseFlags};
 
@@ -93,7 +95,22 @@ impl Context {
     }
 
     async fn connect(&self) -> Result<Client, AppError> {
-        Ok(self.target_node().connect().await?.taking_old(self.response_flags.clone()))
+        let client = self.target_node().connect().await?;
+        Ok(client.taking_old(self.response_flags.clone()).idempotent(self.options.idempotent))
+    }
+
+    /// Whether the last request for a change made one. True if the node does not say.
+    fn changed(&self) -> bool {
+        !self.response_flags.unchanged.load(Ordering::Relaxed)
+    }
+
+    /// Prints the result of the last request for a change.
+    fn show_outcome<T: Serialize>(
+        &self,
+        value: &T,
+        human: impl FnOnce(&T) -> String,
+    ) -> Result<(), AppError> {
+        self.out.outcome(self.changed(), value, human)
     }
 
     /// Says that the answers so far came from a server without a quorum, if they did.
@@ -130,7 +147,7 @@ impl Context {
 /// Runs a command and returns the exit code.
 #[must_use]
 pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> ExitCode {
-    let out = Output::new(options.json, options.color);
+    let out = Output::of(&options);
     let context = Context { builder, options, out, response_flags: Arc::default() };
     // One thread is enough: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -174,6 +191,9 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Type(verb) => type_::perform(context, verb).await?,
         AdminCommand::Pool(verb) => pool::perform(context, verb).await?,
         AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
+        AdminCommand::Mirror(verb) if context.options.idempotent => {
+            return idempotent::mirror(context, verb).await;
+        }
         AdminCommand::Mirror(verb) => return mirror::perform(context, verb).await,
         AdminCommand::Monitor(verb) => monitor::perform(context, verb).await?,
         AdminCommand::Vote(verb) => vote::perform(context, verb).await?,

@@ -6,12 +6,15 @@ use std::{
 };
 
 use serde::Serialize;
+use serde_json::{Value, json};
 use tasuki_app::{AppError, error::Problem};
 use tasuki_config::MOST_SHOWN;
 pub use tasuki_render::table::{Cell, Style, table};
 use tasuki_system::sanitise::harmless;
 
-use super::args::Color;
+use super::args::{Color, Options};
+
+pub(crate) const NOTHING_TO_DO: &str = "nothing to do: already in the requested state";
 
 /// Output settings.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +24,7 @@ pub struct Output {
     /// Colours on stdout.
     pub color: bool,
     color_errors: bool,
+    idempotent: bool,
 }
 
 impl Output {
@@ -36,7 +40,33 @@ impl Output {
             json,
             color: !json && wanted(io::stdout().is_terminal()),
             color_errors: wanted(io::stderr().is_terminal()),
+            idempotent: false,
         }
+    }
+
+    /// Like [`Output::new`], for commands that change something.
+    pub(crate) fn of(options: &Options) -> Self {
+        Self { idempotent: options.idempotent, ..Self::new(options.json, options.color) }
+    }
+
+    pub(crate) fn is_idempotent(&self) -> bool {
+        self.idempotent
+    }
+
+    /// Like [`Output::show`], for the result of a change. With `--idempotent` it tells whether there was one.
+    pub(crate) fn outcome<T: Serialize>(
+        &self,
+        changed: bool,
+        value: &T,
+        human: impl FnOnce(&T) -> String,
+    ) -> Result<(), AppError> {
+        if !self.idempotent {
+            return self.show(value, human);
+        }
+        self.show(&with_changed(value, changed), |_| match changed {
+            true => human(value),
+            false => NOTHING_TO_DO.to_owned(),
+        })
     }
 
     /// Prints a value as JSON, or as the text that `human` renders.
@@ -95,6 +125,16 @@ impl Output {
     }
 }
 
+/// A result as a JSON object with the key `changed`. A result that is no object goes under `result`.
+pub(crate) fn with_changed(value: &impl Serialize, changed: bool) -> Value {
+    let mut object = match json!(value) {
+        object @ Value::Object(_) => object,
+        other => json!({ "result": other }),
+    };
+    object["changed"] = changed.into();
+    object
+}
+
 /// Prints text unfiltered, with one final newline.
 ///
 /// # Errors
@@ -109,14 +149,14 @@ pub fn exactly(text: &str) -> Result<(), AppError> {
     }
 }
 
-fn error_json(error: &AppError) -> serde_json::Value {
-    let mut value = serde_json::json!({
+fn error_json(error: &AppError) -> Value {
+    let mut value = json!({
         "code": error.code(),
         "message": error.to_string(),
         "remedy": error.remedy(),
     });
     if let AppError::Config(problems) = error {
-        value["problems"] = serde_json::json!(problems);
+        value["problems"] = json!(problems);
     }
     value
 }

@@ -28,6 +28,7 @@ use super::{
     args::{Attributes, EditOptions, RequiredAttributes, WaitOptions},
     config::show_push,
     history::Since,
+    idempotent,
     output::Style,
     wait,
 };
@@ -276,20 +277,21 @@ async fn wait_and_show(
     goal: impl Fn(&AffectedInstance) -> Goal,
     waiting: WaitOptions,
 ) -> Result<ExitCode, AppError> {
+    let goals: Vec<(GroupName, Goal)> = acted.iter().map(|acted| (acted.unit.clone(), goal(acted))).collect();
     if waiting.no_wait {
-        context.out.show(&acted, |acted| {
+        idempotent::ensure_reached(context, client, &goals).await?;
+        context.show_outcome(&acted, |acted| {
             let line =
                 |acted: &AffectedInstance| format!("{}: accepted (revision {})", acted.unit, acted.revision);
             acted.iter().map(line).collect::<Vec<_>>().join("\n")
         })?;
         return Ok(ExitCode::SUCCESS);
     }
-    let goals: Vec<(GroupName, Goal)> = acted.iter().map(|acted| (acted.unit.clone(), goal(acted))).collect();
     let hint = format!("`tasuki resource status {name}` shows it");
     if wait::wait_for_groups(context, &goals, waiting.timeout, &hint).await?.is_none() {
         return Ok(wait::interrupted());
     }
-    status(context, client, Some(name), Some(StatusFormat::Table)).await?;
+    context.show_outcome(&client.resource_status(Some(name)).await?, |views| resources::table(views))?;
     Ok(ExitCode::SUCCESS)
 }
 

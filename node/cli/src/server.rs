@@ -4,7 +4,7 @@ use std::{net::IpAddr, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tasuki_app::{AppError, membership::Removal};
+use tasuki_app::{AppError, membership::Removal, status::ServerState};
 use tasuki_core::ids::{NetworkName, ServerName};
 use tasuki_render::spans::span;
 use tasuki_rpc::client::Client;
@@ -169,7 +169,7 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
             let name = ServerName::new(server.as_str());
             let (revision, until) = client.server_pause(name, ms, end, because.unwrap_or_default()).await?;
             let value = json!({ "server": server, "revision": revision, "paused_until": until });
-            context.out.show(&value, |_| match until {
+            context.show_outcome(&value, |_| match until {
                 Some(until) => format!("nothing is taken from {server} until {until} (revision {revision})"),
                 None => format!("{server} has no announced pause now (revision {revision})"),
             })?;
@@ -192,7 +192,14 @@ async fn add(context: &Context, client: &Client, new: NewServerArgs) -> Result<(
         return config::show_push(context, &push);
     }
     let revision = push.revision.map_or_else(String::new, |revision| format!(" (revision {revision})"));
-    context.out.say(&format!("{name} was added to the configuration{revision}\n"));
+    if context.changed() {
+        context.out.say(&format!("{name} was added to the configuration{revision}\n"));
+    } else {
+        let (servers, _) = client.server_list().await?;
+        if servers.iter().any(|one| one.name.as_str() == name && one.state != ServerState::NotJoined) {
+            return config::show_push(context, &push);
+        }
+    }
     let token = client.cluster_token(Some(ServerName::new(name.as_str())), Some(expires)).await?;
     show_token(context, &token, Some(&name))
 }
@@ -217,7 +224,7 @@ async fn remove(
             }
             Removal::Removed(push) => {
                 let value = json!({ "server": server, "revision": push.revision });
-                return context.out.show(&value, |_| {
+                return context.show_outcome(&value, |_| {
                     format!(
                         "{}\n{server} is no longer a member, and its messages are refused.\n\n\
                          Its disk still holds the cluster's keys. Erase them there:  rm -r /var/lib/tasuki\n\

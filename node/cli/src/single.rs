@@ -4,10 +4,11 @@
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
 use clap::Subcommand;
+use serde_json::json;
 use tasuki_app::AppError;
 use tasuki_config::{Origin, rewrite, to_toml};
 use tasuki_core::{
-    config::{ClusterConfig, HeartbeatPath, Network, NetworkUse},
+    config::{HeartbeatPath, Network, NetworkUse},
     ids::{NetworkName, ServerName},
 };
 
@@ -118,9 +119,15 @@ fn own_addresses() -> Vec<IpAddr> {
 
 async fn open(context: &Context, at: &[InterfaceArg], dry_run: bool) -> Result<(), AppError> {
     let client = context.connect().await?;
-    let shown = client.config_show().await?;
-    let before: ClusterConfig = serde_json::from_str(&shown.config_json)
-        .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))?;
+    let (before, shown) = config::current(&client).await?;
+    let addresses: BTreeMap<_, _> =
+        at.iter().map(|interface| (interface.network.clone(), interface.address)).collect();
+    if context.options.idempotent && before.servers.len() > 1 {
+        let (_, here) = client.server_list().await?;
+        if before.servers.get(&here).is_some_and(|server| server.addresses == addresses) {
+            return context.out.outcome(false, &json!({}), |_| String::new());
+        }
+    }
     let mut after = before.clone();
     let mut servers = after.servers.values_mut();
     let (Some(server), None) = (servers.next(), servers.next()) else {
@@ -129,15 +136,15 @@ async fn open(context: &Context, at: &[InterfaceArg], dry_run: bool) -> Result<(
             before.servers.len()
         )));
     };
-    server.addresses = at.iter().map(|interface| (interface.network.clone(), interface.address)).collect();
+    server.addresses = addresses;
     after.settings.networks = at
         .iter()
         .map(|interface| (interface.network.clone(), interface.network()))
         .collect::<BTreeMap<_, _>>();
     after.settings.heartbeats =
         at.iter().map(|interface| HeartbeatPath::Lan { network: interface.network.clone() }).collect();
-    let origin = Origin::of(&shown.text);
-    let text = rewrite(&Origin::unmark(&shown.text), &before, &after).unwrap_or_else(|| to_toml(&after));
+    let origin = Origin::of(&shown);
+    let text = rewrite(&Origin::unmark(&shown), &before, &after).unwrap_or_else(|| to_toml(&after));
     let text = origin.map_or_else(|| text.clone(), |origin| origin.mark(&text));
     let push = client.config_push(text, "the opened configuration".to_owned(), dry_run).await?;
     config::show_push(context, &push)?;

@@ -72,7 +72,7 @@ impl ServerDrain {
         let revision = accepted.revision;
         if waiting.no_wait {
             let value = json!({ "revision": revision });
-            context.out.show(&value, |_| format!("{server} is on standby (revision {revision})"))?;
+            context.show_outcome(&value, |_| format!("{server} is on standby (revision {revision})"))?;
             return Ok(ExitCode::SUCCESS);
         }
         let late = format!("{server} still has groups that should leave it");
@@ -82,7 +82,7 @@ impl ServerDrain {
             return Ok(interrupted());
         };
         let value = json!({ "revision": revision, "stays": left });
-        context.out.show(&value, |_| {
+        context.show_outcome(&value, |_| {
             let names: Vec<&str> = left.iter().map(GroupName::as_str).collect();
             let has = if names.is_empty() { "no group".to_owned() } else { names.join(", ") };
             format!("{server} is on standby and has {has} (revision {revision})")

@@ -30,7 +30,7 @@ pub(super) async fn wait_for_group(
         return Ok(interrupted());
     };
     for status in &reached {
-        context.out.show(status, |status| tasuki_render::group(status, wall_now(), context.out.color))?;
+        context.show_outcome(status, |status| tasuki_render::group(status, wall_now(), context.out.color))?;
     }
     Ok(ExitCode::SUCCESS)
 }

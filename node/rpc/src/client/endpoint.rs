@@ -46,6 +46,7 @@ impl NodeEndpoint {
             channel: self.dial(Some(CALL_TIMEOUT)).await?,
             endpoint: Some(self.clone()),
             response_flags: None,
+            idempotent: false,
         })
     }
 

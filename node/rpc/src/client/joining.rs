@@ -9,7 +9,7 @@ use tasuki_app::{
     wall_now,
 };
 use tasuki_core::{ids::ServerName, registry::level, time::WallTime};
-use tasuki_identity::{Authority, KeyRequest, Token, explain_tls, verify_authority};
+use tasuki_identity::{Authority, Identity, KeyRequest, Token, explain_tls, verify_authority};
 use tasuki_system::sanitise::chain;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
@@ -126,6 +126,49 @@ impl JoinAttempt<'_> {
             exit: error.exit(),
         }
     }
+}
+
+/// Checks that the cluster which issued `token` accepts `identity` as a member. The token's secret is not sent.
+///
+/// # Errors
+/// When no member of that cluster responds, or it refuses the identity.
+pub async fn check_membership(
+    identity: &Identity,
+    token: &Token,
+    members: &[String],
+) -> Result<(), AppError> {
+    let timeout = DISCOVERY_TIMEOUT / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
+    let mut connect_errors = Vec::new();
+    for member in members {
+        let call = async {
+            let address = resolve(member).await?;
+            let authority = verify_authority(address, token, timeout).await?;
+            let endpoint =
+                identity.way_to(&authority.server, address, timeout)?.timeout(JOIN_REQUEST_TIMEOUT);
+            let channel = endpoint.connect().await.map_err(|error| {
+                AppError::Unreachable(format!("no answer from {address}: {}", chain(&error)))
+            })?;
+            Ok::<_, AppError>(Client::over(channel).server_list().await)
+        };
+        match call.await {
+            Ok(Ok(_)) => return Ok(()),
+            // A witness has no role, which is checked only after its membership.
+            Ok(Err(error)) if error.code() == "TSK-1630" => return Ok(()),
+            Ok(Err(error)) if error.exit() == Exit::PermissionDenied => {
+                return Err(AppError::Coded {
+                    code: "TSK-1985".to_owned(),
+                    message: format!(
+                        "this machine has joined as {} before, but is no longer a member: {error}",
+                        identity.server()
+                    ),
+                    remedy: "stop Tasuki here, move its data directory aside, and join again".to_owned(),
+                    exit: Exit::Refused,
+                });
+            }
+            Ok(Err(error)) | Err(error) => connect_errors.push(error),
+        }
+    }
+    Err(combine_errors(connect_errors))
 }
 
 /// Combines the errors of several addresses.

@@ -22,12 +22,12 @@ use tonic::{
 
 pub use self::{
     endpoint::{NodeEndpoint, PORT, certificate_in, credentials, resolve},
-    joining::JoinAttempt,
+    joining::{JoinAttempt, check_membership},
     wait::{Goal, NODE_GONE},
 };
 use crate::server::{
     caller::on_behalf,
-    calls::{MAY_BE_OLD, RENEW, TAKES_OLD},
+    calls::{CHANGED, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD},
     convert::{Malformed, OnWire},
 };
 
@@ -39,6 +39,7 @@ pub struct Client {
     endpoint: Option<NodeEndpoint>,
     /// If set, stale responses are accepted, and response flags are recorded here.
     response_flags: Option<Arc<ResponseFlags>>,
+    idempotent: bool,
 }
 
 /// Flags that the node sets in response metadata.
@@ -48,6 +49,8 @@ pub struct ResponseFlags {
     pub may_be_old: AtomicBool,
     /// The client certificate is due for renewal.
     pub renew: AtomicBool,
+    /// The last request for a change found nothing to change.
+    pub unchanged: AtomicBool,
 }
 
 impl ResponseFlags {
@@ -69,7 +72,7 @@ impl Client {
     /// Uses an existing connection.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
-        Self { channel, endpoint: None, response_flags: None }
+        Self { channel, endpoint: None, response_flags: None, idempotent: false }
     }
 
     /// Reconnects to the same node without a request timeout.
@@ -85,6 +88,12 @@ impl Client {
     #[must_use]
     pub fn taking_old(self, noted: Arc<ResponseFlags>) -> Self {
         Self { response_flags: Some(noted), ..self }
+    }
+
+    /// Sets whether a request for what is already so succeeds, instead of being refused.
+    #[must_use]
+    pub fn idempotent(self, idempotent: bool) -> Self {
+        Self { idempotent, ..self }
     }
 
     /// Makes a unary call, and converts the response to a domain type.
@@ -116,6 +125,9 @@ impl Client {
         if response_flags.is_some() {
             request.metadata_mut().insert(TAKES_OLD, MetadataValue::from_static("1"));
         }
+        if self.idempotent {
+            request.metadata_mut().insert(IDEMPOTENT, MetadataValue::from_static("1"));
+        }
         Box::pin(async move {
             let again = Request::from_parts(
                 request.metadata().clone(),
@@ -130,6 +142,9 @@ impl Client {
                 if answer.metadata().contains_key(header) {
                     noted.store(true, Ordering::Relaxed);
                 }
+            }
+            if let (Some(noted), Some(changed)) = (&response_flags, answer.metadata().get(CHANGED)) {
+                noted.unchanged.store(changed.as_bytes() == b"0", Ordering::Relaxed);
             }
             Ok(answer.into_inner())
         })

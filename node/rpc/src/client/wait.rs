@@ -45,6 +45,12 @@ enum Progress {
 }
 
 impl Goal {
+    /// Whether the group is in this state now.
+    #[must_use]
+    pub fn is_reached(&self, group: &GroupStatus) -> bool {
+        self.progress(group) == Progress::Reached
+    }
+
     fn progress(&self, group: &GroupStatus) -> Progress {
         let failed = |hint: &str| {
             let of = group

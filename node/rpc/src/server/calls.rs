@@ -20,7 +20,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use prost::Message as _;
-use tasuki_app::{App, AppError, Caller, Role, stale_reads::answered, wall_now};
+use tasuki_app::{App, AppError, Caller, Role, idempotent::tracked, stale_reads::answered, wall_now};
 use tasuki_core::ids::{Fingerprint, Lineage};
 use tasuki_identity::key_of;
 use tasuki_proto::{Call, Watch, codec::BytesCodec};
@@ -240,6 +240,10 @@ pub const TAKES_OLD: &str = "tasuki-takes-old";
 pub const MAY_BE_OLD: &str = "tasuki-may-be-old";
 /// A response header: the caller should renew its certificate now.
 pub const RENEW: &str = "tasuki-renew";
+/// A request header: succeed without a change if the requested state already holds.
+pub const IDEMPOTENT: &str = "tasuki-idempotent";
+/// A response header: `1` if the request changed something, `0` if not. Absent if it only reads.
+pub const CHANGED: &str = "tasuki-changed";
 
 fn has_header<T>(request: &Request<T>, header: &str) -> bool {
     request.metadata().contains_key(header)
@@ -320,11 +324,16 @@ impl ApiService {
             Method::One(act) | Method::Open(act) => {
                 let one = service_fn(move |request| {
                     let takes_old = has_header(&request, TAKES_OLD);
+                    let idempotent = has_header(&request, IDEMPOTENT);
                     let renew = is_renewal_due(&head, &app);
                     let answer = act(app.clone(), asked(request));
                     async move {
-                        let (answer, old) = answered(takes_old, answer).await;
+                        let ((answer, changed), old) = answered(takes_old, tracked(idempotent, answer)).await;
                         let mut response = Response::new(answer?);
+                        if let Some(changed) = changed {
+                            let value = MetadataValue::from_static(if changed { "1" } else { "0" });
+                            response.metadata_mut().insert(CHANGED, value);
+                        }
                         if old {
                             response.metadata_mut().insert(MAY_BE_OLD, MetadataValue::from_static("1"));
                         }
