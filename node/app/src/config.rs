@@ -1,6 +1,7 @@
 //! Checks, shows and pushes the cluster configuration. Every reachable server validates it before it is
 //! applied.
 
+pub mod differences;
 pub(super) mod text;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -22,6 +23,7 @@ use super::{
     agent_check::{fence_problems, ocf_warnings},
     consequences::{Consequence, consequences},
     error::Problem,
+    idempotent,
     joins::addresses_of,
     ports::{LocalCheck, NewRequirements},
     secrets, wall_now,
@@ -49,7 +51,7 @@ pub struct ShownConfig {
 /// The result of a push or a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
-    /// The new revision; `None` after a dry run.
+    /// The revision of the configuration, which is an earlier one if nothing differed; `None` after a dry run.
     pub revision: Option<Revision>,
     /// Each server's answer, by number.
     pub servers: Vec<ServerPush>,
@@ -108,7 +110,8 @@ impl App {
     }
 
     /// Validates a configuration on every reachable server, then applies it. If it fails on any server,
-    /// nothing changes. An unreachable server does not block the push.
+    /// nothing changes. An unreachable server does not block the push. The current configuration, pushed again,
+    /// makes no revision.
     ///
     /// # Errors
     /// Not allowed, an invalid configuration, a server's refusal, no quorum.
@@ -179,21 +182,31 @@ impl App {
         };
         let command = wanted.command(state, &config);
         let config = config.at_level(state.level());
-        would_accept(state, by, command.clone())?;
+        let after = would_accept(state, by, command.clone())?;
+        let identical = state.versions.back().map(|version| version.revision).filter(|_| match wanted {
+            text::ConfigSource::File(_) => after.config_revision() == state.config_revision(),
+            text::ConfigSource::Edit => after.config() == state.config(),
+            text::ConfigSource::Without(_) | text::ConfigSource::Again(..) => false,
+        });
+        drop(after);
         let consequences = consequences(state, &config, self.resources.as_deref()).await;
         let text = tasuki_config::to_toml(&config);
         let checked = self.check_on_all_servers(state, &config, &text, Revision(0), &mut warnings).await;
         if let Some(why) = refusal_reasons(&checked) {
             return Err(AppError::ConfigElsewhere(why));
         }
+        idempotent::record(identical.is_none());
         if dry_run {
             return Ok(Push { revision: None, servers: checked, warnings, consequences });
         }
-        let accepted = self.propose_if_unchanged(by, command, read).await?;
+        let revision = match identical {
+            Some(revision) => revision,
+            None => self.propose_if_unchanged(by, command, read).await?.revision,
+        };
         // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
         // old one only at its next start.
-        let servers = self.check_on_all_servers(state, &config, "", accepted.revision, &mut warnings).await;
-        Ok(Push { revision: Some(accepted.revision), servers, warnings, consequences })
+        let servers = self.check_on_all_servers(state, &config, "", revision, &mut warnings).await;
+        Ok(Push { revision: Some(revision), servers, warnings, consequences })
     }
 
     /// The present configuration and the revision that was read.
@@ -398,8 +411,8 @@ fn to_server_push(
     ServerPush { server: server.clone(), result, detail }
 }
 
-/// Dry run: applies the command to a copy of the registry.
-fn would_accept(state: &State, by: &Caller, command: Command) -> Result<(), AppError> {
+/// Dry run: applies the command to a copy of the registry, and returns that.
+fn would_accept(state: &State, by: &Caller, command: Command) -> Result<State, AppError> {
     let proposal = Proposal {
         id: None,
         author: Author::Operator(by.name.clone()),
@@ -409,8 +422,9 @@ fn would_accept(state: &State, by: &Caller, command: Command) -> Result<(), AppE
         reason: None,
         command,
     };
-    match apply(&mut state.clone(), &proposal) {
-        Reply::Applied { .. } => Ok(()),
+    let mut copy = state.clone();
+    match apply(&mut copy, &proposal) {
+        Reply::Applied { .. } => Ok(copy),
         Reply::Refused(refusal) => Err(AppError::Refused(refusal)),
     }
 }

@@ -1,10 +1,8 @@
-//! `tasuki config check | build | push | show`; `diff` and `rollback` are in `versions.rs`.
+//! `tasuki config check | build | show`, and the results of pushes; `diff` and `rollback` are in `versions.rs`.
 
-use std::{
-    fs::{self, OpenOptions},
-    os::unix::fs::FileExt as _,
-    path::{Path, PathBuf},
-};
+mod push;
+
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde_json::json;
@@ -13,15 +11,16 @@ use tasuki_app::{
     agent_check::{fence_problems, fence_problems_without_agents, is_about_agent},
     config::{Push, PushResult, problem},
     consequences::Consequence,
-    error::{Exit, Problem},
+    error::Problem,
 };
-use tasuki_config::Origin;
-use tasuki_core::{group::changes::ResourceChange, ids::Revision};
+use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
+use tasuki_rpc::client::Client;
 
+use self::push::Stops;
 use super::{
     Context,
-    output::{Cell, Style, problems_text, table},
-    versions, wait,
+    output::{Cell, NOTHING_TO_DO, Style, problems_text, table, with_changed},
+    versions,
 };
 
 /// `tasuki config …`
@@ -54,6 +53,9 @@ pub enum ConfigVerb {
         /// Do not ask before stopping resources (the prompt appears only on a terminal)
         #[arg(long)]
         yes: bool,
+        /// Refuse the push if it would stop, restart or move anything that runs
+        #[arg(long)]
+        no_stop: bool,
     },
     /// Print the current configuration
     Show,
@@ -78,7 +80,14 @@ pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), A
     match verb {
         ConfigVerb::Check { file, no_scripts } => check(context, &file, no_scripts).await,
         ConfigVerb::Build { file, port } => (context.builder)(context.out, file, port).await,
-        ConfigVerb::Push { file, dry_run, yes } => push(context, &file, dry_run, yes).await,
+        ConfigVerb::Push { file, dry_run, yes, no_stop } => {
+            let stops = match (no_stop, yes) {
+                (true, _) => Stops::Refuse,
+                (false, true) => Stops::Allow,
+                (false, false) => Stops::Ask,
+            };
+            push::perform(context, &file, dry_run, stops).await
+        }
         ConfigVerb::Diff { from, to } => versions::diff(context, from, to).await,
         ConfigVerb::Rollback { revision, yes } => versions::rollback(context, revision, yes).await,
         ConfigVerb::Show => {
@@ -163,10 +172,6 @@ async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), A
     })
 }
 
-async fn push(context: &Context, file: &Path, dry_run: bool, yes: bool) -> Result<(), AppError> {
-    show_push(context, &push_file(context, file, dry_run, yes).await?)
-}
-
 /// Pushes a file; `yes` skips the prompt before resources are stopped.
 pub(super) async fn push_file(
     context: &Context,
@@ -174,84 +179,28 @@ pub(super) async fn push_file(
     dry_run: bool,
     yes: bool,
 ) -> Result<Push, AppError> {
-    // Load it locally first, so that errors point into the file and relative paths resolve against its
-    // directory.
-    let loaded = load(context, file)?;
-    let missing_files = tasuki_config::monitor_file_warnings(&loaded.config);
-    let warnings = loaded.warnings.iter().chain(&missing_files);
-    let warnings: Vec<Problem> = warnings.map(|one| rendered_problem(context, one)).collect();
-    if !warnings.is_empty() {
-        context.out.say(problems_text(&warnings).trim_end_matches('\n'));
-        context.out.say("");
-    }
-    let (text, name) = (loaded.to_push(), file.display().to_string());
-    // With thousands of groups this exceeds the usual request timeout.
-    let client = context.connect().await?.patient().await?;
-    if !dry_run && !yes && context.is_interactive() {
-        let asked = client.config_push(text.clone(), name.clone(), true);
-        let planned = wait::with_elapsed_time(context, "validating on every server", asked).await?;
-        let stops = list_stopped(&planned);
-        if !stops.is_empty() && !context.confirm(&format!("{stops} will stop. Push anyway?"))? {
-            return Err(AppError::Coded {
-                code: "TSK-1729".to_owned(),
-                message: format!("nothing was changed: {stops} would have stopped"),
-                remedy: "add it back to the file, or use --yes to confirm".to_owned(),
-                exit: Exit::Usage,
-            });
-        }
-    }
-    let pushed = client.config_push(text, name, dry_run);
-    let pushed = wait::with_elapsed_time(context, "validating and applying on every server", pushed).await?;
-    if let Some(revision) = pushed.revision
-        && let Some(origin) = origin(file)
-        // A file exported from another cluster keeps its revision line.
-        && let Ok(shown) = client.config_show().await
-        && Origin::of(&shown.text).is_some_and(|here| here.lineage == origin.lineage)
-    {
-        update_revision_line(context, file, revision);
-    }
-    Ok(pushed)
+    push::send(context, &load(context, file)?, file, dry_run, if yes { Stops::Allow } else { Stops::Ask })
+        .await
 }
 
-/// Lists the groups and resources that a push would stop.
-fn list_stopped(planned: &Push) -> String {
-    let stops = planned.consequences.iter().filter(|one| one.change == ResourceChange::Stops);
-    let names: Vec<String> = stops
-        .map(|one| match one.resource.as_str() {
-            "" => format!("group {}", one.group),
-            resource => format!("{resource} of group {}", one.group),
-        })
-        .collect();
-    names.join(", ")
-}
-
-fn origin(file: &Path) -> Option<Origin> {
-    // A pipe has already been consumed, and has no revision line to update.
-    fs::metadata(file).ok()?.is_file().then(|| Origin::of(&fs::read_to_string(file).ok()?))?
-}
-
-/// Updates the file's revision line after a push, so that it can be edited and pushed again.
-fn update_revision_line(context: &Context, file: &Path, revision: Revision) {
-    let write = || {
-        let text = fs::read_to_string(file).ok()?;
-        let (span, origin) = (Origin::place(&text)?, Origin::of(&text)?);
-        let line = Origin { revision, ..origin }.line();
-        let open = || OpenOptions::new().write(true).open(file);
-        let same = span.len() == line.len();
-        same.then(|| open()?.write_all_at(line.as_bytes(), u64::try_from(span.start).unwrap_or(u64::MAX)))?
-            .ok()
-    };
-    if write().is_none() {
-        context.out.say(&format!(
-            "{} is the configuration of revision {revision}: write that number into its line `# Revision …`, or the \
-             next push of it is refused",
-            file.display()
-        ));
-    }
+/// The current configuration, and its text.
+pub(super) async fn current(client: &Client) -> Result<(ClusterConfig, String), AppError> {
+    let shown = client.config_show().await?;
+    let config = serde_json::from_str(&shown.config_json)
+        .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))?;
+    Ok((config, shown.text))
 }
 
 pub(super) fn show_push(context: &Context, push: &Push) -> Result<(), AppError> {
-    context.out.show(push, |push| render_push(push, context.out.color))
+    context.out.show(&with_changed(push, context.changed()), |_| {
+        let rendered = render_push(push, context.out.color);
+        match () {
+            () if context.changed() => rendered,
+            // No server was asked.
+            () if push.servers.is_empty() => NOTHING_TO_DO.to_owned(),
+            () => format!("{rendered}\n{NOTHING_TO_DO}"),
+        }
+    })
 }
 
 /// Renders each server's result, and the effects of the push.
