@@ -355,7 +355,7 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
             "name another server, or `tasuki server resume SERVER` lets it take groups again"
         }
         Refusal::RuleUnmet { .. } => {
-            "name a server that meets the rule; `tasuki server list` shows their attributes"
+            "name a server that meets the rule; `tasuki explain GROUP` shows what each one lacks"
         }
         Refusal::NotFit { .. } => {
             "`tasuki explain GROUP` shows each server's promotion score; wait until that server has caught up"
