@@ -14,10 +14,10 @@ pub use self::programs::{
 use super::{
     alert::AlertVerb, cluster::ClusterVerb, collect::LogVerb, compat::CompatVerb, config::ConfigVerb,
     crew::CrewVerb, drill::DrillArgs, event::EventVerb, fence::FenceVerb, group::GroupVerb,
-    history::HistoryArgs, incident::IncidentVerb, keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb,
-    monitor::MonitorVerb, plan::PlanArgs, pool::PoolVerb, profile::ProfileVerb, registry::RegistryVerb,
-    resource::ResourceVerb, server::ServerVerb, single::SingleVerb, stack::StackVerb, type_::TypeVerb,
-    vote::VoteVerb, web::WebVerb,
+    history::HistoryArgs, import::ImportArgs, incident::IncidentVerb, keys::KeysVerb, lock::LockArgs,
+    mirror::MirrorVerb, monitor::MonitorVerb, plan::PlanArgs, pool::PoolVerb, profile::ProfileVerb,
+    registry::RegistryVerb, resource::ResourceVerb, server::ServerVerb, single::SingleVerb, stack::StackVerb,
+    type_::TypeVerb, vote::VoteVerb, web::WebVerb,
 };
 
 const AFTER_HELP: &str = "\
@@ -151,6 +151,8 @@ pub enum AdminCommand {
     /// Validate, push and roll back the cluster configuration
     #[command(subcommand)]
     Config(ConfigVerb),
+    /// Convert a keepalived, Pacemaker, DRBD or CLUSTERPRO configuration (offline)
+    Import(ImportArgs),
     /// Inspect, back up and restore the cluster registry and the local registry
     #[command(subcommand)]
     Registry(RegistryVerb),

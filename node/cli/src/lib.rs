@@ -26,6 +26,7 @@ mod group;
 pub mod guard;
 pub mod history;
 mod idempotent;
+mod import;
 mod incident;
 mod keys;
 pub mod lab;
@@ -201,6 +202,7 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Stack(verb) => stack::perform(context, verb).await?,
         AdminCommand::Server(verb) => return server::perform(context, verb).await,
         AdminCommand::Config(verb) => config::perform(context, verb).await?,
+        AdminCommand::Import(arguments) => import::perform(context, &arguments)?,
         AdminCommand::Registry(verb) => registry::perform(context, verb).await?,
         AdminCommand::Profile(verb) => profile::perform(context, verb).await?,
         AdminCommand::Alert(verb) => return alert::perform(context, verb).await,
