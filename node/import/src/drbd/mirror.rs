@@ -1,0 +1,116 @@
+//! Turns a DRBD resource into mirrored disks on the same backing devices.
+
+use std::collections::BTreeSet;
+
+use super::{
+    options,
+    resource::{Host, Resource, Volume},
+};
+use crate::{Kind, Location, Model, Section, link::shared_network};
+
+impl Resource {
+    /// One `mirror_disk` for each volume, by its number. Declares the servers, and reports what is not
+    /// converted; the result is empty if nothing is.
+    pub(crate) fn mirror_disks(&self, model: &mut Model) -> Vec<(u32, Section)> {
+        let name = &self.name;
+        let hosts: Vec<&Host> = self.storage_hosts().take(2).collect();
+        let (&[first, second], false) = (hosts.as_slice(), self.has_nameless_hosts) else {
+            let why = match self.has_nameless_hosts {
+                true => "it is stacked or floating, or several hosts share a replica",
+                false => "fewer than two of its hosts have a disk",
+            };
+            model.unsupported(
+                self.at.clone(),
+                format!("DRBD {name} is left out with all its settings: {why}"),
+            );
+            return Vec::new();
+        };
+        self.report_further_hosts(model);
+        options::report_all(self, model);
+        let servers = [first, second].map(|host| model.server(&host.name));
+        let addresses = first.address.zip(second.address).map(<[_; 2]>::from);
+        let network = addresses.and_then(|addresses| {
+            let network = shared_network(model, &first.at, &addresses, &["interconnect", "mirror"])?;
+            for (server, address) in servers.iter().zip(addresses) {
+                model.server_address(server, address);
+            }
+            Some(network)
+        });
+        let numbers: BTreeSet<u32> = first.volumes.keys().chain(second.volumes.keys()).copied().collect();
+        let mut disks = Vec::new();
+        for &number in &numbers {
+            let volumes = [first, second].map(|host| host.volumes.get(&number));
+            let [Some(data), Some(other)] = volumes.map(|volume| volume.and_then(Volume::disk)) else {
+                let text =
+                    format!("volume {number} of DRBD {name} is left out: it has a disk on only one host");
+                model.unsupported(self.at.clone(), text);
+                continue;
+            };
+            let raw = if numbers.len() == 1 { name.clone() } else { format!("{name}-{number}") };
+            let mut disk = mirror_disk(&raw, data, &self.at, model);
+            if other != data {
+                let own = toml::Table::from_iter([("data".to_owned(), other.into())]);
+                disk.set("per_server", toml::Table::from_iter([(servers[1].clone(), own.into())]));
+            }
+            match volumes.map(|volume| volume.and_then(|volume| volume.device.as_deref())) {
+                [Some(device), other] if other == Some(device) => disk.set("device", device),
+                [None, None] => {}
+                _ => model.note(
+                    self.at.clone(),
+                    format!("{raw} has another device on each host; neither name is kept"),
+                ),
+            }
+            if let Some(network) = &network {
+                disk.set("network", network.as_str());
+            }
+            options::set_resync(self, &mut disk, model);
+            disks.push((number, disk));
+        }
+        disks
+    }
+
+    fn report_further_hosts(&self, model: &mut Model) {
+        let replicas = self.replicas();
+        for host in self.hosts.iter().filter(|host| !replicas.contains(&host.name.as_str())) {
+            let why = match self.storage_hosts().any(|other| other.name == host.name) {
+                true => "a mirrored disk has exactly two replicas",
+                false => "there are no diskless clients. If it breaks ties, make it a witness (--witness)",
+            };
+            model.unsupported(
+                host.at.clone(),
+                format!("host {} of DRBD {} is left out: {why}", host.name, self.name),
+            );
+        }
+    }
+}
+
+/// The mirrored disk for a DRBD resource whose file was not given.
+pub(crate) fn unknown_disk(name: &str, at: &Location, model: &mut Model) -> Section {
+    let disk = model.name(Kind::Resource, name);
+    let text =
+        format!("the devices of DRBD {name} are not in this file; import its .res file together with it");
+    model.note(at.clone(), text);
+    let question = format!("The backing device of DRBD {name} (`disk` in its .res file)");
+    let data = model.ask(at.clone(), &format!("{disk}.data"), question, &format!("/dev/vg0/{disk}"));
+    mirror_disk(name, &data, at, model)
+}
+
+/// Never `known_equal`: DRBD's replicas may differ without its knowing, and the first resync sends only the
+/// blocks that do.
+fn mirror_disk(raw: &str, data: &str, at: &Location, model: &mut Model) -> Section {
+    let name = model.name(Kind::Resource, raw);
+    let metadata = format!("/var/lib/tasuki-{name}.metadata");
+    let text = format!(
+        "{name} keeps DRBD's data, and gets a new metadata file. Before its first start, take DRBD down with \
+         both replicas UpToDate and wipe its metadata, as in docs/from-drbd.md"
+    );
+    model.note(at.clone(), text);
+    Section::new("[[group.resource]]")
+        .origin(at)
+        .with("name", name)
+        .with("type", "mirror_disk")
+        .with("data", data)
+        .with("metadata", metadata)
+        .with("initial_mkfs", false)
+        .with("sector_size", 512_i64)
+}
