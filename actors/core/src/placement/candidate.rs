@@ -33,6 +33,8 @@ pub enum Rule {
     Stray,
     /// Its required attributes are confirmed.
     Confirmed,
+    /// A more important monitor of `prefer_healthy` fails on the other server.
+    Healthy,
     /// The unit has failed over from this server less often.
     HandedOn,
     /// The agent there gave a higher score for the promoted role.
@@ -64,6 +66,7 @@ impl fmt::Display for Rule {
         f.write_str(match self {
             Self::Required => "it has the required attributes",
             Self::Confirmed => "its required attributes are confirmed",
+            Self::Healthy => "it is healthier by the monitors of prefer_healthy",
             Self::Preferred => "it has the preferred attributes",
             Self::Chosen => "it was chosen explicitly",
             Self::Exclusive => "no other exclusive group is there",
@@ -93,6 +96,7 @@ pub(super) struct Rank {
     lacks_prerequisite: bool,
     stray_elsewhere: bool,
     unconfirmed: bool,
+    failing_monitors: u32,
     pub(super) failovers: u32,
     /// The sum of the promotion scores, negated.
     negated_score: i64,
@@ -124,6 +128,7 @@ impl Rank {
             (Rule::Outside, self.lacks_prerequisite.cmp(&other.lacks_prerequisite)),
             (Rule::Stray, self.stray_elsewhere.cmp(&other.stray_elsewhere)),
             (Rule::Confirmed, self.unconfirmed.cmp(&other.unconfirmed)),
+            (Rule::Healthy, self.failing_monitors.cmp(&other.failing_monitors)),
             (Rule::HandedOn, self.failovers.cmp(&other.failovers)),
             (Rule::Score, self.negated_score.cmp(&other.negated_score)),
             (Rule::Siblings, self.siblings.cmp(&other.siblings)),
@@ -196,6 +201,7 @@ impl Board<'_> {
         let mut rank = Rank {
             violates_rules: self.violates_rules(unit, server),
             unconfirmed: !self.is_confirmed_fit(unit, server),
+            failing_monitors: self.failing_bits(unit, server),
             unmet_preferences: self.unmet_preferences(unit, server),
             not_chosen: chosen != Some(at.name),
             shares_exclusive: self.would_share(unit, server).is_some(),
@@ -303,6 +309,7 @@ mod tests {
             (Rule::Outside, Rank { lacks_prerequisite: true, ..best() }),
             (Rule::Stray, Rank { stray_elsewhere: true, ..best() }),
             (Rule::Confirmed, Rank { unconfirmed: true, ..best() }),
+            (Rule::Healthy, Rank { failing_monitors: 1, ..best() }),
             (Rule::HandedOn, Rank { failovers: 1, ..best() }),
             (Rule::Score, Rank { negated_score: 1, ..best() }),
             (Rule::Siblings, Rank { siblings: 1, ..best() }),

@@ -11,6 +11,7 @@ mod decision;
 pub mod dependency;
 pub mod final_action;
 pub mod forecast;
+mod health;
 pub mod matrix;
 mod order;
 pub mod plan;

@@ -2,7 +2,7 @@
 //!
 //! The Raft leader runs it over all units together: it fills the server pools, releases the units that must
 //! move or stop, and places the unowned ones. A healthy unit is never moved for load balance or for a
-//! preference. Every decision lists the objects that it read (R12), and is refused if one of them has
+//! preference other than health. Every decision lists the objects that it read (R12), and is refused if one of them has
 //! changed. The function is deterministic, and yields nothing once its decisions have been applied.
 
 use std::{collections::BTreeSet, time::Duration};

@@ -206,8 +206,8 @@ impl<'b, 'a> Releases<'b, 'a> {
         } else if let Some(failed) = &report.failed {
             self.escalate_failure(unit, failed);
         } else if report.state == GroupState::Online && self.pools_settled | config.pools.is_empty() {
-            if let Some(rule_move) = self.board.rule_move(unit).filter(|_| self.mode == ClusterMode::Running)
-            {
+            let rule_move = self.board.rule_move(unit).or_else(|| self.board.health_move(unit));
+            if let Some(rule_move) = rule_move.filter(|_| self.mode == ClusterMode::Running) {
                 return self.release_for_rule(unit, owner, rule_move);
             }
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
@@ -217,10 +217,10 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// Moves a unit whose owner does not meet its requirements, together with the units tied to it.
+    /// Moves a unit for its requirements or its health, together with the units tied to it.
     fn release_for_rule(&mut self, unit: UnitId, owner: ServerId, rule_move: RuleMove) {
-        let RuleMove { units, to, reason, event } = rule_move;
-        let read = [owner, to].map(|server| self.board.rule_keys(unit, server)).concat();
+        let RuleMove { units, to, reason, event, mut read } = rule_move;
+        read.extend([owner, to].into_iter().flat_map(|server| self.board.rule_keys(unit, server)));
         let to = self.board.snapshot.servers[to].name;
         for one in units {
             let release = Release::because(reason.clone());
@@ -334,6 +334,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                         && !self.board.damped[*server]
                         && !self.board.has_or_may_get_any(*target, unit, *server)
                         && self.board.dependencies_hold(unit, *server).is_ok()
+                        && self.board.is_healthy_for(unit, *server)
                 });
             let joined: Vec<(ServerId, usize)> = candidates.collect();
             let (_, server) = *self.board.rank(unit, &joined, None).first()?;
@@ -363,6 +364,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                 && !self.board.start_would_wait(unit, *server)
                 && self.board.rules_allow_failback(unit, owner, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()
+                && self.board.is_healthy_for(unit, *server)
         });
         let mut both: Vec<(ServerId, usize)> = home.collect();
         both.push((owner, owner_position));

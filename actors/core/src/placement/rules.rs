@@ -66,13 +66,15 @@ pub(super) fn blocked_starts(state: &State, silent: &BTreeSet<ServerName>) -> Ve
     steps
 }
 
-/// The move of a unit off a server that does not meet its requirements.
+/// The move of a unit off a server that does not meet its requirements, or is less healthy than another.
 pub(super) struct RuleMove {
     /// The unit, and those that must share its server.
     pub(super) units: Vec<UnitId>,
     pub(super) to: ServerId,
     pub(super) reason: Reason,
     pub(super) event: StartEvent,
+    /// The keys that it was decided on, besides the attributes.
+    pub(super) read: Vec<Key>,
 }
 
 /// The constraint. It does not apply to the destination that a stopped unit was given, nor to the server that
@@ -145,13 +147,15 @@ impl Board<'_> {
         };
         let to = self.evacuation_target(unit)?;
         let units: Vec<UnitId> = self.related_units(unit).into_iter().collect();
-        let may_move = |one: &UnitId| {
-            self.snapshot.units[*one].config.is_some_and(|config| config.failover == Automatic::Auto)
-                && !self.is_leaving(*one)
-                && self.is_confirmed_fit(*one, to)
-        };
+        let may_move = units.iter().all(|one| self.may_move_for_rule(*one, to));
         let reason = Reason::RuleUnmet { group: of.name.clone(), unmet: unmet.text };
-        units.iter().all(may_move).then_some(RuleMove { units, to, reason, event })
+        may_move.then_some(RuleMove { units, to, reason, event, read: Vec::new() })
+    }
+
+    pub(super) fn may_move_for_rule(&self, unit: UnitId, to: ServerId) -> bool {
+        self.snapshot.units[unit].config.is_some_and(|config| config.failover == Automatic::Auto)
+            && !self.is_leaving(unit)
+            && self.is_confirmed_fit(unit, to)
     }
 
     /// The keys that must not change for a unit's requirements to hold on a server.

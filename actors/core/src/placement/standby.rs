@@ -35,6 +35,14 @@ pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
 impl Board<'_> {
     /// The best server that can take a unit together with all of its related units.
     pub(super) fn evacuation_target(&self, unit: UnitId) -> Option<ServerId> {
+        self.evacuation_target_among(unit, |_| true)
+    }
+
+    pub(super) fn evacuation_target_among(
+        &self,
+        unit: UnitId,
+        these: impl Fn(ServerId) -> bool,
+    ) -> Option<ServerId> {
         let all = self.related_units(unit);
         let exclusive = all.iter().filter(|one| self.exclusive_units.contains(one));
         let others_rely = all.iter().any(|one| self.stop_dependents(*one).any(|other| !all.contains(&other)));
@@ -42,7 +50,7 @@ impl Board<'_> {
             return None;
         }
         let mut to = self.candidates(unit, StartEvent::Start);
-        to.retain(|(server, _)| all.iter().all(|one| self.could_move(*one, *server, &all)));
+        to.retain(|(server, _)| these(*server) && all.iter().all(|one| self.could_move(*one, *server, &all)));
         self.rank(unit, &to, None).first().map(|(_, best)| *best)
     }
 

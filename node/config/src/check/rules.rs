@@ -1,17 +1,19 @@
-//! Checks placement rules against the attributes of the servers.
+//! Checks placement rules against the attributes of the servers, and against the monitors.
 
 use std::collections::BTreeSet;
 
 use tasuki_core::{
     config::{
-        PlacementPolicy,
+        Cardinality, FinalAction, MonitorTiming, PlacementPolicy,
         rules::{self, Condition},
     },
     types::OcfAgent,
 };
 
+use super::references::DefinedNames;
 use crate::{
-    draft::{Draft, KindDraft, Name, ServerDraft, label},
+    assemble::CLUSTER_TARGET,
+    draft::{Draft, GroupDraft, KindDraft, MonitorDraft, Name, ServerDraft, label},
     problem::Code,
     section::rules::RulesDraft,
     source::{Reading, Span},
@@ -29,11 +31,63 @@ pub(super) fn check(reading: &Reading, draft: &Draft) {
     };
     for group in &draft.groups {
         checker.check(group.label(), &group.rules, Some(&group.servers));
+        check_healthy(reading, draft, group);
     }
     for alone in &draft.definitions {
         let listed = (alone.placement == PlacementPolicy::Restricted).then_some(&alone.hosting_members);
         checker.check(label(alone.resource.name.as_ref()), &alone.rules, listed);
     }
+}
+
+/// The monitors of `prefer_healthy` must give a result on servers that do not run the group, and leave it to placement.
+fn check_healthy(reading: &Reading, draft: &Draft, group: &GroupDraft) {
+    let known = match draft.monitors.is_empty() {
+        true => DefinedNames::new_complete("monitor", std::iter::empty()),
+        false => DefinedNames::new("monitor", draft.monitors.iter().map(|monitor| monitor.name.as_ref())),
+    };
+    for name in &group.rules.healthy {
+        let user = format!("`prefer_healthy` of group {} names", group.label());
+        known.check_defined(reading, name, &user);
+        let monitor = draft.monitors.iter().find(|monitor| label(monitor.name.as_ref()) == name.get_ref());
+        let (why, expected, remedy) = match monitor {
+            Some(monitor) if !checks_every_server(draft, monitor) => (
+                "which runs only on the server of its target",
+                "a monitor with timing = \"always\", or with a target that runs on every server",
+                "remove its `timing`, or make its target a [[resource]] with cardinality = \"uniform\""
+                    .to_owned(),
+            ),
+            Some(monitor) if recovers(monitor, group) => (
+                "whose recovery would restart the group or give it up",
+                "a monitor that only reports, or that recovers something else",
+                format!("give it recovery = {{ target = \"{}\", failovers = 0 }}", group.label()),
+            ),
+            _ => continue,
+        };
+        let problem = reading
+            .problem(Code::BadMonitor, &name.span(), format!("{user} {}, {why}", name.get_ref()))
+            .found(format!("`{}`", name.get_ref()))
+            .expected(expected)
+            .remedy(remedy);
+        reading.add(problem);
+    }
+}
+
+fn checks_every_server(draft: &Draft, monitor: &MonitorDraft) -> bool {
+    let mut everywhere = draft
+        .definitions
+        .iter()
+        .filter(|one| matches!(one.cardinality, Cardinality::Uniform | Cardinality::Local));
+    *monitor.timing.get_ref() == MonitorTiming::Always
+        || everywhere.any(|one| label(one.resource.name.as_ref()) == label(monitor.target.as_ref()))
+}
+
+fn recovers(monitor: &MonitorDraft, group: &GroupDraft) -> bool {
+    monitor.recovery.as_ref().is_some_and(|recovery| {
+        let members = group.resources.iter().map(|member| label(member.name.as_ref()));
+        let acts =
+            recovery.restarts > 0 || recovery.failovers > 0 || recovery.final_action != FinalAction::None;
+        acts && members.chain([group.label(), CLUSTER_TARGET]).any(|name| name == recovery.target.get_ref())
+    })
 }
 
 struct Checker<'a> {

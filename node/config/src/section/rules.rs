@@ -1,11 +1,15 @@
-//! Reads placement rules (`require_attributes`, `prefer_attributes`) and the `attributes` of a server.
+//! Reads placement rules (`require_attributes`, `prefer_attributes`, `prefer_healthy`) and the `attributes` of a
+//! server.
 
 use std::collections::BTreeMap;
 
-use tasuki_core::config::rules::{self, Condition, NAME_SYNTAX, PlacementRules, SyntaxError, VALUE_SYNTAX};
+use tasuki_core::config::rules::{
+    self, Condition, MAX_CONDITIONS, NAME_SYNTAX, PlacementRules, SyntaxError, VALUE_SYNTAX,
+};
 use toml::de::DeValue;
 
 use crate::{
+    draft::Name,
     problem::Code,
     reader::{Section, describe},
     source::Span,
@@ -13,6 +17,7 @@ use crate::{
 
 pub(crate) const REQUIRE: &str = "require_attributes";
 pub(crate) const PREFER: &str = "prefer_attributes";
+pub(crate) const HEALTHY: &str = "prefer_healthy";
 
 /// Rules, with the spans of their keys' values.
 #[derive(Default)]
@@ -20,6 +25,8 @@ pub(crate) struct RulesDraft {
     pub(crate) rules: PlacementRules,
     pub(crate) require_span: Span,
     pub(crate) prefer_span: Span,
+    /// The monitors of `prefer_healthy`.
+    pub(crate) healthy: Vec<Name>,
 }
 
 /// A key for which `is_of_type` holds is skipped.
@@ -27,10 +34,30 @@ pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> 
     let rule =
         |key: &str| if is_of_type(key) { Vec::new() } else { conditions(section, key).unwrap_or_default() };
     RulesDraft {
-        rules: PlacementRules { require: rule(REQUIRE), prefer: rule(PREFER) },
+        rules: PlacementRules { require: rule(REQUIRE), prefer: rule(PREFER), healthy: Vec::new() },
         require_span: section.value_span(REQUIRE),
         prefer_span: section.value_span(PREFER),
+        healthy: Vec::new(),
     }
+}
+
+/// The rules of a group, which include `prefer_healthy`.
+pub(crate) fn read_of_group(section: &Section<'_>) -> RulesDraft {
+    let mut draft = read(section, |_| false);
+    draft.healthy =
+        section.names(HEALTHY, "a list of monitor names, such as [\"proxy-answers\"]").unwrap_or_default();
+    if draft.healthy.len() > MAX_CONDITIONS {
+        let message = format!("{} names too many monitors", section.label(HEALTHY));
+        let problem = section
+            .reading
+            .problem(Code::BadValue, &section.value_span(HEALTHY), message)
+            .found(format!("{} monitors", draft.healthy.len()))
+            .expected(format!("at most {MAX_CONDITIONS}"))
+            .remedy("combine some in a monitor of type \"multi\"");
+        section.reading.add(problem);
+    }
+    draft.rules.healthy = draft.healthy.iter().map(|name| name.get_ref().as_str().into()).collect();
+    draft
 }
 
 fn conditions(section: &Section<'_>, key: &str) -> Option<Vec<Condition>> {
