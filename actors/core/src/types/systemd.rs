@@ -1,11 +1,14 @@
-//! The `systemd` type: a systemd service that runs on its group's owner. [`unit`](super::unit) validates the
-//! unit on each server.
+//! The `systemd` type: a systemd service that runs on its group's owner, or on every server.
+//! [`unit`](super::unit) validates the unit on each server.
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
 };
-use crate::config::ResourceKind;
+use crate::{
+    config::{Cardinality, PlacementPolicy, ResourceDefinition, ResourceKind},
+    ids::ServerName,
+};
 
 pub const SYSTEMD: &str = "systemd";
 /// The unit that runs Tasuki itself.
@@ -18,11 +21,11 @@ const MAX_UNIT_NAME_LEN: usize = 255;
 pub(super) const TYPE: ResourceType = ResourceType {
     name: SYSTEMD,
     base: Some(CLUSTER),
-    doc: "a systemd service, running where its group runs",
+    doc: "a systemd service, running where its group runs or on every server",
     facts: TypeProperties {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
-        only_in_groups: true,
+        only_in_groups: false,
         keeps_its_words: false,
         by_table: true,
     },
@@ -54,12 +57,29 @@ pub(super) const TYPE: ResourceType = ResourceType {
 };
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
+    let servers = servers_of(given);
     let all = std::iter::once(given.typed.text("unit").to_owned())
-        .chain(given.group.servers.iter().map(|server| given.typed.on(server).text("unit").to_owned()));
+        .chain(servers.iter().map(|server| given.typed.on(server).text("unit").to_owned()));
     let mut names: Vec<String> = all.collect();
     names.dedup();
     let misnamed = names.iter().find_map(|unit| check_unit_name(given, unit));
-    misnamed.into_iter().chain(check_conflicts(given)).chain(check_quorum_loss(given)).collect()
+    [misnamed, check_conflicts(given, &servers), check_cardinality(given), check_quorum_loss(given)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The servers that may run the resource. The group of a standalone one is that of a single instance.
+fn servers_of<'a>(given: &ValidationContext<'a>) -> Vec<&'a ServerName> {
+    let Some(definition) = given.config.resources.get(given.name) else {
+        return given.group.servers.iter().collect();
+    };
+    let runners = given.config.runners().into_iter().map(|(name, _)| name);
+    runners.filter(|server| may_run_on(definition, server)).collect()
+}
+
+fn may_run_on(definition: &ResourceDefinition, server: &ServerName) -> bool {
+    definition.placement != PlacementPolicy::Restricted || definition.hosting_members.contains(server)
 }
 
 fn check_unit_name(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
@@ -101,11 +121,13 @@ const OTHER_UNIT_TYPES: &[&str] =
     &["automount", "device", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// Refuses a unit that another resource manages on the same server. Reported once, on the later name.
-fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
-    for server in &given.group.servers {
+fn check_conflicts(given: &ValidationContext<'_>, servers: &[&ServerName]) -> Option<Fault> {
+    for server in servers.iter().copied() {
         let own = given.typed.on(server);
         let groups = given.config.groups.values().filter(|group| group.servers.contains(server));
-        for (name, other) in groups.flat_map(|group| &group.resources) {
+        let standalone = given.config.resources.iter().filter(|(_, other)| may_run_on(other, server));
+        let standalone = standalone.map(|(name, other)| (name, &other.resource));
+        for (name, other) in groups.flat_map(|group| &group.resources).chain(standalone) {
             let ResourceKind::Typed(other) = &other.kind else { continue };
             let same = other.name.as_str() == SYSTEMD && other.on(server).text("unit") == own.text("unit");
             if same && name < given.name {
@@ -120,6 +142,24 @@ fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
         }
     }
     None
+}
+
+/// Counted instances share a server when there are too few, and stopping one would stop the other.
+fn check_cardinality(given: &ValidationContext<'_>) -> Option<Fault> {
+    let Cardinality::Number(count @ 2..) = given.config.resources.get(given.name)?.cardinality else {
+        return None;
+    };
+    Some(Fault {
+        attribute: "unit",
+        message: format!(
+            "two instances of {} could share a server, which has the service only once",
+            given.name
+        ),
+        found: format!("cardinality = {count}"),
+        expected: "one instance, or one on every server".to_owned(),
+        remedy: "write cardinality = \"uniform\", and limit its servers with placement = \"restricted\""
+            .to_owned(),
+    })
 }
 
 /// A systemd service cannot be left frozen or running once the guard has killed the node.

@@ -1,12 +1,12 @@
 //! Runs the checks of table-driven resource types and maps their faults to spans in the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tasuki_core::{
     config::{ClusterConfig, GroupConfig, ResourceDefinition, ResourceKind, instances::units},
     ids::ResourceName,
     types::{
-        END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, NETWORK, ValidationContext,
+        END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, NETWORK, SYSTEMD, ValidationContext,
         address_faults, end_points_faults,
     },
 };
@@ -63,7 +63,14 @@ pub(crate) fn check(reading: &Reading, values: &ValueSpans, config: &ClusterConf
     // A standalone resource is checked as the group of its first instance.
     let typed = |definition: &ResourceDefinition| matches!(definition.resource.kind, ResourceKind::Typed(_));
     let instances = if config.resources.values().any(typed) { units(config) } else { BTreeMap::new() };
-    let is_first = |unit: &&GroupConfig| unit.instance.as_ref().is_some_and(|instance| instance.number == 1);
+    let mut seen = BTreeSet::new();
+    let is_first = |unit: &&GroupConfig| {
+        // A uniform resource has no instance 1 if it does not run on server 1.
+        let is_unit = unit.resources.values().any(|resource| resource.kind.type_name() == SYSTEMD);
+        unit.instance
+            .as_ref()
+            .is_some_and(|of| (of.number == 1 || is_unit) && seen.insert(of.resource.clone()))
+    };
     let groups = config.groups.values().chain(instances.values().filter(is_first));
     let members = groups.flat_map(|group| group.resources.iter().map(move |one| (group, one)));
     for (group, (name, resource)) in members {
