@@ -1,0 +1,269 @@
+//! Types the commands of a page of the manual on fresh machines with systemd, which share this host's packages
+//! (`tests/systemd/host-root.sh`).
+
+use std::{cell::RefCell, fs, path::Path, process::Command, thread};
+
+use crate::{
+    hosts::program,
+    network::{Lab, Machine},
+    systemd_container::SystemdContainer,
+};
+
+/// The name of the machine outside the cluster, in a page's comments.
+const CLIENT: &str = "a client";
+/// How a page abbreviates a join token.
+const TOKEN: &str = "tasuki1.…";
+/// The timeout for one step, which allows for a busy host.
+const STEP_SECONDS: u32 = 120;
+
+/// A machine, with the last octets of its addresses in 10.1.0.0/24 and 192.168.0.0/24.
+#[derive(Clone, Copy, Debug)]
+pub struct Host {
+    pub name: &'static str,
+    pub public: u8,
+    pub interconnect: Option<u8>,
+}
+
+pub const PAIR_AND_WITNESS: [Host; 3] = [
+    Host { name: "kiki", public: 85, interconnect: Some(1) },
+    Host { name: "lala", public: 86, interconnect: Some(2) },
+    Host { name: "ruru", public: 10, interconnect: None },
+];
+
+/// A page of the manual.
+#[derive(Clone, Debug)]
+pub struct Page {
+    text: String,
+}
+
+/// Shell commands, and the machines that they run on.
+#[derive(Debug, PartialEq, Eq)]
+struct Step<'a> {
+    on: Vec<&'a str>,
+    lines: Vec<&'a str>,
+}
+
+impl Page {
+    /// Reads a file of `docs/`. Panics if it is missing.
+    #[must_use]
+    pub fn read(name: &str) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
+        Self { text: fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}")) }
+    }
+
+    /// Panics if the page does not have `from`.
+    #[must_use]
+    pub fn replace(self, from: &str, to: &str) -> Self {
+        assert!(self.text.contains(from), "the page has no {from:?}");
+        Self { text: self.text.replace(from, to) }
+    }
+
+    /// The first code block in a language, in the section whose heading starts with `heading`. Panics without one.
+    #[must_use]
+    pub fn block(&self, heading: &str, language: &str) -> String {
+        let first = self.blocks(heading, language).into_iter().next();
+        first.unwrap_or_else(|| panic!("there is no {language} block below {heading}")).to_owned()
+    }
+
+    fn blocks(&self, heading: &str, language: &str) -> Vec<&str> {
+        let (_, rest) = self.text.split_once(heading).unwrap_or_else(|| panic!("the page has no {heading}"));
+        let section = rest.split_once("\n## ").map_or(rest, |(section, _)| section);
+        let fenced = section.split("```").skip(1).step_by(2);
+        fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+    }
+
+    /// A comment that consists of `machines` starts a step.
+    fn steps(&self, heading: &str, machines: &[&str]) -> Vec<Step<'_>> {
+        let mut steps: Vec<Step<'_>> = Vec::new();
+        for block in self.blocks(heading, "sh") {
+            let before = steps.len();
+            for line in block.lines() {
+                let names = line.strip_prefix("# ").map(|names| names.split(", ").collect::<Vec<_>>());
+                match names.filter(|names| names.iter().all(|name| machines.contains(name))) {
+                    Some(on) => steps.push(Step { on, lines: Vec::new() }),
+                    None => match steps[before..].last_mut() {
+                        Some(step) => step.lines.push(line),
+                        None => panic!("a block must first name its machines: {line}"),
+                    },
+                }
+            }
+        }
+        assert!(!steps.is_empty(), "there are no commands below {heading}");
+        steps
+    }
+}
+
+/// The machines of a page on two switches, and a client at 10.1.0.1.
+#[derive(Debug)]
+pub struct Site {
+    // Field order is drop order: machines first, the directory last.
+    machines: Vec<(Host, Option<SystemdContainer>)>,
+    client: Machine,
+    /// Everything that typed commands have printed.
+    printed: RefCell<String>,
+    dir: tempfile::TempDir,
+}
+
+impl Site {
+    /// Boots the machines, each with a copy of these paths of the host. The error says why this host cannot.
+    pub fn boot(hosts: &[Host], copied: &[&str]) -> Result<Self, String> {
+        if let Some(why) = Lab::impossible() {
+            return Err(why);
+        }
+        if let Some(path) =
+            ["/lib/systemd/systemd"].iter().chain(copied).find(|path| !Path::new(path).exists())
+        {
+            return Err(format!("{path} is missing"));
+        }
+        let dir =
+            tempfile::Builder::new().prefix("tasuki-site-").tempdir().map_err(|error| error.to_string())?;
+        let mut make = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("systemd/host-root.sh"));
+        let made = run(make.arg(dir.path().join("root")).args(copied));
+        assert!(made.is_ok(), "{made:?}");
+        let client = Machine::switch_on(None).map_err(|error| error.to_string())?;
+        let switches = "link add public type bridge mcast_snooping 0\nlink set public up\n\
+                        link add interconnect type bridge mcast_snooping 0\nlink set interconnect up\n\
+                        address add 10.1.0.1/24 dev public\n";
+        client.ip(switches).map_err(|error| error.to_string())?;
+        // A bridge would take the address of a port, and change it when that machine is powered off.
+        client.ip("link set public address 02:00:0a:01:00:01\n").map_err(|error| error.to_string())?;
+        let machines = thread::scope(|scope| {
+            let (dir, client) = (dir.path(), &client);
+            let booting: Vec<_> =
+                hosts.iter().map(|host| (*host, scope.spawn(move || boot(dir, client, *host)))).collect();
+            let booted = booting.into_iter().map(|(host, thread)| {
+                let machine = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                machine.map(|machine| (host, Some(machine)))
+            });
+            booted.collect::<Result<Vec<_>, String>>()
+        })?;
+        Ok(Self { machines, client, printed: RefCell::default(), dir })
+    }
+
+    /// Panics if the machine is off.
+    #[must_use]
+    pub fn on(&self, name: &str) -> &SystemdContainer {
+        self.machines[self.position(name)].1.as_ref().unwrap_or_else(|| panic!("{name} is off"))
+    }
+
+    #[must_use]
+    pub fn client(&self) -> &Machine {
+        &self.client
+    }
+
+    /// Runs a shell script on the client, which has the host's files. The error contains its output.
+    pub fn on_client(&self, lines: &str) -> Result<String, String> {
+        let mut command = self.client.command("env");
+        command.args(["-i", "-C"]).arg(self.dir.path()).arg("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+        run(command.args(["sh", "-c", lines]))
+    }
+
+    /// Runs the shell blocks of a section, and returns their output. Panics if a command fails.
+    pub fn type_section(&self, page: &Page, heading: &str) -> String {
+        let names: Vec<&str> = self.machines.iter().map(|(host, _)| host.name).chain([CLIENT]).collect();
+        let before = self.printed.borrow().len();
+        for step in page.steps(heading, &names) {
+            // The packages are installed already, and there is no network.
+            let lines = step.lines.iter().filter(|line| !line.starts_with("apt-get install"));
+            let lines: String = lines.map(|line| self.with_token(line) + "\n").collect();
+            let script = format!("timeout {STEP_SECONDS} sh -exc '{}'", lines.replace('\'', r"'\''"));
+            for name in step.on {
+                let output = match name {
+                    CLIENT => self.on_client(&script),
+                    _ => self.on(name).sh(&format!("cd /root; {script}")),
+                };
+                let output =
+                    output.unwrap_or_else(|error| panic!("{name}: {lines}\n{error}\n{}", self.logs()));
+                println!("{name}: {lines}{output}");
+                self.printed.borrow_mut().push_str(&(output + "\n"));
+            }
+        }
+        self.printed.borrow()[before..].to_owned()
+    }
+
+    /// Simulates a power loss: the machine falls silent first.
+    pub fn power_off(&mut self, name: &str) {
+        let at = self.position(name);
+        let ports = cables(self.machines[at].0).into_iter().map(|(_, _, port)| format!("link del {port}\n"));
+        let unplugged = self.client.ip(&ports.collect::<String>());
+        assert!(unplugged.is_ok(), "{name}: {unplugged:?}");
+        self.machines[at].1 = None;
+    }
+
+    /// Boots a machine that is off, with the files that it had.
+    pub fn power_on(&mut self, name: &str) {
+        let at = self.position(name);
+        let booted = boot(self.dir.path(), &self.client, self.machines[at].0);
+        self.machines[at].1 = Some(booted.unwrap_or_else(|why| panic!("{name}: {why}")));
+    }
+
+    fn position(&self, name: &str) -> usize {
+        let found = self.machines.iter().position(|(host, _)| host.name == name);
+        found.unwrap_or_else(|| panic!("there is no machine {name}"))
+    }
+
+    /// Replaces a command that ends in an abbreviated token by the one that was printed last.
+    fn with_token(&self, line: &str) -> String {
+        let Some(command) = line.strip_suffix(TOKEN) else { return line.to_owned() };
+        let printed = self.printed.borrow();
+        let whole = printed.lines().rev().find_map(|line| Some(line[line.find(command)?..].to_owned()));
+        whole.unwrap_or_else(|| panic!("{command} was not printed: {printed}"))
+    }
+
+    fn logs(&self) -> String {
+        let log = |(host, machine): &(Host, Option<SystemdContainer>)| {
+            let log = machine.as_ref()?.sh("journalctl -o cat -n 40").ok()?;
+            Some(format!("--- {}\n{log}\n", host.name))
+        };
+        self.machines.iter().filter_map(log).collect()
+    }
+}
+
+/// The network, address and switch port of each of a machine's links.
+fn cables(host: Host) -> Vec<(&'static str, String, String)> {
+    let last = host.public;
+    let public = ("public", format!("10.1.0.{last}"), format!("p{last}"));
+    let interconnect =
+        host.interconnect.map(|last| ("interconnect", format!("192.168.0.{last}"), format!("i{last}")));
+    [public].into_iter().chain(interconnect).collect()
+}
+
+fn boot(dir: &Path, client: &Machine, host: Host) -> Result<SystemdContainer, String> {
+    let tasuki = program().and_then(fs::canonicalize).map_err(|error| error.to_string())?;
+    let guard = tasuki.with_file_name("tasuki-guard");
+    let files = [
+        ("usr", Path::new("/usr")),
+        ("usr/bin/tasuki", tasuki.as_path()),
+        ("usr/bin/tasuki-guard", guard.as_path()),
+    ];
+    let machine = SystemdContainer::boot(&dir.join("root"), &dir.join(host.name), host.name, &files)?;
+    for (network, address, port) in cables(host) {
+        machine.cable(network, &address, &port, client.init());
+        client.ip(&format!("link set {port} master {network} up\n")).map_err(|error| error.to_string())?;
+    }
+    Ok(machine)
+}
+
+/// The standard output of a command, or all its output if it fails.
+fn run(command: &mut Command) -> Result<String, String> {
+    let done = command.output().map_err(|error| error.to_string())?;
+    let [stdout, stderr] = [&done.stdout, &done.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    if done.status.success() { Ok(stdout.trim().to_owned()) } else { Err(format!("{stdout}{stderr}")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_shell_blocks_of_the_section_are_steps_and_only_names_of_machines_start_one() {
+        let text = "## 1. One\n```sh\n# kiki, lala\na\n# a comment\n# lala\nb\n```\n```shell\nc\n```\n\
+                    ## 2. Two\n```sh\n# kiki\nd\n```\n";
+        let page = Page { text: text.to_owned() };
+        let expected = [
+            Step { on: vec!["kiki", "lala"], lines: vec!["a", "# a comment"] },
+            Step { on: vec!["lala"], lines: vec!["b"] },
+        ];
+        assert_eq!(page.steps("## 1. ", &["kiki", "lala"]), expected);
+    }
+}
