@@ -7,7 +7,7 @@
 //! - `TASUKI_BUSY_SECONDS`: how long each setting is watched for false alarms (60).
 //! - `TASUKI_FAULTS`: the faults, by fragments of their names.
 //! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default`, `tight` and `ride-through`, and the
-//!   optional `least` (an automatic `detect` down to 200 ms), `balancer`, `joins`, `sizes` and `groups`.
+//!   optional `least` (an automatic `detect` down to 200 ms), `balancer`, `proxy`, `joins`, `sizes` and `groups`.
 //! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
 //! - `TASUKI_GROUPS`: the numbers of groups for `groups` (100,1000).
 //!
@@ -17,6 +17,7 @@
 mod groups;
 mod peers;
 mod postgres;
+mod proxy;
 mod ride_through;
 
 use std::{
@@ -78,6 +79,7 @@ fn run() -> io::Result<()> {
             "costs" => costs()?,
             "ride-through" => ride_through::print(&selection)?,
             "monitors" => monitors()?,
+            "proxy" => proxy::print(rounds)?,
             "balancer" => tasuki_tests::hosts::balancer::benchmark(rounds)?,
             "sizes" => by_size(rounds)?,
             "groups" => groups::print()?,

@@ -46,24 +46,38 @@ pub fn keepalived(advert: Duration) -> io::Result<Duration> {
 
 /// Starts the demo service and keepalived on a server. They end with its power.
 pub fn serve(lab: &Lab, server: usize, advert: Duration) -> io::Result<[Child; 2]> {
+    let priority = format!("priority {}", 200 - 50 * server);
+    Ok([start_service(lab, server)?, start_keepalived(lab, server, advert, "", &priority)?])
+}
+
+/// Starts the demo service on all of a server's addresses.
+pub fn start_service(lab: &Lab, server: usize) -> io::Result<Child> {
+    let mut service = lab.command(server, program()?)?;
+    service.args(["__demo-http", "--listen", "0.0.0.0:8080"]).env("TASUKI_SERVER", SERVERS[server]);
+    service.env("TASUKI_EPOCH", "1").stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+}
+
+/// Starts keepalived with the lines `before` ahead of its instance, and `inside` in it.
+pub fn start_keepalived(
+    lab: &Lab,
+    server: usize,
+    advert: Duration,
+    before: &str,
+    inside: &str,
+) -> io::Result<Child> {
     let file = |kind: &str| lab.folder().join(format!("{}.{kind}", SERVERS[server]));
     let config = format!(
-        "vrrp_instance demo {{\n version 3\n interface {}\n virtual_router_id 7\n priority {}\n advert_int {}\n \
+        "{before}\nvrrp_instance demo {{\n version 3\n interface {}\n virtual_router_id 7\n {inside}\n advert_int {}\n \
          virtual_ipaddress {{\n {}/24\n }}\n}}\n",
         Network::Public.interface(),
-        200 - 50 * server,
         advert.as_secs_f64(),
         floating(0)
     );
     fs::write(file("conf"), config)?;
-    let mut service = lab.command(server, program()?)?;
-    service.args(["__demo-http", "--listen", "0.0.0.0:8080"]).env("TASUKI_SERVER", SERVERS[server]);
-    service.env("TASUKI_EPOCH", "1");
     let mut daemon = lab.command(server, "keepalived")?;
     daemon.args(["--dont-fork", "--vrrp", "--no-syslog", "-f"]).arg(file("conf"));
     daemon.arg("-p").arg(file("pid")).arg("-r").arg(file("vrrp"));
-    let start = |command: &mut Command| command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    Ok([start(&mut service)?, start(&mut daemon)?])
+    daemon.stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 /// The CPU cost, in percent of one core, of one datagram round trip per heartbeat interval between the first
