@@ -206,13 +206,14 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
         }
         MirrorVerb::Resize { volume } => {
             let ordered = send_request(&client, volume, MirrorRequest::Resize).await?;
-            context.out.show(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
+            context
+                .show_outcome(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
         }
         MirrorVerb::Force { volume, server, confirm } => {
             let (volume, server) = (VolumeName::new(volume), ServerName::new(server));
             let forced = client.mirror_force(volume.clone(), server.clone(), confirm.unwrap_or_default());
             let changed = ForceResult { revision: forced.await?, volume, server };
-            context.out.show(&changed, |one| {
+            context.show_outcome(&changed, |one| {
                 let (volume, server, revision) = (&one.volume, &one.server, one.revision);
                 format!("{volume} continues from the replica on {server}; recorded in the history as {CONFIRM:?} (revision {revision})")
             })?;
@@ -264,7 +265,7 @@ async fn send_and_report(
     does: &str,
 ) -> Result<(), AppError> {
     let ordered = send_request(client, volume, what).await?;
-    context.out.show(&ordered, |one| {
+    context.show_outcome(&ordered, |one| {
         format!("resync or verification of {} {does} (on {})", one.volume, one.done.server)
     })
 }

@@ -262,6 +262,15 @@ impl App {
     ) -> Result<Push, AppError> {
         let mut all = vec![("type".to_owned(), "mirror_disk".to_owned())];
         all.extend(keys);
+        by.must_be(Role::Admin)?;
+        let has_it = |config: &tasuki_core::config::ClusterConfig| {
+            let name = volume.as_str();
+            config.groups.get(group).is_some_and(|group| group.resources.contains_key(&name.into()))
+                && tasuki_config::is_defined_as(config, tasuki_config::Kind::Resource, name, None, &all)
+        };
+        if let Some(push) = self.already_configured(dry_run, has_it).await? {
+            return Ok(push);
+        }
         let there = |_: &State| Ok(());
         self.edit(by, dry_run, there, |config| {
             tasuki_config::edit_member_add(config, group.as_str(), volume.as_str(), &all, "mirror create")

@@ -72,7 +72,7 @@ pub(super) async fn rebuild(
     let text = format!("{volume} is resyncing from {} to {}", done.server, begun(&copies));
     let ordered = RequestResult { volume: volume.clone(), done };
     if wait.no_wait {
-        context.out.show(&ordered, |_| text)?;
+        context.show_outcome(&ordered, |_| text)?;
         return Ok(ExitCode::SUCCESS);
     }
     // An up-to-date replica stays so until the first block is copied, so it counts as done only after it was
@@ -273,7 +273,7 @@ async fn watch(
     };
     line.end();
     let (status, text) = ended?;
-    context.out.show(&status, |_| text)?;
+    context.show_outcome(&status, |_| text)?;
     Ok(ExitCode::SUCCESS)
 }
 
