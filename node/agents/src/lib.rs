@@ -9,6 +9,7 @@ mod disk;
 mod end_points;
 mod exec;
 mod floating_ip;
+mod health_port;
 mod instance;
 mod leftovers;
 mod lsb;
@@ -29,12 +30,15 @@ mod unmanaged;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, io,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Reload, ResourceAgent, ResourceRequest, RunStatus};
+use tasuki_actors::{
+    context::Context,
+    ports::{AgentError, Reload, ResourceAgent, ResourceRequest, RunStatus},
+};
 use tasuki_app::{
     ports::{NewRequirements, ResourceCheck},
     types::AttributeView,
@@ -44,7 +48,7 @@ use tasuki_core::{
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
     registry::leftovers::Leftovers,
     time::WallTime,
-    types::{LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
+    types::{HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
 use tasuki_system::{
     address::Network, confinement::Confinement, exec::Launcher, isolation::IsolationFiles, layout::Layout,
@@ -54,10 +58,11 @@ use tokio::{
     time::timeout,
 };
 
+pub use self::health_port::{HEALTH_PORT_COMMAND, serve_health_port};
 use self::{
-    disk::SharedDisks, exec::Programs, floating_ip::Addresses, instance::Instances, leftovers::Blocked,
-    network::Networks, ocf::Agents, promoted::Promotions, route::Routes, script::ActionScripts,
-    systemd::Services, unmanaged::Unmanaged,
+    disk::SharedDisks, exec::Programs, floating_ip::Addresses, health_port::HealthPorts, instance::Instances,
+    leftovers::Blocked, network::Networks, ocf::Agents, promoted::Promotions, route::Routes,
+    script::ActionScripts, systemd::Services, unmanaged::Unmanaged,
 };
 use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
@@ -90,6 +95,8 @@ trait Agent: Send + Sync {
         self.stop(request, &mut Vec::new()).await
     }
     async fn on_lease(&self) {}
+    /// Called once the node has started.
+    fn connect(&self, _node: &Arc<Context>) {}
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
     /// Stops a resource using only its record. Does nothing without one.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
@@ -109,7 +116,7 @@ fn typed_agents(
     boot: &BootId,
     launcher: &Launcher,
     network: &Network,
-) -> [(&'static str, Box<dyn Agent>); 8] {
+) -> [(&'static str, Box<dyn Agent>); 9] {
     [
         ("disk", Box::new(SharedDisks::new(layout, boot.clone()))),
         ("systemd", Box::new(Services::new(layout, boot.clone()))),
@@ -119,6 +126,7 @@ fn typed_agents(
         (PROMOTED, Box::new(Promotions::new(layout, boot, launcher.clone()))),
         (NETWORK, Box::new(Networks::new(network.clone()))),
         (ROUTE, Box::new(Routes::new(network.clone()))),
+        (HEALTH_PORT, Box::new(HealthPorts::new(layout, boot.clone(), launcher.clone()))),
     ]
 }
 
@@ -184,6 +192,7 @@ impl SystemAgent {
     /// Called once the node has started. Floating IP addresses are defended from then on (R39).
     pub fn connect(&self, node: &tasuki_actors::NodeHandle) {
         self.addresses.connect(node.context());
+        self.typed_agents.values().for_each(|agent| agent.connect(node.context()));
     }
 
     /// Called after a timing change.

@@ -14,6 +14,7 @@
 //!   │ ├ vip             the address of one server
 //!   │ └ scan_vip        a cluster-wide address
 //!   ├ route             a route with a floating source address
+//!   ├ health_port       a port for a load balancer
 //!   ├ mirror_disk       a replicated block device
 //!   ├ disk              a shared disk
 //!   ├ systemd           a systemd service
@@ -31,11 +32,13 @@ mod attribute;
 mod common;
 mod disk;
 mod floating_ip;
+mod health_port;
 mod isolation;
 mod kind;
 mod listener;
 mod lsb;
 mod mirror_disk;
+mod moved_address;
 mod network;
 mod ocf;
 mod program;
@@ -51,6 +54,7 @@ pub use self::{
     attribute::{AttributeKind, BuiltIn, Preset},
     common::{CLUSTER, EXEC, LOCAL, RESTART_ATTEMPTS, ROOT},
     floating_ip::FLOATING_IP,
+    health_port::{HEALTH_PORT, HealthPortConfig},
     listener::{
         END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, LISTENER, SCAN_LISTENER, end_points_faults,
     },
@@ -71,7 +75,7 @@ use crate::{
 };
 
 /// Every built-in type, each after its base.
-pub const TYPES: [&ResourceType; 19] = [
+pub const TYPES: [&ResourceType; 20] = [
     &common::ROOT_TYPE,
     &common::LOCAL_TYPE,
     &common::CLUSTER_TYPE,
@@ -89,6 +93,7 @@ pub const TYPES: [&ResourceType; 19] = [
     &vip::SCAN_VIP_TYPE,
     &network::TYPE,
     &route::TYPE,
+    &health_port::TYPE,
     &listener::LISTENER_TYPE,
     &listener::SCAN_LISTENER_TYPE,
 ];
