@@ -7,7 +7,8 @@
 //! - `TASUKI_BUSY_SECONDS`: how long each setting is watched for false alarms (60).
 //! - `TASUKI_FAULTS`: the faults, by fragments of their names.
 //! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default`, `tight` and `ride-through`, and the
-//!   optional `least` (an automatic `detect` down to 200 ms), `balancer`, `proxy`, `joins`, `sizes` and `groups`.
+//!   optional `least` (an automatic `detect` down to 200 ms), `balancer`, `proxy`, `postgres`,
+//!   `joins`, `sizes` and `groups`.
 //! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
 //! - `TASUKI_GROUPS`: the numbers of groups for `groups` (100,1000).
 //!
@@ -83,6 +84,7 @@ fn run() -> io::Result<()> {
             "balancer" => tasuki_tests::hosts::balancer::benchmark(rounds)?,
             "sizes" => by_size(rounds)?,
             "groups" => groups::print()?,
+            "postgres" => postgres::print_replicated(&selection, rounds)?,
             "joins" => joins(rounds)?,
             "default" => by_itself(ClusterOptions::automatic()?, rounds, busy, Duration::from_secs(1))?,
             "least" => {

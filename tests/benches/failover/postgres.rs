@@ -1,4 +1,5 @@
 //! PostgreSQL as the group's service, and as much of its wire protocol as a client needs to commit a row.
+//! Also measures the outages of streaming replication, beside Patroni.
 
 use std::{
     fs,
@@ -6,12 +7,23 @@ use std::{
     net::{SocketAddr, TcpStream},
     os::unix::fs::PermissionsExt as _,
     path::Path,
-    time::Duration,
+    sync::atomic::{AtomicUsize, Ordering},
+    time::{Duration, Instant},
 };
 
-use tasuki_tests::client::Answer;
+use tasuki_tests::{
+    client::{Answer, Client, Pace},
+    hosts::{
+        LIMIT, SERVERS, await_some, await_true,
+        replicated::{ReplicatedDatabase, UnderPatroni, UnderTasuki},
+    },
+    network::Network,
+    numbers::Times,
+};
 
 pub const PORT: u16 = 5432;
+/// Each request is a connection and a commit.
+const REPLICATED_PACE: Pace = Pace { every: Duration::from_millis(50), patience: Duration::from_millis(250) };
 
 /// Arguments: the directory of PostgreSQL's programs, and the mount point.
 const START: &str = r#"#!/bin/sh
@@ -78,4 +90,78 @@ fn request(stream: &mut TcpStream, tag: &[u8], body: &[u8]) -> io::Result<Vec<u8
             _ => {}
         }
     }
+}
+
+/// Measures the selected rows of `tasuki`, `patroni` and `patroni-default`, or all of them.
+pub fn print_replicated(selection: &[String], rounds: u64) -> io::Result<()> {
+    println!("\n### PostgreSQL with two synchronous standbys: time without a commit, ms, {rounds} rounds\n");
+    println!(
+        "| | switchover: min | median | max | power lost: min | median | max |\n|---|---|---|---|---|---|---|"
+    );
+    let is_selected = |name: &str| selection.is_empty() || selection.iter().any(|word| word == name);
+    if is_selected("tasuki") {
+        println!("| Tasuki | {} |", outages(&mut UnderTasuki::start()?, commit_at_virtual_ip, rounds)?);
+    }
+    for (name, times) in
+        [("patroni", UnderPatroni::LOWEST_TIMES), ("patroni-default", UnderPatroni::DEFAULT_TIMES)]
+    {
+        if is_selected(name) && UnderPatroni::is_installed() {
+            println!(
+                "| Patroni, {times} | {} |",
+                outages(&mut UnderPatroni::start(times)?, commit_anywhere, rounds)?
+            );
+        } else if is_selected(name) {
+            println!("| Patroni | skipped, because patroni or etcd is not installed |");
+        }
+    }
+    Ok(())
+}
+
+fn outages(
+    database: &mut impl ReplicatedDatabase,
+    request: fn() -> io::Result<Answer>,
+    rounds: u64,
+) -> io::Result<String> {
+    let primary = await_some("synchronous standbys", || database.settled_primary())?;
+    database.sql(primary, "CREATE TABLE visits (number serial)")?;
+    let client = Client::start_blocking(database.lab().client(), REPLICATED_PACE, request)?;
+    let await_commit = |not_on: &str| {
+        client.wait_for(LIMIT, |answer| answer.server != not_on).ok_or_else(|| io::Error::other("no commit"))
+    };
+    let outage = |since: Instant, from: usize| {
+        await_commit(SERVERS[from])?;
+        let gap = client.so_far().outage(since, Instant::now());
+        gap.map(|gap| gap.length()).ok_or_else(|| io::Error::other("no outage"))
+    };
+    let (mut switchovers, mut failovers) = (Vec::new(), Vec::new());
+    for round in 1..=rounds {
+        let from = await_some("synchronous standbys", || database.settled_primary())?;
+        await_commit("")?;
+        let since = Instant::now();
+        await_true("a switchover", || database.switch_over(from, (from + 1) % SERVERS.len()))?;
+        switchovers.push(outage(since, from)?);
+
+        let lost = await_some("synchronous standbys", || database.settled_primary())?;
+        let since = Instant::now();
+        database.power_off(lost)?;
+        failovers.push(outage(since, lost)?);
+        if round < rounds {
+            database.power_on(lost)?;
+        }
+    }
+    Ok(format!("{} | {}", Times::new(switchovers), Times::new(failovers)))
+}
+
+fn commit_at_virtual_ip() -> io::Result<Answer> {
+    commit(&mut connect((UnderTasuki::address(), PORT).into(), REPLICATED_PACE.patience)?)
+}
+
+/// Without a virtual IP: tries the next server after each failure.
+fn commit_anywhere() -> io::Result<Answer> {
+    static ATTEMPT: AtomicUsize = AtomicUsize::new(0);
+    let attempt = ATTEMPT.load(Ordering::Relaxed);
+    let target = (Network::Public.address(attempt % SERVERS.len()), PORT).into();
+    connect(target, REPLICATED_PACE.patience).and_then(|mut stream| commit(&mut stream)).inspect_err(|_| {
+        ATTEMPT.fetch_max(attempt + 1, Ordering::Relaxed);
+    })
 }
