@@ -90,6 +90,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
 #[must_use]
 pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupStatus {
     let mut plain = crate::drift::add_to_group(state, group(name, entry).with_lease_expiry(state, entry));
+    let replication = replication_status(entry, &plain);
     for one in plain.resources.iter_mut().filter(|one| one.detail.is_empty()) {
         if state.is_promoted(entry, &one.name) {
             one.detail = PROMOTED.to_owned();
@@ -105,7 +106,17 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
         Some(operator_note) => format!("{reason}: {operator_note}"),
         None => reason,
     });
-    GroupStatus { reason: waits.or_else(|| crate::rules::start_blocker(state, entry)).or(reason), ..plain }
+    let blocker = waits.or_else(|| crate::rules::start_blocker(state, entry));
+    GroupStatus { reason: blocker.or(replication).or(reason), ..plain }
+}
+
+/// The status that the agent of a running promotable instance reports, such as its lag. It says more than the reason
+/// for the instance's placement, unless its server is gone.
+fn replication_status(entry: &GroupEntry, group: &GroupStatus) -> Option<String> {
+    let [instance] = group.resources.as_slice() else { return None };
+    let is_promotable = entry.config.as_ref()?.value.resources.get(&instance.name)?.kind.is_promotable();
+    let is_current = group.state == GroupState::Online && !group.releasing && group.retained_on.is_none();
+    (is_promotable && is_current && !instance.detail.is_empty()).then(|| instance.detail.clone())
 }
 
 /// The operator's reason for the request that led to the group's current placement.

@@ -19,6 +19,9 @@ use crate::{context::Context, ports::ResourceRequest};
 /// in time.
 const FAST_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The prefix of the line in which a healthy OCF agent describes its resource.
+const STATUS_PREFIX: &str = "ocf-status:";
+
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
@@ -145,10 +148,14 @@ fn probe_request(
 
 /// Maps a result to the conventions of an `exec` resource's check.
 fn to_exec_convention(kind: &ResourceKind, ProbeOutput { code, first_line }: ProbeOutput) -> ProbeOutput {
-    // A healthy agent's output is a timestamped log line, which would change the registry at every check.
     let code = kind.check_code(code);
-    let only_logs = code == 0 && kind.has_agent();
-    ProbeOutput { code, first_line: if only_logs { String::new() } else { first_line } }
+    if code != 0 || !kind.has_agent() {
+        return ProbeOutput { code, first_line };
+    }
+    // Any other output of a healthy agent is a timestamped log line, which would change the registry at every
+    // check. The status of a promoted role is its instance's.
+    let status = first_line.strip_prefix(STATUS_PREFIX).filter(|_| kind.promotes().is_none());
+    ProbeOutput { code, first_line: status.unwrap_or_default().to_owned() }
 }
 
 /// | exit code | means |
@@ -208,6 +215,19 @@ mod tests {
         assert_eq!(answer("ocf:heartbeat:nginx", 0), (0, false));
         assert_eq!(answer("ocf:heartbeat:nginx", 7), (1, true));
         assert_eq!(answer("script", 0), (0, true));
+    }
+
+    #[test]
+    fn a_healthy_agent_may_report_a_status() {
+        let detail = |name: &str, code| {
+            let typed =
+                TypedConfig { name: name.into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+            let answer = ProbeOutput { code, first_line: "ocf-status:lag 3 MB".into() };
+            to_exec_convention(&ResourceKind::Typed(typed), answer).first_line
+        };
+        assert_eq!(detail("ocf:tasuki:postgresql", 0), "lag 3 MB");
+        assert_eq!(detail("ocf:tasuki:postgresql", 8), "lag 3 MB");
+        assert_eq!(detail("promoted", 8), "");
     }
 
     #[test]
