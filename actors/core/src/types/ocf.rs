@@ -13,6 +13,7 @@ use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, attribute},
     disk, isolation,
+    moved_address::{MOVES_ADDRESS, local_stop},
     program::Call,
 };
 use crate::{
@@ -51,6 +52,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
             PROMOTABLE,
             BOOLEAN,
             "Its instances can be promoted; a resource of type `promoted` determines which one is.",
+        ),
+        attribute(
+            MOVES_ADDRESS,
+            BOOLEAN,
+            "It moves an address by an API: the owner reads the result back, and `stop` is never called. \
+             By default true for known cloud agents. Needs feature level 16.",
         ),
         attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
@@ -141,30 +148,30 @@ impl<'a> OcfAgent<'a> {
     /// Whether its service does nothing while its processes are frozen. Other agents may have changed the kernel,
     /// or started the service through another daemon.
     pub(super) fn is_daemon(self) -> bool {
-        matches!(
-            self.name,
-            "anything"
-                | "apache"
-                | "dnsmasq"
-                | "haproxy"
-                | "mariadb"
-                | "mysql"
-                | "named"
-                | "nginx"
-                | "pgsql"
-                | "pgsqlms"
-                | "redis"
-                | "slapd"
-                | "tomcat"
-                | "unbound"
-                | "varnish"
-        )
+        self.has_only_programs()
+            || matches!(
+                self.name,
+                "anything"
+                    | "apache"
+                    | "dnsmasq"
+                    | "haproxy"
+                    | "mariadb"
+                    | "mysql"
+                    | "named"
+                    | "nginx"
+                    | "pgsql"
+                    | "redis"
+                    | "slapd"
+                    | "tomcat"
+                    | "unbound"
+                    | "varnish"
+            )
     }
 
     /// Whether the resource is fully stopped once its processes have exited. `pgsqlms` refuses to stop or
     /// demote a crashed instance.
     pub(super) fn has_only_programs(self) -> bool {
-        self.name == "pgsqlms"
+        self.name == "pgsqlms" || (self.provider, self.name) == ("tasuki", "postgresql")
     }
 }
 
@@ -257,7 +264,7 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
         Call::Start | Call::Stop | Call::Check | Call::Probe => "monitor",
     });
     Some(ExecConfig {
-        stop: Some(asked("stop")),
+        stop: Some(if typed.moves_address() { local_stop(typed, agent) } else { asked("stop") }),
         environment,
         start_timeout: start,
         stop_timeout: stop,
@@ -401,6 +408,13 @@ mod tests {
         });
         assert_eq!(both, None);
         assert_eq!(changed(&|typed| typed.name = "ocf:heartbeat:IPaddr".into()), None);
+    }
+
+    #[test]
+    fn only_tasukis_own_postgresql_agent_is_known_to_be_a_daemon() {
+        let known = |name| OcfAgent::of(name).map(|agent| (agent.is_daemon(), agent.has_only_programs()));
+        assert_eq!(known("ocf:tasuki:postgresql"), Some((true, true)));
+        assert_eq!(known("ocf:other:postgresql"), Some((false, false)));
     }
 
     #[test]
