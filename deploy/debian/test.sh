@@ -90,6 +90,7 @@ ok "samples pass the check"
 # --- upgraded: nothing is restarted, what was configured stays
 echo 'TASUKI_HOLD_LEVEL=1' >>/etc/default/tasuki
 mkdir -p /var/lib/tasuki/identity /var/lib/tasuki/registry
+touch /var/lib/tasuki/registry.probe
 echo '{}' >/var/lib/tasuki/identity/identity.json
 echo 'what a mirrored disk has' >/var/lib/tasuki/data.img
 echo '[cluster]' >/etc/tasuki/cluster.toml
@@ -115,7 +116,7 @@ ok "removed: configuration and state stayed"
 
 # --- purged: what Tasuki wrote is gone, and nothing else
 dpkg -P tasuki >/tmp/purged 2>&1 || { cat /tmp/purged; failed "the package is not purged"; }
-for file in /var/lib/tasuki/identity /var/lib/tasuki/registry /var/lib/tasuki-witness /etc/tasuki /etc/default/tasuki; do
+for file in /var/lib/tasuki/identity /var/lib/tasuki/registry{,.probe} /var/lib/tasuki-witness /etc/tasuki /etc/default/tasuki; do
     [ ! -e "$file" ] || failed "a purge left $file"
 done
 is "the data of a mirrored disk" "$(cat /var/lib/tasuki/data.img)" 'what a mirrored disk has'

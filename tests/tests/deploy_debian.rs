@@ -7,7 +7,9 @@ use std::{
     thread,
 };
 
-use tasuki_tests::{hosts::program, turn};
+use tasuki_tests::turn;
+
+use crate::deploy_rpm::package;
 
 const BASE: &str = "debian:bookworm-slim";
 const IMAGE: &str = "tasuki-debian-test";
@@ -53,19 +55,6 @@ fn impossible() -> Option<String> {
     (!built.status.success()).then(|| format!("no image could be made: {}", output_text(&built)))
 }
 
-/// Builds a package of the binary under test.
-fn package(version: &str, to: &Path) -> PathBuf {
-    let built = Command::new(here().join("build.sh"))
-        .arg("--program")
-        .arg(program().unwrap())
-        .args(["--fast", "--version", version, "--to"])
-        .arg(to)
-        .output()
-        .unwrap();
-    assert!(built.status.success(), "{}", output_text(&built));
-    PathBuf::from(String::from_utf8(built.stdout).unwrap().trim())
-}
-
 #[test]
 fn the_package_starts_nothing_unasked_and_a_purge_leaves_data() {
     let _turn = turn::beside();
@@ -75,8 +64,8 @@ fn the_package_starts_nothing_unasked_and_a_purge_leaves_data() {
     }
     let dir = tempfile::tempdir().unwrap();
     let (older, newer) = thread::scope(|both| {
-        let older = both.spawn(|| package("0.0.9", dir.path()));
-        let newer = package("0.0.10", dir.path());
+        let older = both.spawn(|| package("debian", "0.0.9", dir.path()));
+        let newer = package("debian", "0.0.10", dir.path());
         (older.join().unwrap(), newer)
     });
     let name = |package: &Path| format!("/packages/{}", package.file_name().unwrap().to_str().unwrap());
