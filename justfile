@@ -69,12 +69,17 @@ upgrade:
     cargo build -p tasuki-tests --examples
     TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture --include-ignored
 
-# Builds the Debian package and tests it in a clean Debian.
+# Builds the Debian package and the RPM, and tests their contents and the former in a clean Debian.
 package:
     cargo build --profile dist -p tasuki
     deploy/debian/build.sh
+    deploy/rpm/build.sh
+    TASUKI_PROGRAM={{justfile_directory()}}/target/dist/tasuki cargo test -p tasuki-tests --test deploy -- deploy_debian deploy_rpm --nocapture
+
+# The Ansible role, with both packages and firewalld, on containers with systemd; needs root and takes minutes.
+ansible:
     cargo build -p tasuki
-    cargo test -p tasuki-tests --test deploy deploy_debian -- --nocapture
+    cargo test -p tasuki-tests --test deploy deploy_ansible -- --nocapture --include-ignored
 
 # A local three-server cluster: `just lab`, then `just lab kill kiki`.
 lab *WORDS:
