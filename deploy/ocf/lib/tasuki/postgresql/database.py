@@ -168,7 +168,9 @@ class Database:
                 process.kill()
                 raise Failure(f"{program} did not finish within {seconds} s") from None
         if process.returncode != 0:
-            raise Failure(f"{program} failed: {' '.join(errors.split())[-300:]}")
+            # The first error is the cause; the other lines are progress, hints and consequences.
+            cause = re.search("(?:error|ERROR): +(.*)", errors)
+            raise Failure(f"{program}: {cause[1] if cause else ' '.join(errors.split())[-200:]}")
         return output
 
     def _sql(self, script: str, connection: str = "postgres") -> list[str]:
@@ -309,6 +311,8 @@ class Database:
             "update_process_title": "on",
             "recovery_target_timeline": "latest",
             "wal_retrieve_retry_interval": "1s",
+            # Commits that waited for a lost standby are released at the next report of another.
+            "wal_receiver_status_interval": "1s",
             "primary_slot_name": "",
         }
         arguments = " ".join(f"-c {name}={value}" for name, value in options.items())

@@ -155,7 +155,7 @@ def rejoin(local: Standby | None, follows: bool, upstream: Upstream, unchanged_s
             return Step.REBUILD, "its recovery cannot finish"
         return Step.WAIT, "recovering"
     if not local.idle:
-        return Step.WAIT, "catching up"
+        return Step.WAIT, "behind"
     fork = upstream.position if local.timeline == upstream.timeline else upstream.forks.get(local.timeline)
     if fork is None:
         return Step.REBUILD, f"its timeline {local.timeline} is not in the primary's history"
@@ -171,7 +171,7 @@ def rejoin(local: Standby | None, follows: bool, upstream: Upstream, unchanged_s
         return Step.REWIND, "it has WAL that the primary never received"
     # Either the rest is half a record, or its replay will pass the fork.
     if local.received > fork and unchanged_seconds < SETTLED_SECONDS:
-        return Step.WAIT, "catching up"
+        return Step.WAIT, "behind"
     return Step.FOLLOW, "connecting"
 
 
