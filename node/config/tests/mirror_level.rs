@@ -41,3 +41,21 @@ fn verify_every_and_disk_timeout_are_stored_and_need_level_13_only_if_they_are_n
         assert!(parse(&file.replace(LEVEL, key), "level.toml").is_err(), "{key}");
     }
 }
+
+#[test]
+fn a_sector_size_is_stored_and_needs_level_16_only_if_it_is_not_the_default() {
+    let file = crate::golden::patched(include_str!("bad/mirror_answers_early.diff"));
+    let with = |size: u32| parse(&file.replace(LEVEL, &format!("sector_size = {size}")), "level.toml");
+    for (size, level) in [(512, Level::RECIPES), (4096, Level::BASE)] {
+        let config = with(size).unwrap().config;
+        let disk =
+            config.all_resources().map(|resource| &resource.kind).find(|kind| kind.is_storage()).unwrap();
+        assert_eq!(disk.level(), level);
+        let stored = serde_json::to_string(disk).unwrap();
+        assert_eq!(stored.contains("sector_size"), size == 512, "{stored}");
+        assert_eq!(serde_json::from_str::<ResourceKind>(&stored).unwrap(), *disk);
+    }
+    for size in [0, 256, 520, 8192] {
+        assert!(with(size).is_err(), "{size}");
+    }
+}

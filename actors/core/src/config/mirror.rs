@@ -77,6 +77,20 @@ pub struct MirrorDiskConfig {
         skip_serializing_if = "is_default_disk_timeout"
     )]
     pub disk_timeout: Duration,
+    /// The device's logical sector size in bytes. Any but the default needs feature level 16.
+    #[serde(default = "default_sector_size", skip_serializing_if = "is_default_sector_size")]
+    pub sector_size: u32,
+}
+
+/// The default of [`MirrorDiskConfig::sector_size`]. Smaller writes need a read of the surrounding block.
+const SECTOR_SIZE: u32 = 4096;
+
+fn default_sector_size() -> u32 {
+    SECTOR_SIZE
+}
+
+fn is_default_sector_size(size: &u32) -> bool {
+    *size == SECTOR_SIZE
 }
 
 fn default_disk_timeout() -> Duration {
@@ -192,7 +206,13 @@ impl MirrorDiskConfig {
             mount_users: MountUsers::End,
             verify_every: None,
             disk_timeout: DISK_TIMEOUT,
+            sector_size: SECTOR_SIZE,
         }
+    }
+
+    /// Whether it needs feature level 16.
+    pub(crate) fn has_small_sectors(&self) -> bool {
+        self.sector_size != SECTOR_SIZE
     }
 
     /// Whether it sets a key that needs feature level 13.

@@ -112,6 +112,9 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "The kernel interface that provides the device; auto: the best available.",
         )
         .default(Preset::Text("auto")),
+        attribute("sector_size", INTEGER, "The device's logical sector size: 4096, or 512 for data that needs it.")
+            .default(Preset::Number(4096))
+            .range(512, 4096),
         attribute(
             "export_port",
             INTEGER,

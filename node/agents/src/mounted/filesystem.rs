@@ -94,7 +94,8 @@ pub fn too_fine(device: &Path) -> Option<String> {
     file.read_exact_at(&mut first, 0).ok()?;
     let (blocks, remedy) = smallest_block(&first)?;
     let takes = format!("its file system has blocks of {blocks} bytes, but this disk needs at least {least}");
-    (blocks < least).then(|| format!("{takes}: make it with `{remedy}{least}`"))
+    let keep = "to keep it on a mirrored disk, set `sector_size = 512`";
+    (blocks < least).then(|| format!("{takes}: {keep}; otherwise make it with `{remedy}{least}`"))
 }
 
 /// The file system's smallest I/O unit, from its superblock, and the `mkfs` option that sets it.

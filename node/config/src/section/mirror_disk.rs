@@ -23,6 +23,7 @@
 //! | `verify_every` | The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`. Needs feature level 13 | never |
 //! | `compression` | One of `none`, `lz4` and `zstd` | `none` |
 //! | `backend` | The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop` | `auto` |
+//! | `sector_size` | The device's logical sector size in bytes. Use 512 for [data that was created on such a disk](mirror.md#keep-existing-data). Needs feature level 16 | 4096 |
 //! | `export_port` | Also exports the volume over NBD with TLS, on this port of the replication network | not exported |
 //! | `mount_users` | For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain | `end` |
 //! | `start_timeout`, `stop_timeout` | The timeout for opening, checking and mounting; the timeout for unmounting | `5m`, `1m` |
@@ -103,6 +104,7 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
             .choice("compression", &COMPRESSION)
             .map_or(default.compression, Spanned::into_inner),
         backend: section.choice("backend", &BACKENDS).map_or(default.backend, Spanned::into_inner),
+        sector_size: sector_size(section).unwrap_or(default.sector_size),
         start_timeout: time("start_timeout", default.start_timeout),
         stop_timeout: time("stop_timeout", default.stop_timeout),
         mount_users: section
@@ -150,6 +152,25 @@ fn verify_every(section: &Section<'_>) -> Option<Duration> {
     let range = types::attribute(key).and_then(|(_, attribute)| attribute.range);
     let every = section.duration_up_to(key, MAX_VERIFY_DAYS)?;
     within_bounds(section, key, &every, range).then_some(every.into_inner())
+}
+
+fn sector_size(section: &Section<'_>) -> Option<u32> {
+    let size = section.integer("sector_size", 512..=4096)?;
+    if size.get_ref().is_power_of_two() {
+        return Some(size.into_inner());
+    }
+    let problem = section
+        .reading
+        .problem(
+            Code::BadValue,
+            &size.span(),
+            format!("{} is not a sector size", section.label("sector_size")),
+        )
+        .found(format!("`{}`", size.get_ref()))
+        .expected("a power of two")
+        .remedy("use 512 or 4096");
+    section.reading.add(problem);
+    None
 }
 
 fn filesystem(section: &Section<'_>) -> Option<String> {

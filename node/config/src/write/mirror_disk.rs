@@ -75,6 +75,11 @@ pub(super) fn write(section: &mut TomlSection, disk: &MirrorDiskConfig) {
     );
     let backend = |backend| quoted(keyword_for(&BACKENDS, backend));
     section.pair_unless_default(&backend(default.backend), "backend", backend(disk.backend));
+    section.pair_unless_default(
+        &default.sector_size.to_string(),
+        "sector_size",
+        disk.sector_size.to_string(),
+    );
     if let Some(port) = disk.export_port {
         section.pair_unless_default("", "export_port", port.to_string());
     }

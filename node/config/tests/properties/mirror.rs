@@ -99,6 +99,7 @@ pub(super) fn put_on(mut config: ClusterConfig, disks: Vec<Disk>) -> ClusterConf
             peer_timeout: if single { Duration::ZERO } else { disk.times.0 },
             disk_timeout: if tcp { Duration::ZERO } else { disk.times.1 },
             verify_every: disk.verify_every,
+            sector_size: if named { 512 } else { 4096 },
             resync_floor: floor,
             resync_ceiling: if limited { ceiling } else { 0 },
             compression,

@@ -25,6 +25,8 @@ pub(super) struct Plan {
     pub name: String,
     pub backend: Option<DeviceBackend>,
     pub link: Option<PathBuf>,
+    /// The device's logical sector size in bytes.
+    pub sector_size: u32,
     /// The directory of device records and export sockets.
     pub run: PathBuf,
     /// The address and TLS configuration of an additional TCP export.
@@ -117,7 +119,7 @@ pub(super) async fn run_device(
     let spec = device::DeviceSpec {
         name: plan.name.clone(),
         backend: plan.backend,
-        door: handle,
+        door: VolumeHandle { block: plan.sector_size, ..handle },
         link: plan.link.clone(),
         folder: PathBuf::from(device::DEVICE_DIRECTORY),
         run: plan.run.clone(),

@@ -154,6 +154,7 @@ impl SystemVolumes {
             name: name.to_string(),
             backend: spec.config.backend,
             link: spec.config.device.clone(),
+            sector_size: spec.config.sector_size,
             run: self.run_dir.clone(),
             tcp: self.tcp_export(&spec)?,
             is_mounted: spec.config.mount.is_some(),
