@@ -261,7 +261,7 @@ fn explain_other_server(
         }
         CandidateStatus::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
         // The reasons about the owner say why the group has not moved.
-        CandidateStatus::Stays { by: by @ (Rule::Required | Rule::Confirmed) } => {
+        CandidateStatus::Stays { by: by @ (Rule::Required | Rule::Confirmed | Rule::Healthy) } => {
             (true, vec![format!("it would be better: {by}")])
         }
         CandidateStatus::Stays { by } => {

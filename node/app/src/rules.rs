@@ -58,8 +58,7 @@ pub(super) fn on_owner(state: &State, name: &GroupName, entry: &GroupEntry) -> V
 /// The preferences of a group that a server does not meet.
 pub(super) fn unmet_preferences(state: &State, group: &GroupName, server: &ServerName) -> Vec<String> {
     let Some(rules) = state.rules_of(group) else { return Vec::new() };
-    state
-        .unmet_conditions(&rules.prefer, server)
-        .map(|unmet| format!("the group prefers {}", unmet.text))
-        .collect()
+    let attributes = state.unmet_conditions(&rules.prefer, server).map(|unmet| unmet.text);
+    let unmet = state.failing_monitors(&rules.healthy, server).into_iter().chain(attributes);
+    unmet.map(|text| format!("the group prefers {text}")).collect()
 }

@@ -12,6 +12,7 @@ mod isolation;
 mod limits;
 mod lsb;
 mod mirror_level;
+mod prefer_healthy;
 mod properties;
 mod reference;
 mod rewrite;

@@ -10,6 +10,7 @@ use std::{fmt, ops::Range};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterConfig, ServerConfig};
+use crate::ids::MonitorName;
 
 /// The most conditions in one key.
 pub const MAX_CONDITIONS: usize = 16;
@@ -40,12 +41,15 @@ pub struct PlacementRules {
     /// In order of importance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prefer: Vec<Condition>,
+    /// The monitors that a group follows, in order of importance. Needs feature level 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub healthy: Vec<MonitorName>,
 }
 
 impl PlacementRules {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.require.is_empty() && self.prefer.is_empty()
+        self.require.is_empty() && self.prefer.is_empty() && self.healthy.is_empty()
     }
 }
 
@@ -109,6 +113,12 @@ impl ClusterConfig {
         self.servers.values().any(|server| !server.attributes.is_empty())
             || self.groups.values().any(|group| !group.rules.is_empty())
             || self.resources.values().any(|resource| !resource.rules.is_empty())
+    }
+
+    /// Whether a group follows monitors, or a systemd unit is outside a group.
+    pub(crate) fn uses_health_or_standalone_units(&self) -> bool {
+        self.groups.values().any(|group| !group.rules.healthy.is_empty())
+            || self.resources.values().any(|alone| alone.resource.kind.type_name() == crate::types::SYSTEMD)
     }
 
     /// Whether a server meets the required conditions on configured attributes, which no agent can change.

@@ -11,7 +11,10 @@ use std::collections::BTreeMap;
 
 use super::{Refusal, State, state::ServerMode};
 use crate::{
-    config::rules::{Condition, Operator, PlacementRules},
+    config::{
+        Automatic,
+        rules::{Condition, Operator, PlacementRules},
+    },
     group::notifications::heard_name,
     ids::{GroupName, ServerName},
 };
@@ -156,21 +159,24 @@ impl State {
     }
 
     /// Whether an operator may send a group to a server. A server that does not meet its requirements is
-    /// allowed only while no other available one does.
+    /// allowed only while no other available one does, and one that it would leave for its health is not.
     pub(super) fn check_rules(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
         let Some(config) = self.groups.get(group).and_then(|entry| entry.config.as_ref()) else {
             return Ok(());
         };
         let rules = &config.value.rules;
-        let Some(unmet) = self.unmet_requirement(rules, server) else { return Ok(()) };
         let is_better = |other: &ServerName| {
             self.presence(other).is_some_and(|presence| presence.up && presence.mode == ServerMode::Active)
                 && self.standby(other).is_none()
                 && self.unmet_requirement(rules, other).is_none()
         };
-        if config.value.servers.iter().any(is_better) {
-            return Err(Refusal::RuleUnmet { group: group.clone(), unmet: unmet.text });
-        }
-        Ok(())
+        let unmet = self.unmet_requirement(rules, server);
+        let follows = config.value.failover == Automatic::Auto;
+        let unmet =
+            config.value.servers.iter().filter(|other| is_better(other)).find_map(|other| match &unmet {
+                Some(unmet) => Some(unmet.text.clone()),
+                None => self.why_healthier(&rules.healthy, server, other).filter(|_| follows),
+            });
+        unmet.map_or(Ok(()), |unmet| Err(Refusal::RuleUnmet { group: group.clone(), unmet }))
     }
 }

@@ -216,6 +216,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let all = monitors
         .chain(resources)
         .chain(promoters)
+        .chain(config.uses_health_or_standalone_units().then_some(Level::RECIPES))
         .chain(config.uses_attributes().then_some(Level::MAINTENANCE))
         .chain(fences)
         .chain((!config.settings.telemetry.is_off()).then_some(Level::INCIDENTS))

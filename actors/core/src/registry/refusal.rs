@@ -139,7 +139,7 @@ pub enum Refusal {
     /// Its instance there does not run, or its agent says that it may not be promoted.
     #[error("{server} has no instance of {resource} that {group} can promote now")]
     NotFit { group: GroupName, server: ServerName, resource: ResourceName },
-    /// The server does not meet `require_attributes`, and another does. Needs level 14.
+    /// The server does not meet `require_attributes` or `prefer_healthy`, and another does. Needs level 14.
     #[error("{group} requires {unmet}")]
     RuleUnmet { group: GroupName, unmet: String },
     /// R15: a newer record is known.

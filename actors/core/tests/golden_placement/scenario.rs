@@ -15,7 +15,8 @@
 //! cluster as a whole there.
 //! For both: `off`, `balanced`, `load=`, `startup=always|restore|never`, `failover=manual`,
 //! `failback=auto`, `pools=`, dependencies in Oracle Clusterware's syntax.
-//! Later lines add `attribute SERVER NAME VALUE`, `require NAME CONDITIONS` and `prefer NAME CONDITIONS`.
+//! Later lines add `attribute SERVER NAME VALUE`, `require NAME CONDITIONS` and `prefer NAME CONDITIONS`;
+//! also `monitor NAME [of RESOURCE]` and `healthy GROUP MONITOR…`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -66,6 +67,13 @@ pub fn read(head: &str) -> ClusterConfig {
                 };
                 let list = if key == "require" { &mut of.require } else { &mut of.prefer };
                 *list = rules::parse(&rest.join(" ")).unwrap();
+            }
+            ["monitor", name, ref of @ ..] => {
+                config.monitors.insert(name.into(), monitor(of.last().copied()));
+            }
+            ["healthy", name, ref monitors @ ..] => {
+                let rules = &mut config.groups.get_mut(&name.into()).unwrap().rules;
+                rules.healthy = monitors.iter().map(|name| MonitorName::from(*name)).collect();
             }
             ["type", name, base] => {
                 let of =
@@ -254,6 +262,28 @@ fn group(name: &str, tokens: &Tokens<'_>) -> GroupConfig {
     let brought = group.resources.values().find_map(|resource| resource.kind.brings());
     bring(&mut group.start, &mut group.stop, brought);
     group
+}
+
+/// A monitor that only reports.
+fn monitor(target: Option<&str>) -> MonitorConfig {
+    MonitorConfig {
+        comment: String::new(),
+        kind: MonitorKind::Exec { command: vec!["x".into()], user: None, directory: None },
+        interval: Duration::from_secs(1),
+        timeout: Duration::from_secs(1),
+        retries: 0,
+        start_delay: Duration::ZERO,
+        timing: if target.is_some() { MonitorTiming::WhileActive } else { MonitorTiming::Always },
+        target: target.map(ResourceName::from),
+        nice: 0,
+        servers: Vec::new(),
+        recovery: RecoveryConfig {
+            target: RecoveryTarget::Cluster,
+            restarts: 0,
+            failovers: 0,
+            last: FinalAction::None,
+        },
+    }
 }
 
 /// An address on a network resource.

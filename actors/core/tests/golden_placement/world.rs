@@ -21,8 +21,8 @@ use tasuki_core::{
         mirror::VolumeCommand,
         roles::score_name,
         state::{
-            AfterStop, ClusterMode, FailedResource, FailureKind, GroupReport, GroupState, Ownership,
-            ResourceReport, ResourceState, ServerMode,
+            AfterStop, ClusterMode, FailedResource, FailureKind, GroupReport, GroupState, MonitorReport,
+            MonitorState, Ownership, ResourceReport, ResourceState, ServerMode,
         },
     },
     time::WallTime,
@@ -140,6 +140,22 @@ impl World {
             ["slow", unit] => drop(self.slow.insert(unit.into())),
             ["stuck", unit] => drop(self.stuck.insert(unit.into())),
             ["broken", unit, "on", server] => drop(self.broken.insert((unit.into(), server.into()))),
+            ["mended", unit, "on", server] => drop(self.broken.remove(&(unit.into(), server.into()))),
+            ["check", monitor, server, result] => {
+                let state = match result {
+                    "normal" => MonitorState::Normal,
+                    "caution" => MonitorState::Caution,
+                    "error" => MonitorState::Error,
+                    "unknown" => MonitorState::Unknown,
+                    other => panic!("no result {other:?}"),
+                };
+                let report = MonitorReport { state, detail: String::new() };
+                self.must(Command::MonitorReport { monitor: monitor.into(), server: server.into(), report });
+            }
+            ["pause", monitor] => {
+                self.raise_level();
+                self.operator(Command::MonitorSuspend { monitor: monitor.into(), until: None });
+            }
             ["online", unit] => {
                 let each = self.in_service(&unit.into());
                 self.report(&unit.into(), GroupState::Online, each, None);

@@ -226,6 +226,7 @@ impl FormDocument<'_> {
                 ("server_pools", Input::Several(self.names(SectionKind::Pool))),
                 ("require_attributes", Input::Text),
                 ("prefer_attributes", Input::Text),
+                ("prefer_healthy", Input::Names(self.names(SectionKind::Monitor))),
                 ("load", Input::Number),
                 ("enabled", Input::Flag),
                 ("on_quorum_loss", one_of(&group::QUORUM_LOSS)),

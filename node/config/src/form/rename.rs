@@ -27,7 +27,7 @@ enum ReferenceForm {
 }
 
 /// The kind of definition, the sections that refer to it, and the key and form of the reference.
-const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 20] = {
+const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 21] = {
     use ReferenceForm::{Dependency, Key, Name};
     use SectionKind::{Cluster, Fence, Group, Heartbeat, Member, Monitor, Network, Pool, Resource, Server};
     [
@@ -51,6 +51,7 @@ const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 20] = {
         (Resource, &[Group, Resource], "start_dependencies", Dependency),
         (Resource, &[Group, Resource], "stop_dependencies", Dependency),
         (Monitor, &[Monitor], "monitors", Name),
+        (Monitor, &[Group], "prefer_healthy", Name),
     ]
 };
 
@@ -164,6 +165,7 @@ servers = ["kiki", "lala"]
 name = "web"
 servers = ["lala", "kiki"]  # in this order
 server_pools = ["big"]
+prefer_healthy = ["m"]
 start_dependencies = "hard(db, global:vip) pullup:always(db)"
 [[group.resource]]
 name = "app"
@@ -245,7 +247,10 @@ monitors = ["m"]
                 r#"name = "ip""#
             ]
         );
-        assert_eq!(renamed("monitor/0", "n"), [r#"name = "n""#, r#"monitors = ["n"]"#]);
+        assert_eq!(
+            renamed("monitor/0", "n"),
+            [r#"prefer_healthy = ["n"]"#, r#"name = "n""#, r#"monitors = ["n"]"#]
+        );
     }
 
     #[test]

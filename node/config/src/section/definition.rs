@@ -4,7 +4,7 @@
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `type` | `exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server | required |
+//! | `type` | `exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server | required |
 //! | `cardinality` | The number of instances, 1 to 1000, or `uniform` for one on every allowed server | 1 |
 //! | `placement` | `balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only | `balanced` |
 //! | `hosting_members` | The servers for `placement`, in order of preference | none |

@@ -26,7 +26,7 @@ pub(crate) use sheet::{Item, TomlSection};
 
 use crate::section::{
     group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP},
-    rules::{PREFER, REQUIRE},
+    rules::{HEALTHY, PREFER, REQUIRE},
 };
 use text::{keyword_for, quoted, string_list, time};
 
@@ -108,6 +108,11 @@ fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
         string_list(group.pools.iter().map(|pool| pool.as_str())),
     );
     placement_rules(&mut section, &group.rules);
+    section.pair_unless_default(
+        "[]",
+        HEALTHY,
+        string_list(group.rules.healthy.iter().map(MonitorName::as_str)),
+    );
     section.pair_unless_default("1", "load", group.load.to_string());
     section.pair_unless_default("true", "enabled", group.enabled.to_string());
     section.pair_unless_default(
