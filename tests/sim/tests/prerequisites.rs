@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use tasuki_core::{
-    config::{ClusterConfig, MonitorKind, RecoveryTarget},
+    config::{ClusterConfig, FinalAction, MonitorKind, RecoveryTarget},
     registry::{
         State,
-        state::{Failures, MonitorState},
+        state::{Failures, GroupState, MonitorState},
     },
 };
 use tasuki_sim::fake::{TestCluster, config, monitor, servers};
@@ -81,4 +81,20 @@ async fn of_several_addresses_any_can_be_enough() {
     kiki.answers(addresses[1], false);
     cluster.until_online("web", &servers(&["lala", "mimi"])).await;
     cluster.assert_one_owner_at_a_time();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ping_that_only_reports_leaves_its_group_online() {
+    let router = ROUTERS[0].parse().unwrap();
+    let mut config = watched(MonitorKind::Ip { addresses: vec![router] });
+    let recovery = &mut config.monitors.get_mut(&"router".into()).unwrap().recovery;
+    (recovery.restarts, recovery.failovers, recovery.last) = (0, 0, FinalAction::None);
+    let cluster = form(config).await;
+    all_find(&cluster, MonitorState::Normal).await;
+    cluster.machine(&"kiki".into()).answers(router, false);
+    await_more_probes(&cluster, "kiki").await;
+    let registry = cluster.node(&"kiki".into()).unwrap().state();
+    let web = &registry.groups[&"web".into()];
+    assert_eq!(web.report.as_ref().map(|report| report.value.state), Some(GroupState::Online));
+    assert_eq!(web.failures.value, Failures::default(), "nothing is counted");
 }

@@ -373,10 +373,11 @@ impl State {
             }
             Action::Found { detail } => {
                 self.failed_since.get_or_insert(self.context.ports.clock.now());
-                if self.postpone_recovery() {
+                let outside = self.config.kind.is_outside();
+                // An external monitor concerns groups even if it only reports, for the sake of the cross-check.
+                if outside && self.config.recovery.is_nothing() || self.postpone_recovery() {
                     return;
                 }
-                let outside = self.config.kind.is_outside();
                 if outside && self.watch.repeats() {
                     self.movable_groups = self.groups_with_better_server(&self.context.state()); // no probe updated it
                 }
