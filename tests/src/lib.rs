@@ -9,6 +9,7 @@ pub mod numbers;
 pub mod process;
 pub mod systemd_container;
 pub mod turn;
+pub mod tutorial;
 pub mod vm;
 
 // Former names.

@@ -6,7 +6,8 @@
 #        ROOT       a Debian with systemd and dbus, as debootstrap makes it; it stays as it is
 #        CHANGES    a folder on a file system that overlayfs can write to, for what is changed
 #        NAME       its host name. It has no cables yet: who boots it lays them
-#        FILE=FROM  what is FROM out here, a program or a device, is /FILE there
+#        FILE=FROM  what is FROM out here, a program or a device, is /FILE there. A directory lies below what ROOT has
+#                   there, and stays as it is
 # needs: root, control groups of version 2, overlayfs, unshare, setpriv, ip
 set -eu
 root=$1 changes=$2
@@ -38,6 +39,12 @@ ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 for pair; do
     file=${pair%%=*}
+    if [ -d "${pair#*=}" ]; then
+        own=$changes/over/$file
+        mkdir -p "$own/upper" "$own/work"
+        mount -t overlay -o "lowerdir=$lower/$file:${pair#*=},upperdir=$own/upper,workdir=$own/work" overlay "$file"
+        continue
+    fi
     : > "$file"
     mount --bind "${pair#*=}" "$file"
 done

@@ -36,3 +36,4 @@ mod fault_witness;
 mod mirror_postgres;
 mod network_lab;
 mod released;
+mod tutorial_proxy;
