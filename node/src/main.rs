@@ -9,6 +9,7 @@ use std::{
 
 use clap::Parser as _;
 use tasuki::{config_builder, mirror_process, wiring, witness};
+use tasuki_agents::{HEALTH_PORT_COMMAND, serve_health_port};
 use tasuki_app::shim;
 use tasuki_cli::{
     args::{CommandLine, TopCommand},
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         Some(HELD_COMMAND) => return exec_tethered(arguments),
         Some(SUPERVISOR_COMMAND) => return supervise(arguments),
         Some(HELPER_COMMAND) => return tasuki_probes::run_helper(arguments),
+        Some(HEALTH_PORT_COMMAND) => return serve_health_port(arguments),
         Some(MIRROR_COMMAND) => return mirror_process::run(arguments, log_to_stderr),
         _ => {}
     }

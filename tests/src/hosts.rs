@@ -1,6 +1,7 @@
 //! A complete cluster in the lab: the real guard and node on each machine, and one group with a floating IP
 //! address and a service. The harness acts as init: it starts only the guards.
 
+pub mod balancer;
 pub mod baselines;
 pub mod budget;
 pub mod calls;

@@ -3,10 +3,12 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod example_cloud;
 mod fault_addresses;
 mod fault_agents;
 mod fault_attributes;
 mod fault_clone;
+mod fault_cloud;
 mod fault_drill;
 mod fault_guard;
 mod fault_hosts;

@@ -349,6 +349,8 @@ pub(crate) struct FloatingIpDraft {
     pub(crate) devices: Vec<(Name, String)>,
     pub(crate) device: Option<String>,
     pub(crate) prefix: Option<Spanned<u8>>,
+    /// It may be outside every network.
+    pub(crate) routed: bool,
     pub(crate) per_server: Vec<(Name, Option<Spanned<IpAddr>>)>,
 }
 

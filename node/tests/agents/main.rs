@@ -3,6 +3,7 @@
 //! Programs are started through this binary, so it has its own test runner, which accepts name filters.
 #![allow(clippy::unwrap_used)]
 
+mod cloud;
 mod end_points;
 mod environment;
 mod lsb;
@@ -31,7 +32,9 @@ fn main() -> ExitCode {
         trampoline(arguments);
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let all = || ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS).chain(lsb::TESTS);
+    let all = || {
+        ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS).chain(lsb::TESTS).chain(cloud::TESTS)
+    };
     if args.iter().any(|arg| arg == "--list") {
         all().for_each(|(name, _)| println!("{name}: test"));
         return ExitCode::SUCCESS;

@@ -25,7 +25,7 @@ pub use fault::{AttributeError, AttributeFault, TypeError, TypeFault, ValueFault
 
 /// Built-in attributes that stored user types may predate. A user type's attribute of such a name replaces the
 /// built-in one instead of overriding its default.
-const SHADOWABLE: [&str; 2] = ["prefer_attributes", "require_attributes"];
+const SHADOWABLE: [&str; 3] = ["routed", "prefer_attributes", "require_attributes"];
 
 /// Every type, with its base.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -204,6 +204,9 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let sets_probes = config.settings.probe_interval.is_some()
         || config.all_resources().any(|resource| resource.on_stray.is_some());
     let resources = resources.chain(sets_probes.then_some(Level::MAINTENANCE));
+    let has_routed =
+        config.all_resources().any(|resource| resource.kind.is_routed(&config.settings.networks));
+    let resources = resources.chain(has_routed.then_some(Level::RECIPES));
     let notices = Some(config.settings.notify.level());
     let least =
         config.settings.least_detect.map(|least| match adaptive_detect::values().any(|step| step == least) {

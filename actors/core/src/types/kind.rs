@@ -177,6 +177,7 @@ impl ResourceKind {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
+            _ if self.is_health_port() || self.sets_moves_address() => Level::RECIPES,
             Self::Exec(exec) if exec.environment_file.is_some() => Level::ACCESS,
             Self::Exec(exec) if !exec.limits.is_none() || exec.recover.is_some() => Level::SET_ASIDE,
             Self::Exec(exec) if exec.only_configures => Level::PATIENCE,

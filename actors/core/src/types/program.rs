@@ -29,6 +29,7 @@ pub enum Call {
 /// The exit codes of an `exec` resource's check.
 const EXIT_NOT_RUNNING: i32 = 1;
 const EXIT_RUNNING: i32 = 0;
+const EXIT_UNKNOWN: i32 = 3;
 
 impl ResourceKind {
     /// Its programs for a call; `None` if it runs none.
@@ -62,15 +63,20 @@ impl ResourceKind {
             OcfCode::Ok if self.promotes().is_some() => EXIT_NOT_RUNNING,
             OcfCode::Ok => EXIT_RUNNING,
             OcfCode::NotRunning => EXIT_NOT_RUNNING,
+            // An outage of the API says nothing about the address.
+            _ if self.moves_address() => EXIT_UNKNOWN,
             // Above every code that has another meaning for `exec`.
             OcfCode::Unfit | OcfCode::Misconfigured | OcfCode::Failed => 100_i32.saturating_add(code.max(0)),
         }
     }
 
     /// Whether a check result (`None`: a timeout) is inconclusive. A failed instance is detected by its own
-    /// check, not by that of its promoted role.
+    /// check, not by that of its promoted role. A slow API is no failure of its address.
     #[must_use]
     pub fn is_silent_about(&self, code: Option<i32>) -> bool {
+        if self.moves_address() {
+            return code.is_none();
+        }
         let is_running = |code| matches!(OcfCode::of(code), OcfCode::Ok | OcfCode::Promoted);
         self.promotes().is_some() && !code.is_some_and(is_running)
     }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `name` | The resource's name, unique in the cluster | required |
 //! | `comment` | Free text | empty |
-//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
+//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `health_port`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
 //! | `depends_on` | The members of the same group that must be online first | floating addresses, then disks, then programs |
 
 use std::collections::BTreeMap;
@@ -141,7 +141,9 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
     let is_address = known.is_some_and(|known| known.built_in.is_address());
     let is_of_type = |key: &str| known.is_some_and(|known| known.adds(key));
     let kind = known.and_then(|known| match known.built_in.name {
-        _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in))),
+        _ if is_address => {
+            Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in, is_of_type)))
+        }
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
         _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
         _ => exec::read(section, is_of_type).map(|exec| KindDraft::Exec(Box::new(exec))),

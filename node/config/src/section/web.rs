@@ -60,6 +60,7 @@ impl WebDraft {
             devices: Vec::new(),
             device: self.device,
             prefix: None,
+            routed: false,
             per_server: Vec::new(),
         };
         let resource = ResourceDraft {

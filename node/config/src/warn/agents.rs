@@ -35,7 +35,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
         let Some(KindDraft::Typed(typed)) = &resource.kind else { return false };
         let rank =
             OcfAgent::of(typed.config.name.as_str()).and(resource.kind.as_ref()).and_then(KindDraft::rank);
-        rank.is_some_and(|rank| rank != Rank::Address)
+        rank.is_some_and(|rank| rank != Rank::Address) && !typed.config.moves_address()
     };
     let slow = draft.resources().filter(|(_, resource)| waits(resource));
     let slow: Vec<(&Name, &Name)> = slow

@@ -65,7 +65,13 @@ pub struct LeaseReader {
 impl LeaseReader {
     #[must_use]
     pub fn new(layout: &Layout, boot: BootId) -> Self {
-        Self { path: layout.lease(), boot, valid_until: AtomicU64::new(0) }
+        Self::at(layout.lease(), boot)
+    }
+
+    /// For a process that must not touch the data directory, whose disk may be stalled.
+    #[must_use]
+    pub fn at(path: PathBuf, boot: BootId) -> Self {
+        Self { path, boot, valid_until: AtomicU64::new(0) }
     }
 
     /// False during an isolation, and while the file cannot be read. Cheap enough for every I/O request.

@@ -50,6 +50,7 @@ fn the_pairs_of_the_reference_come_in_name_order() {
             "disk=cluster_resource",
             "exec=cluster_resource",
             "floating_ip=cluster_resource",
+            "health_port=cluster_resource",
             "listener=local_resource",
             "local_resource=resource",
             "lsb=cluster_resource",
