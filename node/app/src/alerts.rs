@@ -15,7 +15,9 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::{App, AppError, Caller, Role, error::Exit, events::is_about, registry::HISTORY_SHOWN};
+use super::{
+    App, AppError, Caller, Role, error::Exit, events::is_about, idempotent, registry::HISTORY_SHOWN,
+};
 
 /// An alert must match every field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +103,7 @@ impl App {
             });
         }
         if ids.is_empty() {
-            return Ok(Accepted { revision: state.revision, raft_id: None });
+            return Ok(idempotent::unchanged(&state));
         }
         self.propose(by, Command::Alerts { command: AlertCommand::Seen { ids } }).await
     }

@@ -14,10 +14,12 @@ use tasuki_core::{
     registry::{Key, State},
 };
 
+use self::addition::Addition;
 pub use self::addition::{NewAttribute, NewObject};
 use super::{
     App, AppError, Caller, Role,
     config::{Push, problem},
+    error::Exit,
     pools::no_such_pool,
     resources::{ResourceError, no_such_resource},
     types::{build_type_tree, no_such_type},
@@ -37,7 +39,7 @@ impl App {
     ) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
         let add = new.addition(Kind::Resource, &[("type", type_name)], "")?;
-        self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
+        self.add(by, dry_run, &add).await
     }
 
     /// Changes attributes of a resource; those not named stay as they are.
@@ -70,13 +72,8 @@ impl App {
         name: &ResourceName,
         dry_run: bool,
     ) -> Result<Push, AppError> {
-        self.edit(
-            by,
-            dry_run,
-            |state| check_resource_exists(state, name),
-            |config| tasuki_config::edit_delete(config, Kind::Resource, name.as_str()),
-        )
-        .await
+        self.delete(by, dry_run, |state| check_resource_exists(state, name), Kind::Resource, name.as_str())
+            .await
     }
 
     /// Enables or disables a resource. A disabled resource cannot be started.
@@ -117,7 +114,7 @@ impl App {
         let lines: String = attributes.iter().map(NewAttribute::line).collect();
         by.must_be(Role::Admin)?;
         let add = new.addition(Kind::Type, &[("base", base)], &lines)?;
-        self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
+        self.add(by, dry_run, &add).await
     }
 
     /// Removes a resource type.
@@ -133,8 +130,7 @@ impl App {
                 () => Ok(()),
             }
         };
-        self.edit(by, dry_run, there, |config| tasuki_config::edit_delete(config, Kind::Type, name.as_str()))
-            .await
+        self.delete(by, dry_run, there, Kind::Type, name.as_str()).await
     }
 
     /// Adds a server pool.
@@ -144,7 +140,7 @@ impl App {
     pub async fn pool_add(&self, by: &Caller, new: NewObject, dry_run: bool) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
         let add = new.addition(Kind::Pool, &[], "")?;
-        self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
+        self.add(by, dry_run, &add).await
     }
 
     /// Changes a server pool; other attributes are unchanged.
@@ -172,13 +168,32 @@ impl App {
     /// # Errors
     /// Not allowed, no such pool, a built-in one, still in use, no quorum.
     pub async fn pool_delete(&self, by: &Caller, name: &PoolName, dry_run: bool) -> Result<Push, AppError> {
-        self.edit(
-            by,
-            dry_run,
-            |state| check_pool_exists(state, name),
-            |config| tasuki_config::edit_delete(config, Kind::Pool, name.as_str()),
-        )
-        .await
+        self.delete(by, dry_run, |state| check_pool_exists(state, name), Kind::Pool, name.as_str()).await
+    }
+
+    async fn add(&self, by: &Caller, dry_run: bool, add: &Addition<'_>) -> Result<Push, AppError> {
+        if let Some(push) = self.already_configured(dry_run, |config| add.is_in(config)).await? {
+            return Ok(push);
+        }
+        self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
+    }
+
+    /// `exists` refuses a name that is unknown or built in.
+    async fn delete(
+        &self,
+        by: &Caller,
+        dry_run: bool,
+        exists: impl Fn(&State) -> Result<(), AppError>,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Push, AppError> {
+        by.must_be(Role::Admin)?;
+        let is_absent =
+            |_: &ClusterConfig| exists(&self.applied()).is_err_and(|error| error.exit() == Exit::NotFound);
+        if let Some(push) = self.already_configured(dry_run, is_absent).await? {
+            return Ok(push);
+        }
+        self.edit(by, dry_run, exists, |config| tasuki_config::edit_delete(config, kind, name)).await
     }
 
     /// Edits the configuration after a quorum read.

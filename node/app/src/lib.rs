@@ -33,6 +33,7 @@ pub mod groups;
 mod grpc_status;
 pub mod health;
 pub mod history;
+pub mod idempotent;
 pub mod incidents;
 pub mod joins;
 pub mod keys;
@@ -249,7 +250,14 @@ impl App {
         reason: Option<Reason>,
         read: Vec<(Key, Revision)>,
     ) -> Result<Accepted, AppError> {
+        if idempotent::is_requested() {
+            let state = self.node.read().await?;
+            if state.satisfies(&command) {
+                return Ok(idempotent::unchanged(&state));
+            }
+        }
         let accepted = self.node.propose(author, command, reason, read).await?;
+        idempotent::record(true);
         let mut registry = self.node.watch();
         let applied = registry.wait_for(|state| state.revision >= accepted.revision);
         // The change was accepted, even if this server lags.

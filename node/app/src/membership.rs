@@ -6,6 +6,7 @@ use std::time::Duration;
 use tasuki_actors::handle::Accepted;
 use tasuki_config::NewServer;
 use tasuki_core::{
+    config::ClusterConfig,
     ids::ServerName,
     registry::{
         Command, Key, Refusal, State,
@@ -96,6 +97,17 @@ impl App {
     /// # Errors
     /// Not allowed, mistakes, a server's refusal, no quorum.
     pub async fn server_add(&self, by: &Caller, new: NewServer, dry_run: bool) -> Result<Push, AppError> {
+        by.must_be(Role::Admin)?;
+        let has_it = |config: &ClusterConfig| {
+            config.servers.get(&ServerName::new(new.name.as_str())).is_some_and(|known| {
+                known.role.runs_groups()
+                    && (&known.addresses, &known.domain, &known.comment)
+                        == (&new.addresses, &new.domain, &new.comment)
+            })
+        };
+        if let Some(push) = self.already_configured(dry_run, has_it).await? {
+            return Ok(push);
+        }
         self.edit(by, dry_run, |_| Ok(()), |config| tasuki_config::edit_server_add(config, &new)).await
     }
 
@@ -119,6 +131,11 @@ impl App {
                 remedy: "add --yes to confirm".to_owned(),
                 exit: Exit::Usage,
             });
+        }
+        if let Some(push) =
+            self.already_configured(false, |config| !config.servers.contains_key(server)).await?
+        {
+            return Ok(Removal::Removed(push));
         }
         let state = self.node.read().await?;
         let Some(entry) = state.servers.get(server) else {

@@ -9,7 +9,7 @@ use tasuki_core::registry::{
 use tasuki_identity::{check_name, digest_of, verify_password};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-use super::{App, AppError, Caller, Role};
+use super::{App, AppError, Caller, Role, idempotent};
 
 /// The minimum length, in characters.
 const MIN_CHARS: usize = 12;
@@ -67,7 +67,11 @@ impl App {
     /// Not allowed, the user has no password, no quorum.
     pub async fn web_withdraw(&self, by: &Caller, name: String) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
-        if self.node.read().await?.password(&name).is_none() {
+        let state = self.node.read().await?;
+        if state.password(&name).is_none() {
+            if idempotent::is_requested() {
+                return Ok(idempotent::unchanged(&state));
+            }
             return Err(AppError::Invalid(format!(
                 "{name} has no password; `tasuki cluster certificate list` shows who has one"
             )));

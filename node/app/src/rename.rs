@@ -8,7 +8,7 @@ use tasuki_core::{
     registry::{Command, Key, Refusal, State},
 };
 
-use super::{App, AppError, Caller, Role, config::parse};
+use super::{App, AppError, Caller, Role, config::parse, idempotent};
 
 impl App {
     /// Gives a group another name. Nothing is started or stopped.
@@ -23,6 +23,10 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
+        let is_done = state.renamed.get(&group) == Some(&name) && !state.groups.contains_key(&group);
+        if is_done && idempotent::is_requested() {
+            return Ok(idempotent::unchanged(&state));
+        }
         let (config, text) = renamed(&state, &group, &name)?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
         self.propose_if_unchanged(by, Command::RenameGroup { group, name, config, text }, read).await

@@ -5,6 +5,7 @@ pub mod choice;
 pub mod error;
 pub mod log;
 mod restart;
+mod satisfied;
 pub mod view;
 
 use serde::{Deserialize, Serialize};
@@ -64,7 +65,11 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
-        let chosen = choice::to_start(name, &units(&state, name)?, on)?;
+        let units = units(&state, name)?;
+        if let Some(instances) = satisfied::start(&state, &units, on) {
+            return Ok(instances);
+        }
+        let chosen = choice::to_start(name, &units, on)?;
         let start = |chosen: &ChosenInstance| Command::StartGroup {
             group: chosen.unit.clone(),
             on: chosen.to.clone(),
@@ -85,7 +90,11 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
-        let chosen = choice::to_stop(name, &units(&state, name)?, on)?;
+        let units = units(&state, name)?;
+        if let Some(instances) = satisfied::stop(&state, &units, on) {
+            return Ok(instances);
+        }
+        let chosen = choice::to_stop(name, &units, on)?;
         let stop = |chosen: &ChosenInstance| Command::StopGroup { group: chosen.unit.clone(), force };
         self.submit_for_instances(by, &state, name, chosen, stop).await
     }
@@ -104,7 +113,11 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
-        let chosen = choice::to_relocate(name, &units(&state, name)?, from, to)?;
+        let units = units(&state, name)?;
+        if let Some(instances) = satisfied::relocate(&state, &units, from, to) {
+            return Ok(instances);
+        }
+        let chosen = choice::to_relocate(name, &units, from, to)?;
         let relocate = |chosen: &ChosenInstance| Command::MoveGroup {
             group: chosen.unit.clone(),
             to: chosen.to.clone(),

@@ -268,6 +268,13 @@ impl App {
 
     async fn change_votes(&self, by: &Caller, change: Change) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
+        let has_it = |config: &ClusterConfig| {
+            let is_listed = |path: &PathBuf| config.settings.votes.files.contains(path);
+            change.add.iter().all(is_listed) && !change.remove.iter().any(is_listed)
+        };
+        if let Some(push) = self.already_configured(change.dry_run, has_it).await? {
+            return Ok(push);
+        }
         let votes =
             self.votes.clone().ok_or_else(|| AppError::Failed("this node has no voting files".into()))?;
         let state = self.node.read().await?;

@@ -55,7 +55,7 @@ use toml::de::DeTable;
 pub use check::MOST_SERVERS;
 pub use edit::{
     Kind, NewServer, edit_add, edit_define, edit_delete, edit_member_add, edit_modify, edit_server_add,
-    edit_server_remove,
+    edit_server_remove, is_defined_as,
 };
 pub use handover::{Handover, hands_over};
 pub use origin::Origin;

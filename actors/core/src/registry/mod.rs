@@ -31,6 +31,7 @@ pub mod refusal;
 mod renames;
 pub mod reply_cache;
 pub mod roles;
+mod satisfied;
 pub mod shared;
 pub mod state;
 pub mod waiting;

@@ -41,6 +41,19 @@ pub(super) struct Addition<'a> {
 }
 
 impl Addition<'_> {
+    /// Whether the configuration has this object, with the same settings.
+    pub(super) fn is_in(&self, config: &ClusterConfig) -> bool {
+        let Self { kind, new, keys, snippet } = self;
+        // A member of a group is not the standalone resource that was asked for.
+        if *kind == Kind::Resource && !config.resources.contains_key(&new.name.as_str().into()) {
+            return false;
+        }
+        // A section contains the keys.
+        let keys = keys.iter().filter(|_| snippet.is_none());
+        let attributes: Vec<_> = keys.chain(&new.attributes).cloned().collect();
+        tasuki_config::is_defined_as(config, *kind, &new.name, snippet.as_deref(), &attributes)
+    }
+
     /// Returns the configuration with the object added.
     pub(super) fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, ConfigErrors> {
         let Self { kind, new, keys, snippet } = self;

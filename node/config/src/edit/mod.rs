@@ -4,6 +4,7 @@
 //! The configuration is written as TOML, changed, and parsed again with the same checks as a file. Problems
 //! name the attribute instead of a line.
 
+mod existing;
 mod member;
 mod server;
 mod typed;
@@ -19,6 +20,7 @@ use tasuki_core::{
     ids::MonitorName,
 };
 
+pub use existing::is_defined_as;
 pub use member::edit_member_add;
 pub use server::{NewServer, edit_server_add, edit_server_remove};
 pub(crate) use typed::{boolean, duration, integer};

@@ -55,6 +55,7 @@ mod rename;
 mod repeated;
 mod restore;
 mod roles;
+mod satisfied;
 mod servers;
 mod startup;
 mod versions;
