@@ -12,6 +12,7 @@ mod cli_compat;
 mod cli_compat_crs;
 mod cli_config;
 mod cli_help;
+mod cli_idempotent;
 mod cli_maintenance;
 mod cli_monitor;
 mod cli_resource;

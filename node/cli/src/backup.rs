@@ -162,5 +162,5 @@ pub(super) async fn restore(
         });
     }
     let done = restore(true).await?;
-    context.out.show(&done, |done| super::config::render_push(&done.push, context.out.color))
+    context.show_outcome(&done, |done| super::config::render_push(&done.push, context.out.color))
 }

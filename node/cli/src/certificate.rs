@@ -126,7 +126,7 @@ async fn issue(
         "fingerprint": fingerprint,
         "listed": listed.is_ok(),
     });
-    context.out.show(&value, |_| {
+    context.out.outcome(true, &value, |_| {
         let dir = out.display();
         format!(
             "{name} has {role} access to cluster {} until {ends}, with the files in {dir}:\n\n  \
@@ -165,7 +165,7 @@ async fn renew(context: &Context) -> Result<(), AppError> {
         return Err(AppError::Invalid("specify the certificate's directory with --identity".to_owned()));
     };
     let until = replace(context, &dir).await?;
-    context.out.show(&json!({ "folder": dir, "expires": until }), |_| {
+    context.out.outcome(true, &json!({ "folder": dir, "expires": until }), |_| {
         format!("the certificate in {} is valid until {until}", dir.display())
     })
 }

@@ -91,7 +91,9 @@ pub(super) async fn perform(context: &Context, verb: FenceVerb) -> Result<(), Ap
         }
     };
     let changed = FenceResult { server, revision };
-    context.out.show(&changed, |changed| format!("{} {done} (revision {})", changed.server, changed.revision))
+    context.show_outcome(&changed, |changed| {
+        format!("{} {done} (revision {})", changed.server, changed.revision)
+    })
 }
 
 async fn test(context: &Context, client: &Client, device: String) -> Result<(), AppError> {

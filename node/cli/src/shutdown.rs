@@ -80,7 +80,7 @@ impl ShutdownWatch {
         let (revision, name) = (accepted.revision, self.name());
         if waiting.no_wait {
             let value = json!({ "revision": revision });
-            context.out.show(&value, |_| format!("{name} is stopping (revision {revision})"))?;
+            context.show_outcome(&value, |_| format!("{name} is stopping (revision {revision})"))?;
             return Ok(ExitCode::SUCCESS);
         }
         let late = format!("{name} has not stopped yet");
@@ -91,7 +91,7 @@ impl ShutdownWatch {
             return Ok(interrupted());
         };
         let value = json!({ "revision": revision, "stopped": true });
-        context.out.show(&value, |_| format!("{name} has stopped (revision {revision})"))?;
+        context.show_outcome(&value, |_| format!("{name} has stopped (revision {revision})"))?;
         Ok(ExitCode::SUCCESS)
     }
 

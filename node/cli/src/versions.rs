@@ -45,7 +45,7 @@ pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Res
         context.out.text("")?;
     }
     let done = client.config_rollback(Revision(revision), true).await?;
-    context.out.show(&done, |done| super::config::render_push(&done.push, context.out.color))
+    context.show_outcome(&done, |done| super::config::render_push(&done.push, context.out.color))
 }
 
 pub(super) fn render_rollback(rollback: &Rollback, color: bool) -> String {

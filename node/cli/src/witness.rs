@@ -8,25 +8,26 @@ use serde_json::json;
 use tasuki_app::{
     AppError,
     bootstrap::Bootstrap,
-    local::witness::{DEFAULT_DIRECTORY, Membership, RecordFile, WitnessDirectory},
+    local::witness::{DEFAULT_DIRECTORY, Membership, RecordFile, WitnessDirectory, WitnessError},
 };
 use tasuki_core::{
     config::Role,
     ids::{Lineage, ServerName},
 };
-use tasuki_identity::{KeyRequest, Token};
+use tasuki_identity::{Identity, KeyRequest, Token};
 use tasuki_rpc::client::JoinAttempt;
 
 use super::{
     args::{Options, WitnessArgs, WitnessVerb},
     cluster::{report_retry, save},
+    idempotent,
     output::{Cell, Output, table},
 };
 
 /// Runs the witness, or the given subcommand.
 #[must_use]
 pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessDirectory) -> ExitCode) -> ExitCode {
-    let out = Output::new(options.json, options.color);
+    let out = Output::of(options);
     let dir = if options.data == Path::new("/var/lib/tasuki") {
         Path::new(DEFAULT_DIRECTORY)
     } else {
@@ -61,6 +62,13 @@ async fn join(
     name: ServerName,
 ) -> Result<(), AppError> {
     let token = Token::parse(token)?;
+    if out.is_idempotent() {
+        for cluster_dir in dir.clusters()? {
+            if let Some(identity) = idempotent::member_identity(&cluster_dir, &name, &token, members).await? {
+                return show_joined(out, dir, &cluster_dir, &identity, false);
+            }
+        }
+    }
     dir.is_new(&token)?;
     // Prepared before anything is sent, as for a server.
     let begun = dir.begin(&token)?;
@@ -72,7 +80,17 @@ async fn join(
     save(&Bootstrap::Join { raft_id, config: admission.config, members: admission.members }, &begun)?;
     let identity = admitted.keep()?;
     let cluster_dir = dir.finish(&begun, identity.cluster(), identity.lineage())?;
-    let role = Membership::load(&cluster_dir)?.role();
+    show_joined(out, dir, &cluster_dir, &identity, true)
+}
+
+fn show_joined(
+    out: &Output,
+    dir: &WitnessDirectory,
+    cluster_dir: &Path,
+    identity: &Identity,
+    changed: bool,
+) -> Result<(), AppError> {
+    let (name, role) = (identity.server(), Membership::load(cluster_dir)?.role());
     let value = json!({
         "cluster": identity.cluster(),
         "name": name,
@@ -80,7 +98,7 @@ async fn join(
         "kind": role,
         "folder": cluster_dir,
     });
-    out.show(&value, |_| {
+    out.outcome(changed, &value, |_| {
         let next = if dir.is_served() {
             "The running witness serves it immediately.".to_owned()
         } else if dir.place() == Path::new(DEFAULT_DIRECTORY) {
@@ -167,16 +185,20 @@ fn row(membership: &Membership) -> WitnessRow {
 }
 
 fn leave(out: &Output, dir: &WitnessDirectory, cluster: &str, yes: bool) -> Result<(), AppError> {
-    let cluster_dir = dir.find(cluster)?;
+    let value = json!({ "cluster": cluster, "left": true });
+    let cluster_dir = match dir.find(cluster) {
+        Err(WitnessError::NoCluster { .. }) if out.is_idempotent() => {
+            return out.outcome(false, &value, |_| String::new());
+        }
+        found => found?,
+    };
     if !yes {
         return Err(AppError::Invalid(format!(
             "leaving {cluster} permanently deletes this witness's data for it; use --yes, preferably after removing its [[witness]] from the configuration"
         )));
     }
     dir.remove(&cluster_dir)?;
-    out.show(&json!({ "cluster": cluster, "left": true }), |_| {
-        format!("this machine is no longer a witness of cluster {cluster}")
-    })
+    out.outcome(true, &value, |_| format!("this machine is no longer a witness of cluster {cluster}"))
 }
 
 fn role_name(role: Role) -> &'static str {

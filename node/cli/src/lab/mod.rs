@@ -42,7 +42,7 @@ use crate::{
 /// Runs `tasuki lab …`.
 #[must_use]
 pub fn run(options: &Options, arguments: LabArgs) -> ExitCode {
-    let out = Output::new(options.json, options.color);
+    let out = Output::of(options);
     match perform(out, arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => out.fail(&error),

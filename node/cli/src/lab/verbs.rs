@@ -30,8 +30,14 @@ fn find(dir: &Path) -> Result<Lab, LabError> {
 
 /// Performs a request and prints the result.
 pub(super) fn request(dir: &Path, out: Output, request: &Request) -> Result<(), AppError> {
-    let done = control::request(&mut find(dir)?, request)?;
-    out.show(&done.event, |_| done.text)
+    let done = match control::request(&mut find(dir)?, request).map_err(AppError::from) {
+        // The server is already on or off.
+        Err(error) if out.is_idempotent() && error.code() == "TSK-1696" => {
+            return out.outcome(false, &json!({}), |_| String::new());
+        }
+        done => done?,
+    };
+    out.outcome(true, &done.event, |_| done.text)
 }
 
 /// Shows the injected faults, the service, and the cluster's status from a running server.
