@@ -70,6 +70,7 @@ const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("registry local", "works on the files of this server, with or without its node"),
     ("config build", "writes a file before there is a cluster; with one, the web manager has the same pages"),
     ("config check", "checks a file before there is a cluster; `config push --dry-run` asks the servers"),
+    ("import", "converts files before there is a cluster"),
     ("single init", "creates the server, before its node runs"),
     ("single open", "changes the configuration and pushes it, as `config push` does"),
     ("completion", "prints a script for the shell"),
