@@ -47,6 +47,7 @@ smbclient smbclient
 fuse2fs fuse2fs
 mkfs.btrfs btrfs-progs
 mkfs.xfs xfsprogs
+drbdmeta drbd-utils
 modprobe kmod
 zstd zstd
 zsh zsh
