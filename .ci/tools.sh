@@ -26,6 +26,8 @@ fio fio
 pg_ctlcluster postgresql
 pgbouncer pgbouncer
 openssl openssl
+haproxy haproxy
+keepalived keepalived
 nginx nginx-light
 apache2 apache2
 mariadbd mariadb-server
