@@ -19,6 +19,7 @@ pub mod pgbench;
 pub mod postgres;
 pub mod probe_target;
 pub mod raw_disk;
+pub mod replicated;
 pub mod round;
 pub mod session;
 pub mod shared_disk;

@@ -32,7 +32,7 @@ fn sources(dir: &Path, found: &mut BTreeMap<String, PathBuf>) {
             if !["target", "tests", "golden", "docs"].contains(&&*name) && !name.starts_with('.') {
                 sources(&path, found);
             }
-        } else if name.ends_with(".rs") && name != "tests.rs" {
+        } else if (name.ends_with(".rs") || name.ends_with(".py")) && name != "tests.rs" {
             for code in codes(&fs::read_to_string(&path).unwrap()) {
                 found.entry(code).or_insert_with(|| path.clone());
             }

@@ -39,3 +39,4 @@ mod mirror_postgres;
 mod network_lab;
 mod released;
 mod tutorial_proxy;
+mod tutorial_replication;
