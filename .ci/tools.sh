@@ -59,6 +59,8 @@ certutil libnss3-tools
 prometheus prometheus
 promtool prometheus
 shellcheck shellcheck
+ansible-lint ansible-lint
+rpmbuild rpm
 fence_ipmilan fence-agents
 END
   [ "$mode" = whole ] || return 0

@@ -3,7 +3,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod deploy_ansible;
 mod deploy_debian;
 mod deploy_example;
 mod deploy_lab;
+mod deploy_rpm;
 mod deploy_systemd;
