@@ -68,6 +68,9 @@ END
 qemu-system-x86_64 qemu-system-x86
 busybox busybox-static
 cpio cpio
+corosync corosync
+pacemakerd pacemaker
+cibadmin pacemaker-cli-utils
 dmsetup dmsetup
 xz xz-utils
 dpkg-shlibdeps dpkg-dev

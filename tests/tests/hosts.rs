@@ -38,5 +38,6 @@ mod fault_witness;
 mod mirror_postgres;
 mod network_lab;
 mod released;
+mod tutorial_pacemaker;
 mod tutorial_proxy;
 mod tutorial_replication;
