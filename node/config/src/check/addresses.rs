@@ -42,7 +42,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         for address in floating_addresses(floating) {
             claim(reading, &mut users, address, format!("floating address {name}"), Some(number));
             if check_same_family(reading, floating, address) {
-                check_in_public_network(reading, draft, address);
+                check_in_public_network(reading, draft, address, floating.routed);
             }
         }
     }
@@ -104,8 +104,8 @@ fn check_in_subnet(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet,
     reading.add(problem);
 }
 
-/// Clients reach a floating address over a public network, and its prefix comes from there.
-fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>) {
+/// Clients reach a floating address over a public network, and its prefix comes from there, unless it is routed.
+fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>, routed: bool) {
     let ip = *address.get_ref();
     // The address might be in a network that failed to parse.
     if draft.networks.is_empty() || draft.networks.iter().any(|network| network.subnet.is_none()) {
@@ -119,6 +119,9 @@ fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<I
         .collect();
     if let Some((name, subnet)) = public.iter().find(|(_, subnet)| subnet.contains(ip)) {
         check_in_subnet(reading, address, *subnet, name);
+        return;
+    }
+    if routed {
         return;
     }
     let expected = if public.is_empty() {
@@ -135,7 +138,10 @@ fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<I
         )
         .found(format!("`{ip}`"))
         .expected(expected)
-        .remedy("choose an address of a public network, or give its network use = \"public\"");
+        .remedy(
+            "choose an address of a public network, or give its network use = \"public\"; \
+             if a route or a load balancer delivers it, set routed = true",
+        );
     reading.add(problem);
 }
 

@@ -5,6 +5,7 @@
 //! | `address` | `ADDRESS`, or `ADDRESS%DEVICE` for a specific interface | required |
 //! | `device` | The interface, if `address` has none. `bond0:web` also sets an address label | the interface on that subnet |
 //! | `prefix` | The prefix length | that of its network |
+//! | `routed` | A route or a load balancer [delivers it](addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`. Needs feature level 16 | `false` |
 //! | `per_server` | Per-server overrides of the address or interface: `{ SERVER = "ADDRESS%DEVICE" }` | none |
 
 use std::net::IpAddr;
@@ -23,7 +24,16 @@ use crate::{
 /// The kernel's limit for interface names.
 const MAX_INTERFACE_NAME_LEN: usize = 15;
 
-pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
+/// The default interface of a routed address. It has no neighbours, so nothing is probed or announced.
+pub(crate) const ROUTED_DEVICE: &str = "lo";
+pub(crate) const ROUTED: &str = "routed";
+
+/// `routed` is skipped if `is_of_type` holds for it.
+pub(crate) fn read(
+    section: &Section<'_>,
+    of: &ResourceType,
+    is_of_type: impl Fn(&str) -> bool,
+) -> FloatingIpDraft {
     section.require("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
     let (address, mut device) = match section.string("address") {
         Some(text) => split(section, &text, &section.label("address")),
@@ -41,7 +51,12 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
         }
         device = validate_device(section, other.get_ref(), &other, &section.label("device")).or(device);
     }
-    let prefix = prefix(section, address.as_ref());
+    let routed = !is_of_type(ROUTED) && section.boolean(ROUTED).is_some_and(Spanned::into_inner);
+    let mut prefix = prefix(section, address.as_ref());
+    if routed {
+        device = device.or_else(|| Some(ROUTED_DEVICE.to_owned()));
+        prefix = address.as_ref().map(|address| routed_prefix(section, address, prefix));
+    }
     if let (Some(address), Some(prefix), None) = (&address, &prefix, &device) {
         check_host_prefix(section, address, prefix);
     }
@@ -63,6 +78,7 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
         network,
         devices: devices.collect(),
         prefix,
+        routed,
         address,
         device,
         per_server: per_server.into_iter().map(|(server, (address, _))| (server, address)).collect(),
@@ -167,4 +183,27 @@ fn prefix(section: &Section<'_>, address: Option<&Spanned<IpAddr>>) -> Option<Sp
     let prefix = section.integer("prefix", 1..=u32::from(most))?;
     let number = u8::try_from(*prefix.get_ref()).ok()?;
     Some(Spanned::new(prefix.span(), number))
+}
+
+/// A shorter prefix would make the server answer for, or route to itself, the address's neighbours.
+fn routed_prefix(
+    section: &Section<'_>,
+    address: &Spanned<IpAddr>,
+    given: Option<Spanned<u8>>,
+) -> Spanned<u8> {
+    let host = max_prefix(*address.get_ref());
+    if let Some(given) = given.filter(|given| *given.get_ref() != host) {
+        let problem = section
+            .reading
+            .problem(
+                Code::BadAddress,
+                &given.span(),
+                format!("{} is routed, so it has no subnet", section.what),
+            )
+            .found(format!("`prefix = {}`", given.get_ref()))
+            .expected(format!("`prefix = {host}`, or none"))
+            .remedy("remove `prefix`");
+        section.reading.add(problem);
+    }
+    Spanned::new(address.span(), host)
 }

@@ -22,6 +22,7 @@ use crate::{
     section::{
         definition::{AUTO_START, PLACEMENT, UNIFORM, default_failback},
         exec,
+        floating_ip::{ROUTED, ROUTED_DEVICE},
         group::AUTOMATIC,
         policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, ON_STRAY, default_start_failure},
         types::is_passed_by_name,
@@ -161,7 +162,9 @@ fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &Cluster
 fn write_floating_ip(section: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
     let AddressExtras { home, network, devices } = &floating.extras;
     let with_device = |device: &String| format!("{}%{device}", floating.address);
+    let routed = floating.is_routed(&settings.networks);
     let address = match &floating.device {
+        Some(device) if routed && device == ROUTED_DEVICE => floating.address.to_string(),
         Some(device) if !section.presets.contains_key("device") => with_device(device),
         _ => floating.address.to_string(),
     };
@@ -177,7 +180,12 @@ fn write_floating_ip(section: &mut TomlSection, floating: &FloatingIpConfig, set
     }
     let own = network_prefix(floating.address, &settings.networks);
     let own = own.map(|prefix| prefix.to_string()).unwrap_or_default();
-    section.pair_unless_default(&own, "prefix", floating.prefix.to_string());
+    if routed {
+        section.pair(ROUTED, "true");
+    }
+    if !routed || section.presets.contains_key("prefix") {
+        section.pair_unless_default(&own, "prefix", floating.prefix.to_string());
+    }
     if !floating.per_server.is_empty() {
         let entries = floating.per_server.iter().map(|(server, address)| {
             let device = devices.get(server).map(|device| format!("%{device}")).unwrap_or_default();
