@@ -8,6 +8,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -24,10 +25,16 @@ use tasuki_system::{
     layout::Layout,
     records::{Records, Undo},
 };
-use tokio::sync::oneshot;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 
 use super::{Agent, Name, exec::failed, record_error, unsupported_type};
 use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, check_program, error_message, run_action};
+
+/// The pause before an address that has not arrived is taken again.
+const RETAKE_DELAY: Duration = Duration::from_secs(1);
 
 /// The OCF resources on this server.
 #[derive(Debug)]
@@ -112,11 +119,80 @@ impl Agents {
         self.records.remove(group, resource).map_err(record_error)
     }
 
+    async fn run_start(
+        &self,
+        request: &ResourceRequest,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        self.record(request)?;
+        let programs = self.programs(request, Call::Start)?;
+        let error = match self.launcher.start(program(request, &programs)).await {
+            Ok(started) => {
+                remarks.extend(started.remarks);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        if let Some(refused) = permanent_error(&error) {
+            // The agent refused before it changed anything.
+            self.forget(&request.group, &request.resource).await?;
+            return Err(refused);
+        }
+        if let Err(error) = self.stop_resource(request, remarks).await {
+            tracing::warn!(resource = %request.resource, %error, "the failed start may have left partial state");
+        }
+        Err(failed(error))
+    }
+
+    /// Starts an agent that moves an address by an API, until its `monitor` confirms it. A call of the previous owner
+    /// may take effect after this one's.
+    async fn take_address(
+        &self,
+        request: &ResourceRequest,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        if self.has_record(request)? && matches!(self.run_monitor(request).await, Ok(MonitorResult::Up)) {
+            return self.record(request);
+        }
+        let deadline = Instant::now() + request.kind.limits().0;
+        loop {
+            self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?;
+            self.run_start(request, remarks).await?;
+            let why = match self.run_monitor(request).await {
+                Ok(MonitorResult::Up) => return Ok(()),
+                Ok(MonitorResult::Down) => "not running".to_owned(),
+                Ok(MonitorResult::Unfit(why) | MonitorResult::Broken(why)) => why,
+                Err(error) => error.to_string(),
+            };
+            if Instant::now() >= deadline {
+                self.drop_address(request).await?;
+                return Err(AgentError::Failed(format!(
+                    "TSK-1971: the address has not arrived: after each start, its monitor reports: {why}"
+                )));
+            }
+            sleep(RETAKE_DELAY).await;
+        }
+    }
+
+    /// Its stop command is local, and the agent is not asked: the API points here until the next owner calls it.
+    async fn drop_address(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        // An interrupted start could still add the address.
+        self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?;
+        let programs = self.programs(request, Call::Stop)?;
+        match self.launcher.stop(program(request, &programs)).await.map_err(failed)? {
+            Some(complaint) => Err(AgentError::Failed(complaint)),
+            None => self.forget(&request.group, &request.resource).await,
+        }
+    }
+
     async fn stop_resource(
         &self,
         request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
+        if request.kind.moves_address() {
+            return self.drop_address(request).await;
+        }
         if !self.has_record(request)?
             && matches!(self.run_monitor(request).await?, MonitorResult::Down | MonitorResult::Unfit(_))
         {
@@ -156,6 +232,9 @@ impl Agent for Agents {
         request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        if request.kind.moves_address() {
+            return self.take_address(request, remarks).await.map(|()| None);
+        }
         match self.run_monitor(request).await? {
             MonitorResult::Up => return self.record(request).map(|()| None),
             // An earlier start may have half completed.
@@ -173,24 +252,7 @@ impl Agent for Agents {
                 self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?
             }
         }
-        self.record(request)?;
-        let programs = self.programs(request, Call::Start)?;
-        let error = match self.launcher.start(program(request, &programs)).await {
-            Ok(started) => {
-                remarks.extend(started.remarks);
-                return Ok(None);
-            }
-            Err(error) => error,
-        };
-        if let Some(refused) = permanent_error(&error) {
-            // The agent refused before it changed anything.
-            self.forget(&request.group, &request.resource).await?;
-            return Err(refused);
-        }
-        if let Err(error) = self.stop_resource(request, remarks).await {
-            tracing::warn!(resource = %request.resource, %error, "the failed start may have left partial state");
-        }
-        Err(failed(error))
+        self.run_start(request, remarks).await.map(|()| None)
     }
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
@@ -198,6 +260,13 @@ impl Agent for Agents {
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        // An outage of the API must not fail an adoption. The first check follows at once.
+        if request.kind.moves_address() {
+            return match self.has_record(request)? {
+                true => self.record(request).map(|()| RunStatus::Running(None)),
+                false => Ok(RunStatus::Stopped),
+            };
+        }
         let why = match self.run_monitor(request).await? {
             MonitorResult::Up => return self.record(request).map(|()| RunStatus::Running(None)),
             MonitorResult::Down => return Ok(RunStatus::Stopped),

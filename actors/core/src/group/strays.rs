@@ -43,6 +43,7 @@ pub fn is_probed(resource: &ResourceConfig) -> bool {
         ResourceKind::Exec(exec) => exec.check.is_some() && is_service(exec.only_configures),
         ResourceKind::Typed(typed) if is_script(typed) => is_service(typed.flag("only_configures")),
         ResourceKind::Typed(_) if kind.is_promotable() || kind.promotes().is_some() => false,
+        ResourceKind::Typed(typed) if typed.moves_address() => false,
         ResourceKind::Typed(typed) => kind.has_agent() || typed.name.as_str() == "systemd",
         ResourceKind::FloatingIp(_) | ResourceKind::MirrorDisk(_) => false,
     }

@@ -21,7 +21,8 @@ impl AgentStop {
         let timeout = environment.get("OCF_RESKEY_CRM_meta_timeout").and_then(|millis| millis.parse().ok());
         Self {
             needs: needs.map(Into::into).collect(),
-            holds_address: agent(environment).is_some_and(OcfAgent::holds_address),
+            holds_address: agent(environment)
+                .is_some_and(|agent| agent.holds_address() || agent.adds_moved_address()),
             timeout: timeout.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
         }
     }
