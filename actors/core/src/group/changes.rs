@@ -1,9 +1,9 @@
 //! How a configuration change affects a running group.
 //!
-//! Added resources start, removed ones stop, and addresses change at once. Programs and disks keep running,
-//! and use the new configuration from their next start, so that a push causes no needless outage. An OCF
-//! agent may be able to reload parameters, which only its server can find out. A listener with an end points
-//! file gets the change at once.
+//! Added resources start, removed ones stop, and addresses and health ports change at once.
+//! Programs and disks keep running, and use the new configuration from their next start, so that a push causes
+//! no needless outage. An OCF agent may be able to reload parameters, which only its server can find out. A
+//! listener with an end points file gets the change at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,9 @@ pub fn changes(
                 {
                     return None;
                 }
-                Some(before) if before.kind.facts().rank == Rank::Address => ResourceChange::Restarts,
+                Some(before) if before.kind.facts().rank == Rank::Address || before.kind.is_health_port() => {
+                    ResourceChange::Restarts
+                }
                 Some(_) if learning.get(name) == Some(&true) => ResourceChange::Reloads,
                 Some(_) if learning.contains_key(name) => ResourceChange::Restarts,
                 Some(_) => ResourceChange::FromNextStart,

@@ -155,6 +155,7 @@ pub fn actions(state: &State, config: &GroupConfig, exempt: bool) -> BTreeMap<Re
         None => resource.kind.isolation(),
     };
     let action = |resource: &ResourceConfig| match config.quorum_loss() {
+        _ if resource.kind.is_health_port() => AtLeaseEnd::Stop,
         QuorumLoss::Isolate if exempt && resource.kind.configured_isolation() != Some(AtLeaseEnd::Stop) => {
             AtLeaseEnd::RunOn
         }

@@ -36,6 +36,7 @@ use crate::{
 mod configured;
 mod event;
 mod failure;
+mod health_ports;
 mod resource;
 mod steps;
 
@@ -234,6 +235,10 @@ impl Lifecycle {
                 }
                 self.phase = Phase::Up;
                 self.restart = self.affected_by_lost_disks();
+                let down = self.resources.iter().filter(|(_, resource)| !resource.is_up());
+                for name in down.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+                    self.close_health_ports(&name);
+                }
             }
             Event::Configured(config) if self.phase == Phase::Up => {
                 if !self.reconfigure(*config, now, &mut actions) {
@@ -289,6 +294,7 @@ impl Lifecycle {
             Event::Ended(name, why) | Event::Checked(name, CheckedState::Failed(why), _)
                 if self.is_wanted_up(&name) =>
             {
+                self.close_health_ports(&name);
                 if self.restart.contains(&name) {
                     self.set_state(&name, ResourceState::OnlineFailure, why, now); // stopped in its turn anyway
                 } else {

@@ -36,6 +36,7 @@ impl GroupOrder {
         });
         let mut order = Self { needs: needs.collect() };
         order.put_source_addresses_last(group);
+        order.put_health_ports_last(group);
         order
     }
 
@@ -49,6 +50,19 @@ impl GroupOrder {
                 let is_address = other.kind.facts().rank == Rank::Address && !sets_source(other);
                 if is_address && !self.all_needs(name).contains(user) {
                     self.needs.entry(user.clone()).or_default().insert(name.clone());
+                }
+            }
+        }
+    }
+
+    /// A health port without `depends_on` needs every other resource, except those that need it.
+    fn put_health_ports_last(&mut self, group: &GroupConfig) {
+        let is_last =
+            |resource: &ResourceConfig| resource.kind.is_health_port() && resource.depends_on.is_none();
+        for (port, _) in group.resources.iter().filter(|(_, resource)| is_last(resource)) {
+            for (name, other) in &group.resources {
+                if !other.kind.is_health_port() && !self.all_needs(name).contains(port) {
+                    self.needs.entry(port.clone()).or_default().insert(name.clone());
                 }
             }
         }

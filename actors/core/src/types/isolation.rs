@@ -29,6 +29,8 @@ impl ResourceKind {
         self.configured_isolation().unwrap_or(match OcfAgent::of(self.type_name()) {
             Some(agent) if agent.is_daemon() => AtLeaseEnd::Freeze,
             Some(_) => AtLeaseEnd::Stop,
+            // The kernel would accept connections for a frozen process.
+            None if self.is_health_port() => AtLeaseEnd::Stop,
             // systemd waits for a command that it starts in a frozen cgroup, and that blocks the whole machine.
             None if self.type_name() == SYSTEMD || self.resource_type().is_none() => AtLeaseEnd::Stop,
             None => AtLeaseEnd::Freeze,

@@ -301,3 +301,14 @@ fn r43_there_is_no_policy_below_level_12() {
     state.level = Some(item(Level::INCARNATIONS));
     assert_eq!(IsolationPolicy::of(&state, &"kiki".into()), None);
 }
+
+#[test]
+fn r43_a_health_port_closes_under_every_policy_and_in_an_exempt_group() {
+    for on_quorum_loss in [QuorumLoss::Isolate, QuorumLoss::Freeze, QuorumLoss::ReadOnly] {
+        for servers in [BOTH, KIKI] {
+            let config =
+                GroupConfig { on_quorum_loss, ..group(servers, [("lb", typed("health_port", &[]))]) };
+            assert_eq!(actions_on(config), [Stop], "{on_quorum_loss:?} on {servers:?}");
+        }
+    }
+}

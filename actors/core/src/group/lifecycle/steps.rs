@@ -189,9 +189,7 @@ impl Lifecycle {
             .resources
             .iter()
             .filter(|(name, r)| {
-                r.state == ResourceState::Offline
-                    && !self.restart.contains(*name)
-                    && self.order.needs(name).all(|need| self.is_in_state(need, ResourceState::Online))
+                r.state == ResourceState::Offline && !self.restart.contains(*name) && self.has_its_needs(name)
             })
             .map(|(name, _)| name.clone())
             .collect();

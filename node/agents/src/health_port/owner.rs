@@ -1,0 +1,81 @@
+//! `tasuki __health-port`: the process that answers on the owner. It reads the guard's lease itself, so it stops
+//! claiming the group even if both the node and the guard are dead or hung.
+
+use std::{
+    convert::Infallible,
+    ffi::OsString,
+    io::{self, Write as _},
+    path::Path,
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
+
+use tasuki_core::{ids::BootId, types::HealthPortConfig};
+use tasuki_system::guard::LeaseReader;
+use tokio::time::sleep;
+
+use super::http;
+
+/// The hidden command of the binary that calls [`serve_health_port`] with the arguments after it.
+pub const HEALTH_PORT_COMMAND: &str = "__health-port";
+/// A TCP port that the guard fails to close outlasts the lease by this much at most.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+pub(super) fn command(lease_file: &Path, boot: &BootId, port: HealthPortConfig) -> Vec<String> {
+    let mut command = vec![
+        // The node's own executable, even while an upgrade replaces the file.
+        "/proc/self/exe".to_owned(),
+        HEALTH_PORT_COMMAND.to_owned(),
+        port.port.to_string(),
+        if port.http { "http" } else { "tcp" }.to_owned(),
+        lease_file.display().to_string(),
+        boot.to_string(),
+    ];
+    command.extend(port.listen.map(|address| address.to_string()));
+    command
+}
+
+fn parse(arguments: impl Iterator<Item = OsString>) -> Option<(HealthPortConfig, LeaseReader)> {
+    let arguments: Vec<String> =
+        arguments.map(|argument| argument.into_string().ok()).collect::<Option<_>>()?;
+    let [port, protocol, lease_file, boot, listen @ ..] = arguments.as_slice() else { return None };
+    let listen = listen.first().map(|address| address.parse()).transpose().ok()?;
+    let port = HealthPortConfig::new(port.parse().ok()?, listen, protocol == "http");
+    Some((port, LeaseReader::at(lease_file.into(), BootId::new(boot.as_str()))))
+}
+
+/// Serves until it is killed.
+pub fn serve_health_port(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let run = || -> io::Result<Infallible> {
+        let (port, lease) = parse(arguments).ok_or(io::ErrorKind::InvalidInput)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(port, lease))
+    };
+    let Err(error) = run();
+    let _nobody_may_read = writeln!(io::stderr(), "{error}");
+    ExitCode::FAILURE
+}
+
+async fn serve(port: HealthPortConfig, lease: LeaseReader) -> io::Result<Infallible> {
+    let lease = Arc::new(lease);
+    // A read that a renewal has torn counts as no lease.
+    let has_lease = move || lease.is_valid() || lease.is_valid();
+    if port.http {
+        match http::serve(http::listen(port)?, has_lease).await {}
+    }
+    // The handshake is the answer, so the port is open only under a lease.
+    loop {
+        until(&has_lease).await;
+        let listener = http::listen(port)?;
+        tokio::select! {
+            never = http::serve(listener, has_lease.clone()) => match never {},
+            () = until(|| !has_lease()) => {}
+        }
+    }
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        sleep(LEASE_POLL_INTERVAL).await;
+    }
+}
