@@ -3,6 +3,8 @@
 //! Health is a preference, never a constraint: a group starts and keeps running where every server fails. A running
 //! group leaves only a server that is known to fail, and only for one that is known to pass.
 
+use std::collections::BTreeSet;
+
 use super::{
     board::Board,
     candidate::failover_count,
@@ -15,7 +17,7 @@ use crate::{
     reason::Reason,
     registry::{
         Key, State,
-        state::{MonitorState, ResourceState, StartEvent},
+        state::{MonitorState, ResourceState, StartEvent, Target},
     },
 };
 
@@ -127,8 +129,25 @@ impl Board<'_> {
     /// that, or [`Self::health_move`] would undo it.
     pub(super) fn is_healthy_for(&self, unit: UnitId, server: ServerId) -> bool {
         let (state, server) = (self.snapshot.state, self.snapshot.servers[server].name);
-        let mut monitors = self.related_units(unit).into_iter().flat_map(|one| self.followed_monitors(one));
+        let mut monitors = self.with_followers(unit).into_iter().flat_map(|one| self.followed_monitors(one));
         monitors.all(|monitor| state.health(monitor, server) == Health::Passing)
+    }
+
+    /// A unit's related units, and their dependants that are still on their way: those start after it.
+    fn with_followers(&self, unit: UnitId) -> BTreeSet<UnitId> {
+        let is_on_its_way = |other: &UnitId| {
+            let of = &self.snapshot.units[*other];
+            of.entry.target.value == Target::Online && (of.owner.is_none() || self.is_leaving(*other))
+        };
+        let mut all = self.related_units(unit);
+        let mut left: Vec<UnitId> = all.iter().copied().collect();
+        while let Some(next) = left.pop() {
+            let served =
+                self.snapshot.units[next].serves.iter().map(|target| &self.snapshot.targets[*target]);
+            let dependents = served.flat_map(|target| target.needed_by.iter().chain(&target.stop_dependents));
+            left.extend(dependents.copied().filter(is_on_its_way).filter(|other| all.insert(*other)));
+        }
+        all
     }
 
     /// Where a running unit moves because a monitor fails on its owner, if there is a healthier server.
