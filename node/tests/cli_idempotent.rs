@@ -109,11 +109,18 @@ async fn a_repeated_operation_changes_nothing() {
         ("server resume lala", 4),
         ("monitor suspend ping", 0),
         ("monitor resume ping", 4),
+    ];
+    repeat(&Cluster::of(engine()).await, &lines).await;
+    repeat(&Cluster::of(Registry::running()).await, &[("group rename web www", 3)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_operation_on_instances_changes_nothing() {
+    let lines = [
         ("resource stop db --on kiki", 4),
         ("resource relocate db --to kiki", 4),
         ("resource stop db", 4),
         ("resource start db --on lala", 4),
-        ("group rename web www", 3),
     ];
     repeat(&Cluster::of(engine()).await, &lines).await;
 }
