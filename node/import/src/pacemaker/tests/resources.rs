@@ -1,0 +1,247 @@
+//! Primitives, DRBD, fencing, and what has no equivalent.
+
+use super::*;
+
+const DRBD_FILE: &str = "resource data { device /dev/drbd3; disk /dev/sdb1; meta-disk internal;
+    on kiki { address 192.168.0.1:7789; } on lala { address 192.168.0.2:7789; } }";
+
+fn drbd(name: &str, more: &str) -> String {
+    wrap(
+        "master",
+        &format!("ms-{name}"),
+        &[&meta(more), &primitive(&format!("drbd-{name}"), "drbd", &format!("drbd_resource={name}"))],
+    )
+}
+
+fn mount(id: &str, device: &str) -> String {
+    primitive(
+        id,
+        "Filesystem",
+        &format!("device={device} directory=/srv/{id} fstype=xfs options=noatime,nodev"),
+    )
+}
+
+fn keys(imported: &Imported) -> Vec<&str> {
+    imported.questions.iter().map(|question| question.key.as_str()).collect()
+}
+
+#[test]
+fn an_address_is_native_unless_only_its_agent_understands_it() {
+    let resources = [
+        primitive(
+            "a",
+            "IPaddr2",
+            "ip=10.1.0.90 cidr_netmask=255.255.255.0 nic=eth0 iflabel=a broadcast=10.1.0.255",
+        ),
+        primitive("b", "IPaddr2", "ip=10.1.0.91 cidr_netmask=32"),
+        primitive("c", "IPaddr2", "ip=10.1.0.92 lvs_support=true"),
+        primitive("d", "IPv6addr", "ipv6addr=fd00::5 cidr_netmask=64"),
+        wrap(
+            "group",
+            "cloud",
+            &[
+                &primitive("probe", "azure-lb", "port=62000"),
+                &primitive("route", "aws-vpc-move-ip", "ip=172.16.9.9"),
+                &primitive("e", "IPaddr2", "ip=172.16.9.9"),
+            ],
+        ),
+    ];
+    let imported = import(&[&resources.concat()], &[], "");
+    expect(&imported, "a", &["type = 'floating_ip'", "prefix = 24", "device = 'eth0:a'"]);
+    expect(&imported, "b", &["type = 'floating_ip'", "!prefix"]);
+    expect(&imported, "c", &["type = 'ocf:heartbeat:IPaddr2'"]);
+    expect(&imported, "d", &["address = 'fd00::5'", "prefix = 64"]);
+    expect(&imported, "e", &["routed = true"]);
+    expect(&imported, "probe", &["type = 'health_port'", "port = 62000", "!depends_on"]);
+    expect(&imported, "route", &["depends_on = []"]);
+}
+
+#[test]
+fn operations_and_parameters_come_from_templates_defaults_and_rules() {
+    let template = format!(
+        "<template id='base' class='ocf' provider='site' type='app'>{}{}<operations><op name='start' timeout='5min'/>\
+         <op name='monitor' interval='1m'/></operations></template>",
+        set("instance_attributes", "mode=slow nic=eth0"),
+        meta("migration-threshold=3 failure-timeout=600"),
+    );
+    let app = format!(
+        "<primitive id='app' template='base'>{}<instance_attributes score='5'><rule><expression attribute='#uname' \
+         operation='eq' value='lala'/></rule><nvpair name='nic' value='bond0'/></instance_attributes><operations>\
+         <op name='monitor' interval='20' on-fail='block'>{}</op><op name='monitor' interval='1h'/></operations></primitive>",
+        set("instance_attributes", "mode=fast"),
+        set("instance_attributes", "OCF_CHECK_LEVEL=10"),
+    );
+    let imported =
+        import(&[&template, &app], &[], &format!("<op_defaults>{}</op_defaults>", meta("timeout=90s")));
+    expect(
+        &imported,
+        "app",
+        &[
+            "type = 'ocf:site:app'",
+            "parameters = { mode = 'fast', nic = 'eth0' }",
+            "per_server = { lala = { parameters = { nic = 'bond0' } } }",
+            "check_interval = '20s'",
+            "check_level = 10",
+            "start_timeout = '300s'",
+            "stop_timeout = '90s'",
+            "on_start_failure.retries = 2",
+            "uptime_threshold = '600s'",
+        ],
+    );
+    expect(&imported, "imported", &["timing.guard_budget = '5s'"]);
+    expect_remarks(&imported.unsupported, &["on-fail=block", "a further monitor"]);
+}
+
+#[test]
+fn drbd_and_its_file_system_are_one_mirrored_disk_that_starts_first() {
+    let inside =
+        [primitive("ip", "IPaddr2", "ip=10.1.0.92"), mount("fs", "/dev/drbd3"), dummies("app")].concat();
+    let constraint = with("web", "ms-data", "INFINITY", "with-rsc-role='Master'");
+    let text = cib(&[&drbd("data", ""), &wrap("group", "web", &[&inside])], &[&constraint], "");
+    let imported = import_with(&[("cib.xml", &text), ("data.res", DRBD_FILE)], FLAGS);
+    assert_eq!(members(&imported), ["data ip app"]);
+    let disk = [
+        "data = '/dev/sdb1'",
+        "mount = '/srv/fs'",
+        "filesystem = 'xfs'",
+        "mount_options = ['noatime', 'nodev']",
+        "initial_mkfs = false",
+    ];
+    expect(&imported, "data", &disk);
+    expect(&imported, "app", &["depends_on = ['ip']"]);
+    expect_remarks(
+        &imported.notes,
+        &["no order between the promotion of drbd-data and ip", "fs is mounted by its mirrored disk"],
+    );
+    assert_eq!(keys(&imported), ["tie_break"]);
+
+    let imported = import_with(&[("cib.xml", &text)], FLAGS);
+    expect(&imported, "data", &["mount = '/srv/fs'", "!data"]);
+    assert_eq!(keys(&imported), ["tie_break", "data.data"]);
+
+    let foreign = DRBD_FILE.replace("lala", "mimi");
+    let error = testing::import(&[("cib.xml", &text), ("data.res", &foreign)], "").unwrap_err();
+    assert!(error.message.contains("host mimi of DRBD data is not a node"), "{error}");
+}
+
+#[test]
+fn each_file_system_finds_its_own_drbd() {
+    let resources =
+        [drbd("one", ""), drbd("two", ""), mount("a", "/dev/drbd/by-res/two/0"), mount("b", "/dev/drbd0")];
+    let imported = import(&[&resources.concat()], &[&order("ms-one", "b", "first-action='promote'")], "");
+    expect(&imported, "one", &["mount = '/srv/b'"]);
+    expect(&imported, "two", &["mount = '/srv/a'"]);
+    assert!(!imported.text.contains("balanced"), "a mirror opens on its first server");
+}
+
+#[test]
+fn two_primaries_and_a_cluster_file_system_are_never_made_a_mirror() {
+    let shared = wrap(
+        "clone",
+        "everywhere",
+        &[&primitive("fs", "Filesystem", "device=/dev/drbd3 directory=/srv fstype=gfs2")],
+    );
+    let text = cib(
+        &[&drbd("data", "master-max=2"), &shared],
+        &[&order("ms-data", "everywhere", "first-action='promote'")],
+        "",
+    );
+    let imported = import_with(&[("cib.xml", &text), ("data.res", DRBD_FILE)], FLAGS);
+    assert!(!imported.text.contains("type = \"mirror_disk\""));
+    expect(&imported, "fs", &["enabled = false"]);
+    expect_remarks(&imported.unsupported, &["two primaries", "cluster file system", "DRBD data is left out"]);
+}
+
+#[test]
+fn fence_agents_keep_their_ports_and_levels_but_not_their_passwords() {
+    let resources = [
+        primitive(
+            "ipmi",
+            "stonith:fence_ipmilan",
+            "ip=10.1.9.85 password=hunter2 pcmk_host_list=kiki action=reboot",
+        ),
+        primitive(
+            "pdu",
+            "stonith:fence_apc_snmp",
+            "ip=10.1.0.5 pcmk_host_map=kiki:1;lala:2 pcmk_delay_base=kiki:5s;lala:0",
+        ),
+        primitive("db", "mysql", "test_passwd=hunter2"),
+    ];
+    let topology = "<fencing-topology><fencing-level target='kiki' index='2' devices='pdu'/>\
+                    <fencing-level target='kiki' index='1' devices='ipmi'/></fencing-topology>";
+    let imported = import(&[&resources.concat()], &[], topology);
+    assert!(!imported.text.contains("hunter2"), "{}", imported.text);
+    expect(&imported, "ipmi", &["program = 'fence_ipmilan'", "parameters = { ip = '10.1.9.85' }"]);
+    expect(&imported, "pdu", &["ports = { kiki = '1', lala = '2' }", "delay = '5s'"]);
+    expect(&imported, "kiki", &["fence = [['ipmi'], ['pdu']]"]);
+    expect(&imported, "lala", &["fence = 'pdu'"]);
+    assert!(imported.text.contains("tie_break = \"fence\"") && imported.questions.is_empty());
+
+    let imported = import(&[&resources.concat()], &[], &properties("stonith-enabled=false"));
+    assert!(!imported.text.contains("[[fence]]"));
+    expect_remarks(&imported.unsupported, &["fencing device ipmi", "fencing device pdu"]);
+}
+
+#[test]
+fn a_device_that_could_confirm_the_wrong_server_is_left_out() {
+    let device = |id: &str, parameters: &str| primitive(id, "stonith:fence_virsh", parameters);
+    let resources =
+        [device("vague", "plug=vm1"), device("own", "plug=vm2 pcmk_host_list=lala"), dummies("a")];
+    let imported = import(&[&resources.concat()], &[], "");
+    expect(&imported, "kiki", &["!fence"]);
+    expect(&imported, "own", &["ports = { lala = 'vm2' }"]);
+    expect_remarks(&imported.unsupported, &["one plug for several servers"]);
+    assert_eq!(keys(&imported), ["tie_break"]);
+}
+
+#[test]
+fn a_shared_disk_without_a_usable_fence_asks_for_one() {
+    let disk = mount("fs", "/dev/sdc");
+    let text = cib(&[&primitive("old", "stonith:external/ssh", ""), &disk], &[], "");
+    let imported = import_with(&[("cib.xml", &text)], FLAGS);
+    assert!(keys(&imported).contains(&"fence") && !imported.complete);
+    expect_remarks(&imported.unsupported, &["cluster-glue"]);
+    let imported = import_with(&[("cib.xml", &text)], &format!("{FLAGS} --set fence=/opt/off"));
+    expect(&imported, "power", &["kind = 'script'", "program = '/opt/off'"]);
+
+    for (agent, kind) in
+        [("stonith:fence_scsi", "kind = 'reservation'"), ("stonith:external/sbd", "kind = 'watchdog'")]
+    {
+        let imported = import(&[&primitive("own", agent, "devices=/dev/sdc"), &disk], &[], "");
+        expect(&imported, "own", &[kind]);
+        assert_eq!(keys(&imported), ["tie_break"]);
+    }
+}
+
+#[test]
+fn whatever_has_no_equivalent_is_listed_with_its_line() {
+    let resources = [
+        primitive_with(
+            "vm",
+            "VirtualDomain",
+            "",
+            &(meta("allow-migrate=true priority=5 novelty=1") + &set("utilization", "cpu=2")),
+        ),
+        primitive("timer", "systemd:backup.timer", ""),
+        "<bundle id='box'/>\n".to_owned(),
+    ];
+    let constraints = ["<rsc_ticket id='site' rsc='vm' ticket='east'/>\n", &order("vm", "ghost", "")];
+    let rest = properties("no-quorum-policy=ignore batch-limit=3") + "<alerts><alert id='mail'/></alerts>";
+    let imported = import(&[&resources.concat()], &constraints, &rest);
+    for (line, part) in [
+        (1, "no-quorum-policy=ignore"),
+        (1, "<alerts>"),
+        (2, "live migration"),
+        (2, "`priority`"),
+        (2, "`novelty`"),
+        (2, "utilization"),
+        (3, "timer is left out"),
+        (4, "bundle box"),
+        (6, "no tickets"),
+        (7, "there is no resource ghost"),
+    ] {
+        let is_it = |remark: &Remark| remark.at.line == line && remark.text.contains(part);
+        assert!(imported.unsupported.iter().any(is_it), "{part}: {:#?}", imported.unsupported);
+    }
+    expect_remarks(&imported.notes, &["`batch-limit`"]);
+}
