@@ -41,6 +41,13 @@ fn a_huge_file_is_refused() {
 }
 
 #[test]
+fn too_many_networks_are_refused() {
+    let addresses: String = (0..300).map(|number| format!("fd00:{number}::1/64\n")).collect();
+    let text = ONE_ADDRESS.replace("10.1.0.1\n", &addresses);
+    assert_eq!(testing::import(&[("f", &text)], "").unwrap_err().code, "TSK-1978");
+}
+
+#[test]
 fn invalid_answers_are_refused() {
     for flags in [
         "--server a=10.1.0.300",
@@ -121,6 +128,8 @@ fn an_invalid_result_is_reported_at_its_place_in_the_source() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn any_text_stays_text(text in "([\n\r\t\u{1b}\u{7f}\u{85}\u{2028}\"'\\\\#=\\[\\] a]|\\PC){0,200}") {
         let section = Section::new("[s]")

@@ -18,6 +18,9 @@ use crate::{
 /// The network of the example addresses if the source has none (RFC 5737).
 const EXAMPLE_NETWORK: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 0));
 
+/// Each address is compared with each network.
+const MAX_NETWORKS: usize = 256;
+
 #[derive(Debug, Default)]
 pub(crate) struct Topology {
     servers: Vec<Server>,
@@ -69,7 +72,13 @@ impl Topology {
     }
 
     fn address_in(&self, server: &Server, network: usize) -> Option<IpAddr> {
-        server.addresses.iter().copied().find(|address| self.network_of(*address) == Some(network))
+        let inside = |address: &IpAddr| self.networks[network].subnet.contains(*address);
+        server
+            .addresses
+            .iter()
+            .copied()
+            .filter(inside)
+            .find(|address| self.network_of(*address) == Some(network))
     }
 
     /// The networks in which every server has an address, not counting servers without any.
@@ -114,6 +123,10 @@ impl Model {
     /// about the network, and counts as none.
     pub(crate) fn network(&mut self, address: IpAddr, prefix: Option<u8>, uses: &[&'static str]) -> String {
         let topology = &mut self.topology;
+        // `complete_servers` refuses such a source.
+        if topology.networks.len() > MAX_NETWORKS {
+            return String::new();
+        }
         topology.used.insert(address);
         let prefix = prefix.filter(|prefix| (1..width(address) - 1).contains(prefix));
         let subnet = Subnet::around(address, prefix.unwrap_or(if address.is_ipv4() { 24 } else { 64 }));
@@ -152,7 +165,8 @@ impl Model {
             let text = match first.len() {
                 0 => "The source names no server. Which are they, as NAME=ADDRESS, the preferred one first?"
                     .to_owned(),
-                _ => format!("What are the names of the servers {}, as NAME=ADDRESS?", first.join(", ")),
+                1 => format!("One server has {}. Which are the servers, as NAME=ADDRESS?", first[0]),
+                _ => format!("What are the names of the servers {}, in this order?", first.join(", ")),
             };
             let flag = "--server NAME=ADDRESS, once for each".to_owned();
             self.add_question(self.whole.clone(), Answers::SERVERS, &text, flag);
@@ -242,6 +256,10 @@ impl Model {
         for address in all {
             self.network(address, None, &[]);
         }
+        if self.topology.networks.len() > MAX_NETWORKS {
+            let message = format!("the addresses are in more than {MAX_NETWORKS} networks");
+            return Err(ImportError::too_large(self.whole.clone(), message));
+        }
         for name in names {
             if !self.topology.server(&name).addresses.is_empty() {
                 continue;
@@ -286,7 +304,11 @@ impl Model {
         let mut sections = vec![cluster];
 
         let mut topology = std::mem::take(&mut self.topology);
-        let shared = topology.shared();
+        let mut shared = topology.shared();
+        // Without addresses, it is unknown which networks the servers are on.
+        if topology.servers.iter().all(|server| server.addresses.is_empty()) {
+            shared.truncate(1);
+        }
         // The servers use a public network among themselves only if they share no other.
         let is_private = |one: &Network| one.uses.contains(&"interconnect") || !one.uses.contains(&"public");
         let has_private = shared.iter().any(|index| is_private(&topology.networks[*index]));
@@ -308,10 +330,7 @@ impl Model {
             sections.push(network_section("lan1", open("subnet"), vec!["interconnect"]));
             paths.push("lan1");
         }
-        // Without addresses, it is unknown which networks the servers are on.
-        if topology.servers.iter().all(|server| server.addresses.is_empty()) {
-            paths.truncate(1);
-        }
+
         for server in &topology.servers {
             let mut addresses = Table::new();
             for address in &server.addresses {

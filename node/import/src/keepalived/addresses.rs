@@ -31,7 +31,13 @@ impl<'a> Converter<'a> {
         for instance in &group.instances {
             self.number::<u8>(instance, "virtual_router_id");
             self.number::<u8>(instance, "priority");
-            let interface = instance.find("interface").and_then(|one| self.interface(one, one.word(1)));
+            let interface = instance.find("interface").and_then(|one| {
+                if one.words.len() > 2 {
+                    self.reject(one, &one.words[1..].join(" "), "the name of an interface");
+                    return None;
+                }
+                self.interface(one, one.word(1))
+            });
             for entry in entries(instance) {
                 if let Some((address, section)) = self.address(instance, entry, interface) {
                     own.push(address);

@@ -35,12 +35,13 @@ const PROTOCOL: &str = "accept advert_int check_unicast_src debug down_timer_adv
     vrrp_skip_check_adv_addr vrrp_version";
 
 pub(super) fn report(file: &Statement, model: &mut Model) {
+    let mut protocol = BTreeSet::new();
+    let mut places = BTreeSet::new();
     for block in &file.block {
         let Some((_, converted)) = CONVERTED.iter().find(|(keyword, _)| *keyword == block.keyword()) else {
             leave_out(block, model);
             continue;
         };
-        let mut protocol = BTreeSet::new();
         let mut later = BTreeSet::new();
         for statement in block.block.iter().rev() {
             let keyword = statement.keyword();
@@ -67,14 +68,15 @@ pub(super) fn report(file: &Statement, model: &mut Model) {
                 model.note(statement.at.clone(), text);
             } else if PROTOCOL.split(' ').any(|start| keyword.starts_with(start)) {
                 protocol.insert(keyword);
+                places.insert(&statement.at);
             } else {
                 leave_out(statement, model);
             }
         }
-        if !protocol.is_empty() {
-            let keywords = Vec::from_iter(protocol).join(", ");
-            model.note(block.at.clone(), format!("not needed without VRRP: {keywords}"));
-        }
+    }
+    if let Some(first) = places.pop_first() {
+        let keywords = Vec::from_iter(protocol).join(", ");
+        model.note(first.clone(), format!("not needed without VRRP, here and elsewhere: {keywords}"));
     }
 }
 

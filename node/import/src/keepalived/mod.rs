@@ -155,7 +155,7 @@ impl<'a> Converter<'a> {
             }
             // A server that is master of some instances and backup of others shares the load.
             let mut servers = servers.clone();
-            if has_master {
+            if has_master && group.instances.iter().any(|instance| instance.find("state").is_some()) {
                 servers.sort_by_key(|server| (*server == this_server) != group.starts_as_master());
             }
             let mut section = Section::new("[[group]]")

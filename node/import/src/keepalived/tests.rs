@@ -50,6 +50,8 @@ fn a_group_fails_back_unless_nopreempt_works() {
 fn the_server_of_the_file_is_home_only_where_it_is_master() {
     let unicast = "state MASTER\nunicast_src_ip 10.1.0.86\nunicast_peer {\n10.1.0.85\n}";
     let (_, file) = complete(&(instance("a", 1, unicast) + &instance("b", 2, "state BACKUP")));
+    let (_, stateless) = complete(&(instance("a", 1, "state MASTER") + &instance("b", 2, "")));
+    assert_eq!(stateless["group"][1]["servers"], value("['kiki', 'lala']"));
     assert_eq!(file["group"][0]["servers"], value("['lala', 'kiki']"));
     assert_eq!(file["group"][1]["servers"], value("['kiki', 'lala']"));
 }
@@ -152,7 +154,7 @@ fn nothing_is_dropped_silently_and_no_password_is_copied() {
         assert_lists(&imported.unsupported, line, part);
         assert!(imported.text.contains(&format!("#   - k.conf:{line}: ")));
     }
-    assert_lists(&imported.notes, 1, "advert_int");
+    assert_lists(&imported.notes, 10, "advert_int");
     assert_lists(&imported.notes, 6, "not copied");
 }
 
@@ -204,7 +206,7 @@ fn includes_are_followed_and_cycles_end() {
 #[test]
 fn placeholders_are_refused_with_all_their_places() {
     let text =
-        "vrrp_instance a {\ninterface <NIC>\nvirtual_router_id ID\nvirtual_ipaddress {\n10.x.x.x/24\n}\n}";
+        "vrrp_instance a {\ninterface YOUR NIC\nvirtual_router_id ID\nvirtual_ipaddress {\n10.x.x.x/24\n}\n}";
     let error = import(text, "").unwrap_err();
     let lines: Vec<usize> = error.places.iter().map(|place| place.at.line).collect();
     assert_eq!((error.code, lines), ("TSK-1980", vec![2, 3, 5]));
