@@ -103,5 +103,6 @@ def call(*command: str) -> str:
     except subprocess.TimeoutExpired:
         raise Failure("the registry does not answer") from None
     if done.returncode != 0:
-        raise Failure(f"the registry is not available: {' '.join(done.stderr.split())[:200]}")
+        cause = " ".join(done.stderr.split())[:200] or f"exit code {done.returncode}"
+        raise Failure(f"the registry is not available: {cause}")
     return done.stdout
