@@ -125,26 +125,28 @@ fn outages(
     let primary = await_some("synchronous standbys", || database.settled_primary())?;
     database.sql(primary, "CREATE TABLE visits (number serial)")?;
     let client = Client::start_blocking(database.lab().client(), REPLICATED_PACE, request)?;
-    let await_commit = |not_on: &str| {
-        client.wait_for(LIMIT, |answer| answer.server != not_on).ok_or_else(|| io::Error::other("no commit"))
+    let await_commit = |not_by: Option<&Answer>| {
+        let sample = client.wait_for(LIMIT, |answer| Some(answer) != not_by);
+        sample.and_then(|sample| sample.outcome.ok()).ok_or_else(|| io::Error::other("no commit"))
     };
-    let outage = |since: Instant, from: usize| {
-        await_commit(SERVERS[from])?;
+    let outage = |since: Instant, old: &Answer| {
+        await_commit(Some(old))?;
         let gap = client.so_far().outage(since, Instant::now());
         gap.map(|gap| gap.length()).ok_or_else(|| io::Error::other("no outage"))
     };
     let (mut switchovers, mut failovers) = (Vec::new(), Vec::new());
     for round in 1..=rounds {
         let from = await_some("synchronous standbys", || database.settled_primary())?;
-        await_commit("")?;
+        let old = await_commit(None)?;
         let since = Instant::now();
         await_true("a switchover", || database.switch_over(from, (from + 1) % SERVERS.len()))?;
-        switchovers.push(outage(since, from)?);
+        switchovers.push(outage(since, &old)?);
 
         let lost = await_some("synchronous standbys", || database.settled_primary())?;
+        let old = await_commit(None)?;
         let since = Instant::now();
         database.power_off(lost)?;
-        failovers.push(outage(since, lost)?);
+        failovers.push(outage(since, &old)?);
         if round < rounds {
             database.power_on(lost)?;
         }
