@@ -61,6 +61,7 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
         let handle = pair.promote(0).await;
         pair.both_good().await;
         write(&handle, 0, block(1)).await.unwrap();
+        assert_eq!(size_of(&pair, 1), SIZE);
         pair.kill(1).await;
         pair.facts_are(|facts| facts.good.len() == 1).await;
         // With the peer absent, only the local data area is measured.
@@ -71,7 +72,6 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
         write(&handle, LARGER - EXTENT, block(2)).await.unwrap();
         lengthen(&pair, 1, LARGER);
         pair.boot(1);
-        assert_eq!(size_of(&pair, 1), SIZE);
         pair.both_good().await;
         flush(&handle).await.unwrap();
         assert_eq!(size_of(&pair, 1), LARGER);
