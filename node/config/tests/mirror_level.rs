@@ -15,7 +15,8 @@ fn r33_a_level_at_which_a_good_replica_may_lack_an_acked_write_is_refused() {
     {
         let errors = parse(&receive.replace(LEVEL, level), "level.toml").unwrap_err();
         let codes: Vec<Code> = errors.problems().iter().map(|problem| problem.code).collect();
-        assert_eq!(codes, [Code::UnknownKey], "{errors}");
+        let code = if level.starts_with("protocol") { Code::NotOfThisType } else { Code::UnknownKey };
+        assert_eq!(codes, [code], "{errors}");
     }
     assert!(parse(&receive.replace(LEVEL, ""), "level.toml").is_ok(), "nothing else is wrong with it");
 }
