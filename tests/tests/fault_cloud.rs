@@ -2,7 +2,10 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
-use nix::sys::signal::Signal;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{
@@ -63,6 +66,13 @@ fn await_owner(cluster: &Cluster, owner: usize) {
 fn has_address(cluster: &Cluster, server: usize) -> bool {
     let shown = cluster.lab().run(server, &["ip", "-o", "address", "show", "dev", "lo"]).unwrap();
     String::from_utf8_lossy(&shown.stdout).contains(&format!("{ROUTED}/32"))
+}
+
+/// `nsenter` stops itself with its child, and continues the child when it is continued.
+fn continue_parent(pid: i32) {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
+    kill(Pid::from_raw(parent.trim().parse().unwrap()), Signal::SIGCONT).unwrap();
 }
 
 #[test]
@@ -141,7 +151,8 @@ fn the_health_port_and_the_routed_address_follow_the_lease() {
     });
     assert_eq!([HEALTH, TCP_HEALTH].map(|port| status(&cluster, 1, port)), [Some(503), None]);
     haproxy.await_server(|server| server != "lala").unwrap();
-    hung.iter().rev().for_each(|process| process.signal(Signal::SIGCONT).unwrap());
+    hung[1].signal(Signal::SIGCONT).unwrap();
+    continue_parent(hung[0].pid);
     until(&cluster, "cleanup by the guard", || {
         !has_address(&cluster, 1) && lab.processes(1, &["__health-port"]).unwrap().is_empty()
     });
