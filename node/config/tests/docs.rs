@@ -95,6 +95,8 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
         include_str!("../../../docs/coming-from.md"),
         include_str!("../../../docs/from-pacemaker.md"),
     ));
+    // Both pages run nginx, and a server has a unit only once.
+    let examples = examples.replacen("nginx.service", "nginx@site.service", 1);
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"pdu\"\n");
     let file = format!("{fenced}\n{examples}");
     let loaded = tasuki_config::parse(&file, "coming-from.md").unwrap_or_else(|errors| panic!("{errors}"));
