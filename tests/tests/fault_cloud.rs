@@ -85,7 +85,8 @@ fn the_health_port_and_the_routed_address_follow_the_lease() {
         println!("skipped, because {why}");
         return;
     }
-    let cluster = balancer::prepare(Duration::from_secs(3), MEMBERS).unwrap();
+    // A node must restart within its lease, which takes over 2 s on a busy host.
+    let cluster = balancer::prepare(Duration::from_secs(8), MEMBERS).unwrap();
     let lab = cluster.lab().clone();
     let agents = lab.folder().join("agents");
     let cloud = agents.join("test");
