@@ -21,6 +21,8 @@ exec 3<&0 </dev/null
 if [ -n "$1" ]; then mount --bind "$1" /proc/sys/kernel/random/boot_id || exit 1; fi
 # The devices of mirrored disks have the same names on every machine.
 mkdir -p /dev/tasuki && mount -t tmpfs -o mode=755 none /dev/tasuki || exit 1
+# A new network namespace inherits forwarding from the host, where Docker turns it on.
+if [ "$(cat /proc/sys/net/ipv4/ip_forward)" != 0 ]; then echo 0 >/proc/sys/net/ipv4/ip_forward || exit 1; fi
 ip link set lo up || exit 1
 echo ready
 cat <&3 >/dev/null &
