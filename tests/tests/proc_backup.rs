@@ -116,6 +116,9 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     for server in &mut trio.servers {
         lose(server);
     }
+    // A killed node keeps listening until its last thread has exited, which can be after its guard.
+    let listens = |server| TcpStream::connect((trio.subnet.address(server), 29001)).is_ok();
+    await_true("the end of the nodes", || Ok(!(0..3).any(listens))).unwrap();
     refused(&new, &from[..4], &["--server", "kiki, lala, mimi"]);
     refused(&new, &from[..6], &["TSK-1210", "lala,mimi"]);
     assert!(!new.data().join("identity").exists());
