@@ -145,7 +145,7 @@ fn a_service_is_not_left_to_an_earlier_start_or_to_its_triggers() {
         "[Unit]\nRequires=db.socket\nWants=db.timer db.path\n[Service]\nExecStart=/bin/sleep 100000\n";
     machine.write("/etc/systemd/system/db.service", service);
     machine.write("/etc/systemd/system/db.socket", "[Socket]\nListenFIFO=/run/db.fifo\n");
-    machine.write("/etc/systemd/system/db.timer", "[Timer]\nOnUnitInactiveSec=10ms\nAccuracySec=1ms\n");
+    machine.write("/etc/systemd/system/db.timer", "[Timer]\nOnUnitInactiveSec=1us\nAccuracySec=1us\n");
     machine.write("/etc/systemd/system/db.path", "[Path]\nPathChanged=/run/db.wake\n");
     machine.sh("systemctl daemon-reload; systemctl start db").unwrap();
     let by_hand = main_of(&machine);

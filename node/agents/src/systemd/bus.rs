@@ -289,6 +289,17 @@ impl Bus {
         Ok(self.unit_properties(unit).await?.has_job())
     }
 
+    /// Whether a socket, timer or path can start its service, now or once its queued job has run.
+    pub(super) async fn is_armed(&self, trigger: &str) -> Result<bool, BusError> {
+        let mut seen = retried(|| self.unit_properties(trigger)).await?;
+        Ok(match seen.get::<String>("ActiveState").as_str() {
+            "inactive" | "failed" => seen.has_job(),
+            "activating" => true,
+            "deactivating" => false,
+            _ => !seen.has_job(),
+        })
+    }
+
     /// Waits for a running unit to stop, and describes its exit. A restart is no exit.
     pub(super) async fn wait_for_exit(&self, unit: &str) -> String {
         loop {

@@ -61,6 +61,8 @@ pub(super) struct Unit {
     pub(super) kind: &'static str,
     pub(super) wanted_by: Vec<&'static str>,
     pub(super) triggered_by: Vec<&'static str>,
+    /// A trigger that fires just before its stop, so that the service's start activates these units.
+    pub(super) revives: Vec<&'static str>,
     pub(super) consists_of: Vec<&'static str>,
     pub(super) before: Vec<&'static str>,
     pub(super) after: Vec<&'static str>,
@@ -83,6 +85,7 @@ impl Default for Unit {
             kind: "notify",
             wanted_by: Vec::new(),
             triggered_by: Vec::new(),
+            revives: Vec::new(),
             consists_of: Vec::new(),
             before: Vec::new(),
             after: Vec::new(),
@@ -343,6 +346,9 @@ impl Answering {
             let is_blocked = member == "StopUnit" && state.waits_for_tasuki(name);
             if is_blocked {
                 state.blocked.push(name.to_owned());
+            }
+            for revived in state.units[name].revives.clone() {
+                state.units.get_mut(revived).unwrap().active = "active";
             }
             let unit = state.units.get_mut(name).unwrap();
             let how = match unit.jobs {

@@ -1,6 +1,6 @@
 //! Stops a service and whatever would start it again, and hands it back to systemd.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{convert::Infallible, fmt::Display, future::pending, time::Duration};
 
 use tasuki_actors::ports::AgentError;
 use tasuki_core::{
@@ -28,6 +28,8 @@ use crate::{mounted::failed, record_error};
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a pending stop checks whether Tasuki itself is being stopped.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a unit's triggers are stopped before those that keep coming back are reported.
+const MAX_TRIGGER_ROUNDS: usize = 10;
 
 impl Services {
     /// Stops the recorded unit and removes its drop-in.
@@ -98,13 +100,34 @@ impl Services {
 
     /// Keeps sockets, timers and paths from starting the unit. A queued stop job suffices for that. It must not
     /// be awaited: when the machine shuts down, it runs only after Tasuki has stopped.
+    ///
+    /// A trigger that fires before its turn starts the unit, whose dependencies bring back the triggers that were
+    /// already stopped. So the stops are repeated until none is armed.
     pub(super) async fn stop_triggers(&self, seen: &UnitStatus, remarks: &mut Vec<String>) {
-        for trigger in &seen.triggers {
-            if let Err(error) = self.bus.queue_stop(trigger).await
-                && !error.is_no_such_unit()
-            {
-                remarks.push(format!("{trigger} may start {} here again: {error}", seen.unit.id));
+        let mut warn = |trigger: &str, why: &dyn Display| {
+            remarks.push(format!("{trigger} may start {} here again: {why}", seen.unit.id));
+        };
+        let mut armed: Vec<&String> = seen.triggers.iter().collect();
+        let mut stoppable = armed.clone();
+        for _ in 0..MAX_TRIGGER_ROUNDS {
+            for trigger in std::mem::take(&mut armed) {
+                let Err(error) = self.bus.queue_stop(trigger).await else { continue };
+                stoppable.retain(|other| *other != trigger);
+                if !error.is_no_such_unit() {
+                    warn(trigger, &error);
+                }
             }
+            for trigger in &stoppable {
+                if self.bus.is_armed(trigger).await.unwrap_or(true) {
+                    armed.push(trigger);
+                }
+            }
+            if armed.is_empty() {
+                return;
+            }
+        }
+        for trigger in armed {
+            warn(trigger, &"something keeps starting it");
         }
     }
 

@@ -8,6 +8,7 @@ use super::*;
 
 const OTHER: &str = "tasuki-other.service";
 const SOCKET: &str = "tasuki-mock.socket";
+const TIMER: &str = "tasuki-mock.timer";
 const START: &str = "StartUnit tasuki-mock.service";
 const STOP: &str = "StopUnit tasuki-mock.service";
 const STOP_SOCKET: &str = "StopUnit tasuki-mock.socket";
@@ -96,6 +97,26 @@ async fn its_triggers_are_stopped_first_even_after_a_crash() {
         stop(&services, UNIT).await;
         assert_eq!(systemd.jobs(), [STOP_SOCKET, STOP]);
     }
+}
+
+#[tokio::test]
+async fn a_trigger_that_another_one_brings_back_is_stopped_again() {
+    let unit = Unit { triggered_by: vec![SOCKET, TIMER], ..Unit::default() };
+    let Some(Bench { dir: _dir, systemd, services }) = bench(unit).await else { return };
+    systemd.set(SOCKET, active());
+    systemd.set(TIMER, Unit { revives: vec![SOCKET], ..active() });
+    start(&services, UNIT).await.unwrap();
+    systemd.jobs();
+    stop(&services, UNIT).await;
+    assert_eq!(systemd.jobs(), [STOP_SOCKET, "StopUnit tasuki-mock.timer", STOP_SOCKET, STOP]);
+
+    // Two that bring each other back do not hold up the stop.
+    systemd.set(SOCKET, Unit { revives: vec![TIMER], ..active() });
+    start(&services, UNIT).await.unwrap();
+    let mut remarks = Vec::new();
+    services.stop(&request_for(UNIT), &mut remarks).await.unwrap();
+    assert_eq!(remarks, [format!("{TIMER} may start {UNIT} here again: something keeps starting it")]);
+    assert_eq!(systemd.jobs().last().unwrap(), STOP);
 }
 
 #[tokio::test]
