@@ -160,14 +160,14 @@ mod tests {
     #[tokio::test]
     async fn a_connection_closed_by_the_server_leaves_no_state() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let mut connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
+        // One port does not identify it: other programs' connections in `TIME_WAIT` may have either.
+        let ends = [listener.local_addr(), connection.stream.local_addr()];
+        let ports = ends.map(|end| format!(":{:04X} ", end.unwrap().port()));
         let remembered = || {
             let all = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
-            let of_port = format!(":{port:04X} ");
-            // The listener stays.
-            all.lines().filter(|line| line.contains(&of_port) && !line.contains(" 0A ")).count()
+            all.lines().filter(|line| ports.iter().all(|port| line.contains(port))).count()
         };
-        let mut connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
         drop(listener.accept().await.unwrap());
         assert_eq!(connection.stream.read(&mut [0; 8]).await.unwrap(), 0);
         assert!(remembered() > 0);
