@@ -39,6 +39,10 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |request, slots| Box::pin(send(request, slots)),
 };
 
+/// The statuses that refuse the message itself. A retry would fail again, and hold up all later notifications.
+const BAD_CONTENT: [StatusCode; 3] =
+    [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
+
 /// A receipt as a probe's result.
 pub(crate) fn output(receipt: &Receipt) -> Result<ProbeOutput, ProbeError> {
     let first_line = serde_json::to_string(receipt).map_err(|error| ProbeError::NotRun(error.to_string()))?;
@@ -71,13 +75,22 @@ async fn send(mut request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOu
     };
     let doing = CurrentStep::default();
     let steps = async {
-        let mut response = String::new();
+        let mut receipt = Receipt::default();
         for payload in payloads {
-            response = exchange(&request, payload, &slots, &doing).await?.to_string();
+            match exchange(&request, payload, &slots, &doing).await? {
+                Answer::Accepted(status) => receipt.response = status.to_string(),
+                Answer::Refused(why) => receipt.refused.push(why),
+            }
         }
-        Ok(Receipt { response, ..Receipt::default() })
+        Ok(receipt)
     };
     output(&doing.with_timeout(request.limit, steps).await?)
+}
+
+/// A response that ends a delivery.
+enum Answer {
+    Accepted(StatusCode),
+    Refused(String),
 }
 
 /// Sends one request, which is a `GET` if it has no payload.
@@ -86,7 +99,7 @@ async fn exchange(
     payload: Option<Payload>,
     slots: &BlockingSlots,
     doing: &CurrentStep,
-) -> Result<StatusCode, ProbeError> {
+) -> Result<Answer, ProbeError> {
     let given = &request.what;
     let mut target = Target::from_config(given).map_err(invalid_setting)?;
     let path = target.path.clone();
@@ -130,7 +143,13 @@ async fn exchange(
     let mut secrets = vec![secret_path, given.text("routing_key")];
     secrets.extend(given.text(HEADERS).lines().filter_map(|line| Some(line.split_once(':')?.1.trim())));
     let body = hide(&String::from_utf8_lossy(&body), &secrets);
-    target.check_response(status, body.as_bytes()).map(|()| status)
+    match target.check_response(status, body.as_bytes()) {
+        Ok(()) => Ok(Answer::Accepted(status)),
+        Err(why) if target.body.is_some() && BAD_CONTENT.contains(&status) => {
+            Ok(Answer::Refused(why.to_string()))
+        }
+        Err(why) => Err(why),
+    }
 }
 
 fn parse_uri(text: &str) -> Result<Uri, ProbeError> {

@@ -91,6 +91,7 @@ async fn answer(
         }
         let (status, body) = match rules(&request) {
             Some(()) => ("202 Accepted", String::new()),
+            None if request.line.ends_with("/moved") => ("404 Not Found", String::new()),
             None => {
                 let (target, login) =
                     (request.line.replace('/', "&#x2F;"), request.headers.get("authorization"));
@@ -324,6 +325,17 @@ async fn a_proxy_gets_its_login_and_the_destination_the_other_headers() {
 }
 
 #[tokio::test]
+async fn a_message_refused_for_its_content_is_not_retried_but_one_for_a_wrong_url_is() {
+    let service = Service::start(|_| None).await;
+    let message = [("format", "webhook"), ("body", "{}")];
+    let receipt = service.ask(&message).await.unwrap();
+    assert!(matches!(&receipt.refused[..], [why] if why.starts_with("400 Bad Request")), "{receipt:?}");
+    let url = format!("http://{}/moved", service.at);
+    let retried = service.ask(&[message[0], message[1], ("url", &url)]).await;
+    assert_eq!(retried, Err("404 Not Found".to_owned()));
+}
+
+#[tokio::test]
 async fn no_error_shows_a_secret() {
     let service = Service::start(|_| None).await;
     let (url, body) = (
@@ -335,7 +347,9 @@ async fn no_error_shows_a_secret() {
     let why = service
         .ask(&[&secrets[..], &[("format", "pagerduty"), ("body", body.as_str())]].concat())
         .await
-        .unwrap_err();
+        .unwrap()
+        .problems()
+        .unwrap();
     assert!(why.starts_with("400 Bad Request") && why.contains("cannot POST"), "{why}");
     assert!(["T0KEN", "s3cr3t", ROUTING_KEY].iter().all(|secret| !why.contains(secret)), "{why}");
     for (headers, expected) in
