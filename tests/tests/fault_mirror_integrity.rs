@@ -196,6 +196,10 @@ impl Fixture<'_> {
     fn repair_needs_a_source(&self, corrupt: usize, file: &str) {
         let (ok, text) = done(self.stage.said(0, &["mirror", "verify", DISK, "--repair"]));
         assert!(!ok && text.contains("--from"), "{text}");
+        for rebuild in [&["mirror", "rebuild", DISK][..], &["mirror", "rebuild", DISK, "--full"]] {
+            let (ok, text) = done(self.stage.said(0, rebuild));
+            assert!(!ok && text.contains("TSK-1911") && text.contains("--from"), "{text}");
+        }
         assert!(self.is_intact(1 - corrupt, file), "the intact block was overwritten");
         assert!(!self.is_intact(corrupt, file), "it was repaired without a source");
     }

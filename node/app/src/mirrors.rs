@@ -31,7 +31,7 @@ use tasuki_core::{
 pub use self::{
     differences::{Difference, FileFinder, FileSearch, FilesFound},
     remedies::remedy,
-    requests::{CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, not_open},
+    requests::{CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, needs_repair, not_open},
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
 

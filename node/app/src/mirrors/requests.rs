@@ -195,18 +195,9 @@ impl App {
                 }
                 let own =
                     mirrors.list().into_iter().find(|own| own.volume == *volume).map(LocalReplica::from);
-                let overwrites_good = !discard && copies.iter().any(|copy| good.contains(copy));
-                if overwrites_good && !known_differences(state, volume, own.as_ref()).is_empty() {
-                    return Err(coded(
-                        "TSK-1911",
-                        format!(
-                            "the replicas of {volume} differ, and a full rebuild could overwrite the only correct data"
-                        ),
-                        &format!(
-                            "name the server whose data to keep: `tasuki mirror verify {volume} --repair --from SERVER`"
-                        ),
-                        Exit::Refused,
-                    ));
+                let catches_up = !copies.is_empty() && copies.iter().all(|copy| !good.contains(copy));
+                if !discard && !catches_up && !known_differences(state, volume, own.as_ref()).is_empty() {
+                    return Err(needs_repair(volume));
                 }
                 if copies.is_empty() {
                     return Err(already_in_sync(volume));
@@ -333,6 +324,18 @@ pub fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
     refusal(
         format!("no server has {volume} open"),
         &format!("start its group first: `tasuki group start {group}`"),
+    )
+}
+
+/// The error for a rebuild of up-to-date replicas in which a verification has found differences.
+pub fn needs_repair(volume: &VolumeName) -> AppError {
+    coded(
+        "TSK-1911",
+        format!("the replicas of {volume} differ, and a rebuild could overwrite the only correct data"),
+        &format!(
+            "name the server whose data to keep: `tasuki mirror verify {volume} --repair --from SERVER`"
+        ),
+        Exit::Refused,
     )
 }
 

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    mirrors::{CONFIRM, CopyStatus, MirrorRequest, VolumeStatus, already_in_sync, not_open},
+    mirrors::{CONFIRM, CopyStatus, MirrorRequest, VolumeStatus, already_in_sync, needs_repair, not_open},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
@@ -85,6 +85,11 @@ impl MirrorAction {
             MirrorRequest::Rebuild { server, full, discard } => {
                 let mut copies = chosen(server);
                 copies.retain(|copy| *full || *discard || !disk.good.contains(&copy.server));
+                let catches_up =
+                    !copies.is_empty() && copies.iter().all(|copy| !disk.good.contains(&copy.server));
+                if !discard && !catches_up && !disk.different.is_empty() {
+                    return Err(needs_repair(&self.volume));
+                }
                 if copies.is_empty() {
                     return Err(already_in_sync(&self.volume));
                 }
@@ -478,6 +483,10 @@ mod tests {
 
         let equal = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
         assert_eq!(describe("do=rebuild", &equal, true).unwrap_err().code(), "TSK-1817");
+        let corrupt = VolumeStatus { different: vec![(0, 4096)], ..equal.clone() };
+        for action in ["do=rebuild", "do=rebuild&full=yes"] {
+            assert_eq!(describe(action, &corrupt, true).unwrap_err().code(), "TSK-1911");
+        }
         let (happens, less_safe) = describe("do=rebuild&full=yes", &equal, true).unwrap();
         assert!(happens.starts_with("The whole volume (1.0 GiB) is copied from kiki to lala."), "{happens}");
         assert!(less_safe.contains("is in sync now, but will be out of sync until"), "{less_safe}");
