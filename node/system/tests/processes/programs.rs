@@ -12,6 +12,7 @@ use rustix::process::{Resource as Limit, Rlimit, getrlimit, setrlimit};
 use tasuki_core::{
     config::{AtLeaseEnd, CheckConfig, ExecConfig, ProgramLimits},
     ids::{Epoch, GroupName, ResourceName},
+    time::WallTime,
 };
 use tasuki_system::{
     confinement::Part,
@@ -94,15 +95,21 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     RUNTIME.block_on(future)
 }
 
+/// The resource's output so far. Its log file may lag behind, because a thread copies the output there.
+fn printed(launcher: &Launcher) -> String {
+    let lines = block_on(launcher.printed(&"g".into(), &"r".into(), 100, WallTime(0))).unwrap();
+    lines.into_iter().map(|line| line.text + "\n").collect()
+}
+
 fn synchronous() {
     each_confinement(|marked| {
         let dirs = ServerDirs::new(marked);
         let text = format!("echo started $CLP_EVENT $COLOUR; touch {}/done", dirs.path().display());
         let resource = Resource::new(config(&dirs.script("start.sh", &text), true));
-        assert!(resource.start(&dirs.launcher()).unwrap().is_none());
+        let launcher = dirs.launcher();
+        assert!(resource.start(&launcher).unwrap().is_none());
         assert!(dirs.path().join("done").exists());
-        let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
-        assert_eq!(log, "started START green\n");
+        assert_eq!(printed(&launcher), "started START green\n");
         let again = dirs.launcher();
         assert!(matches!(again.probe(resource.program()), Ok(ProgramStatus::Running(None))));
         assert_eq!(again.running().unwrap().len(), 1);
@@ -379,10 +386,10 @@ fn postgres_without_its_disk() {
     let mut resource = Resource::new(config);
     let variables = [("CLP_DISK", "SUCCESS"), ("CLP_SERVER", "HOME"), ("TASUKI_SERVER", "kiki")];
     resource.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    resource.start(&dirs.launcher()).unwrap();
-    assert_eq!(block_on(dirs.launcher().stop(resource.program())).unwrap(), None);
-    let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
-    assert!(ended.exists(), "by the script, and not by force: {log}");
+    let launcher = dirs.launcher();
+    resource.start(&launcher).unwrap();
+    assert_eq!(block_on(launcher.stop(resource.program())).unwrap(), None);
+    assert!(ended.exists(), "by the script, and not by force: {}", printed(&launcher));
     assert!(resource.members(&dirs).is_empty());
 }
 
@@ -449,12 +456,12 @@ fn limits() {
         let memory = Some(64 << 20);
         config.limits = ProgramLimits { open_files: Some(77), memory, cpu_percent: Some(50) };
         let resource = Resource::new(config.clone());
-        let started = block_on(dirs.launcher().start(resource.program())).unwrap();
-        let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
+        let launcher = dirs.launcher();
+        let started = block_on(launcher.start(resource.program())).unwrap();
         let version = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
         let usual =
             if may_lock { 8192 } else { locked.current.map_or(8192, |bytes| bytes.min(8 << 20) / 1024) };
-        assert_eq!(log, format!("0 0\n{usual}\n77\n77\n{version}"));
+        assert_eq!(printed(&launcher), format!("0 0\n{usual}\n77\n77\n{version}"));
         let cell = dirs.confinement().cell(&"g".into(), &"r".into(), Part::Main);
         match cell.cgroup().map(|cgroup| fs::read_to_string(cgroup.join("memory.max"))) {
             Some(Ok(held)) => assert_eq!((held.trim(), &started.remarks[..]), ("67108864", &[][..])),
