@@ -73,21 +73,22 @@ impl Switch<'_> {
         if ended.code != Some(0) {
             return Err(self.exit_error(action, ended));
         }
-        loop {
-            let ended = self.call("status", left().max(MIN_STATUS_TIMEOUT)).await?;
-            if power(&ended) == Some(wanted) {
-                return Ok(());
-            }
-            if left() <= STATUS_POLL_INTERVAL {
-                let last = match power(&ended) {
-                    Some(Power::On) => "it is on".to_owned(),
-                    Some(Power::Off) => "it is off".to_owned(),
-                    None => format!("its status {}{}", ended.how, ended.output),
-                };
-                return Err(FenceError::NotReadBack { what: self.describe(action), limit, last });
-            }
+        let mut ended = self.call("status", left().max(MIN_STATUS_TIMEOUT)).await?;
+        while power(&ended) != Some(wanted) && left() > STATUS_POLL_INTERVAL {
             sleep(STATUS_POLL_INTERVAL).await;
+            ended = match self.call("status", left().max(MIN_STATUS_TIMEOUT)).await {
+                // The last poll has only the remaining time, so the previous answer says more than its timeout.
+                Err(FenceError::Timeout { .. }) => break,
+                polled => polled?,
+            };
         }
+        let last = match power(&ended) {
+            Some(power) if power == wanted => return Ok(()),
+            Some(Power::On) => "it is on".to_owned(),
+            Some(Power::Off) => "it is off".to_owned(),
+            None => format!("its status {}{}", ended.how, ended.output),
+        };
+        Err(FenceError::NotReadBack { what: self.describe(action), limit, last })
     }
 
     async fn call(&self, action: &str, limit: Duration) -> Result<ProgramExit, FenceError> {

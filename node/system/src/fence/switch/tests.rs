@@ -91,6 +91,13 @@ async fn r19_agent_success_while_the_power_is_on_confirms_nothing() {
 }
 
 #[tokio::test]
+async fn a_status_call_that_the_timeout_cuts_short_does_not_hide_the_last_answer() {
+    let device = Device::agent("[ $action = status ] && ! mkdir answered && sleep 300; exit 0");
+    let error = device.as_agent().off(Duration::from_secs(2)).await.unwrap_err().to_string();
+    assert!(error.contains("does not confirm that within 2s: it is on"), "{error}");
+}
+
+#[tokio::test]
 async fn a_status_that_turns_off_late_is_waited_for() {
     let slow = "[ $action = off ] && exit 0; echo x >> asked; [ $(wc -l < asked) -ge 3 ] && exit 2; exit 0";
     let device = Device::agent(slow);
