@@ -110,9 +110,11 @@ async fn a_failed_start_is_reported_and_leaves_nothing() {
         (Unit { kind: "oneshot", ..Unit::default() }, "TSK-1342", "RemainAfterExit=yes"),
     ];
     for (unit, code, why) in cases {
+        // The other cases must not race with this timeout.
+        let timeout = (unit.jobs == Jobs::Never).then_some(("start_timeout", Value::Duration(400)));
         let Some(bench) = bench(unit).await else { return };
         let (systemd, services) = (&bench.systemd, &bench.services);
-        let request = make_request(&[("start_timeout", Value::Duration(400))]);
+        let request = make_request(timeout.as_slice());
         let refused = services.start(&request, &mut Vec::new()).await.unwrap_err().to_string();
         assert!(refused.starts_with(code) && refused.contains(why), "{refused}");
         assert_eq!(

@@ -229,9 +229,19 @@ async fn a_stop_does_not_wait_for_tasukis_own() {
 }
 
 #[tokio::test]
-async fn a_groups_units_share_their_reloads_or_need_none() {
+async fn concurrent_reloads_are_shared() {
+    let Some(Bench { dir: _dir, systemd, services }) = bench(Unit::default()).await else { return };
+    for _ in 0..2 {
+        let reloaded = join_all([(); 4].map(|()| services.bus.reload())).await;
+        assert!(reloaded.iter().all(Result::is_ok), "{reloaded:?}");
+        assert_eq!(systemd.reloads(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_groups_units_get_their_drop_ins_and_unloaded_ones_need_no_reload() {
     let units = ["mock-a.service", "mock-b.service", "mock-c.service", "mock-d.service"];
-    for (is_collected, most) in [(false, 2), (true, 0)] {
+    for is_collected in [false, true] {
         let Some(Bench { dir: _dir, systemd, services }) = bench(Unit::default()).await else { return };
         for unit in units {
             systemd.set(unit, Unit { is_collected, ..Unit::default() });
@@ -243,6 +253,6 @@ async fn a_groups_units_share_their_reloads_or_need_none() {
         join_all(units.map(|unit| stop(&services, unit))).await;
         assert!(units.iter().all(|unit| systemd.in_effect(unit).is_empty()));
         let for_stops = systemd.reloads();
-        assert!(for_starts <= most && for_stops <= most, "{for_starts} and {for_stops} reloads");
+        assert_eq!([for_starts == 0, for_stops == 0], [is_collected; 2]);
     }
 }
