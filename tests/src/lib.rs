@@ -8,7 +8,6 @@ pub mod network;
 pub mod numbers;
 pub mod process;
 pub mod systemd_container;
-pub mod turn;
 pub mod tutorial;
 pub mod vm;
 

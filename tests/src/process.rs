@@ -5,9 +5,16 @@ use std::{
     fs::{self, OpenOptions},
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::{self, net::UnixDatagram},
+    },
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    sync::atomic::{AtomicU8, Ordering},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU8, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -35,16 +42,28 @@ impl Subnet {
     pub fn free() -> io::Result<Self> {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         for _ in 0..100 {
-            // Test binaries run concurrently, so each starts at a different offset.
+            // Tests run concurrently, so each process starts at a different offset.
             let begin = std::process::id() % 100;
             let n = (begin + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % 100 + 100;
             let subnet = Self(u8::try_from(n).unwrap_or(u8::MAX));
             let all = (0..SERVERS.len()).map(|server| SocketAddr::new(subnet.address(server), PORT));
-            if all.map(TcpListener::bind).all(|bound| bound.is_ok()) {
+            if subnet.reserve() && all.map(TcpListener::bind).all(|bound| bound.is_ok()) {
                 return Ok(subnet);
             }
         }
         Err(io::Error::other("no part of the loopback network is free"))
+    }
+
+    /// Keeps other processes off the subnet until this one ends. Free ports are not enough, because a test's
+    /// servers may not have started yet, or may all be stopped.
+    fn reserve(self) -> bool {
+        static RESERVED: Mutex<BTreeMap<u8, UnixDatagram>> = Mutex::new(BTreeMap::new());
+        let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = unix::net::SocketAddr::from_abstract_name(format!("tasuki-tests-subnet-{}", self.0));
+        if let Ok(socket) = name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+            reserved.insert(self.0, socket);
+        }
+        reserved.contains_key(&self.0)
     }
 
     /// A server's public address.

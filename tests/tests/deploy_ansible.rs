@@ -14,7 +14,6 @@ use tasuki_app::status::ClusterStatus;
 use tasuki_tests::{
     network::Machine,
     systemd_container::{SystemdContainer, debian},
-    turn,
 };
 
 use crate::deploy_rpm::{missing, output_of, package};
@@ -255,7 +254,6 @@ fn stub_package(dir: &Path, of: &Path) -> PathBuf {
 #[test]
 #[ignore = "takes minutes: just ansible"]
 fn the_role_forms_configures_upgrades_and_repairs_a_cluster() {
-    let _turn = turn::alone();
     let site = match Site::boot() {
         Ok(site) => site,
         Err(why) => {

@@ -7,8 +7,6 @@ use std::{
     thread,
 };
 
-use tasuki_tests::turn;
-
 use crate::deploy_rpm::package;
 
 const BASE: &str = "debian:bookworm-slim";
@@ -57,7 +55,6 @@ fn impossible() -> Option<String> {
 
 #[test]
 fn the_package_starts_nothing_unasked_and_a_purge_leaves_data() {
-    let _turn = turn::beside();
     if let Some(why) = impossible() {
         println!("skipped, because {why}");
         return;

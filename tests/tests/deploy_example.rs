@@ -14,7 +14,6 @@ use tasuki_tests::{
     hosts::program,
     network::Machine,
     systemd_container::{SystemdContainer, debian},
-    turn,
 };
 
 static PAGE: LazyLock<String> = LazyLock::new(|| {
@@ -278,7 +277,6 @@ impl Testbed {
 
 #[test]
 fn following_the_page_gives_a_database_that_outlives_its_server() {
-    let _turn = turn::alone();
     let mut stage = match Testbed::set() {
         Ok(stage) => stage,
         Err(why) => {

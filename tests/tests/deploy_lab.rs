@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use tasuki_tests::{hosts::program, turn};
+use tasuki_tests::hosts::program;
 
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
@@ -150,7 +150,6 @@ fn the_tour_reports_why_it_is_skipped_and_fails_if_a_lab_is_in_its_way() {
 /// Reports a skip if no Docker engine answers, or containers get no FUSE and loop devices.
 #[test]
 fn the_tour_of_the_lab_finds_what_it_promises() {
-    let _turn = turn::beside();
     if Command::new("docker").arg("--version").output().is_err() {
         println!("skipped, because docker is not installed");
         return;

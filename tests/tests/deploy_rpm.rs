@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use tasuki_tests::{hosts::program, turn};
+use tasuki_tests::hosts::program;
 
 /// Runs a command that must succeed, and returns its output.
 pub(crate) fn output_of(command: &mut Command) -> String {
@@ -47,7 +47,6 @@ fn the_rpm_has_the_files_of_the_debian_package() {
         println!("skipped, because there is no {tool}");
         return;
     }
-    let _turn = turn::beside();
     let dir = tempfile::tempdir().unwrap();
     let (deb, rpm) = thread::scope(|both| {
         let deb = both.spawn(|| package("debian", "1.2.0-rc1", dir.path()));

@@ -7,7 +7,6 @@ use nix::sys::signal::Signal;
 use tasuki_tests::{
     hosts::programs,
     systemd_container::{SystemdContainer, debian},
-    turn,
 };
 
 const CLUSTER: &str = r#"
@@ -138,7 +137,6 @@ fn wait_until_online(machine: &SystemdContainer) {
 
 #[test]
 fn a_service_is_not_left_to_an_earlier_start_or_to_its_triggers() {
-    let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     let service =
@@ -169,7 +167,6 @@ fn a_service_is_not_left_to_an_earlier_start_or_to_its_triggers() {
 
 #[test]
 fn an_umbrella_is_refused_and_its_instance_may_be_restarted_by_a_package() {
-    let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     let files = [
@@ -199,7 +196,6 @@ fn an_umbrella_is_refused_and_its_instance_may_be_restarted_by_a_package() {
 
 #[test]
 fn units_cause_no_ordering_cycle_and_no_needless_reload() {
-    let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     machine.sh("systemctl enable tasuki").unwrap();
@@ -229,7 +225,6 @@ fn units_cause_no_ordering_cycle_and_no_needless_reload() {
 
 #[test]
 fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
-    let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     machine.sh("cp /bin/sleep /usr/local/bin/sleepy").unwrap();
@@ -259,7 +254,6 @@ fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
 
 #[test]
 fn r10_a_service_of_systemd_is_the_clusters_alone_and_ends_with_the_lease() {
-    let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
     machine.write("/etc/systemd/system/db.service", UNIT);

@@ -1,9 +1,6 @@
 //! Types `docs/example-cloud.md`.
 
-use tasuki_tests::{
-    turn,
-    tutorial::{Host, Page, Site},
-};
+use tasuki_tests::tutorial::{Host, Page, Site};
 
 const HOSTS: [Host; 4] = [
     Host { name: "kiki", public: 85, interconnect: None },
@@ -15,7 +12,6 @@ const INSTALLED: [&str; 5] = ["/etc/haproxy", "/etc/nginx", "/var/lib/nginx", "/
 
 #[test]
 fn haproxy_follows_the_group_as_the_page_says() {
-    let _turn = turn::beside();
     let page = Page::read("example-cloud.md");
     let sample = include_str!("../../deploy/samples/load-balancer.toml");
     assert!(sample.contains(page.block("## 2. ", "toml").trim()), "the page shows the sample's group");

@@ -11,7 +11,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{Cluster, ClusterOptions, GROUP, LIMIT, SERVERS, await_some, await_true},
     network::{Lab, Network, floating_v4},
-    turn,
 };
 
 fn possible() -> bool {
@@ -46,7 +45,6 @@ fn await_detail(cluster: &Cluster, part: &str) -> String {
 
 #[test]
 fn an_address_that_another_host_answers_for_is_left_to_it() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -72,7 +70,6 @@ fn an_address_that_another_host_answers_for_is_left_to_it() {
 
 #[test]
 fn r36_a_failover_takes_no_address_from_a_foreign_host_while_no_server_is_lost() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -118,7 +115,6 @@ fn await_alert(cluster: &Cluster, part: &str) -> String {
 
 #[test]
 fn r39_a_foreign_claim_raises_an_alert_and_a_group_that_was_moved_meanwhile_returns() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -149,7 +145,6 @@ fn r39_a_foreign_claim_raises_an_alert_and_a_group_that_was_moved_meanwhile_retu
 
 #[test]
 fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -221,7 +216,6 @@ fn await_state(cluster: &Cluster, resource: &str, wanted: &str) {
 
 #[test]
 fn a_servers_own_address_goes_where_its_network_is_and_comes_home_with_it() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -263,7 +257,6 @@ fn a_servers_own_address_goes_where_its_network_is_and_comes_home_with_it() {
 
 #[test]
 fn a_listener_that_runs_learns_of_another_port() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }

@@ -13,7 +13,6 @@ use nix::sys::signal::Signal;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, shared_disk::SharedDisk},
     network::{Lab, Network},
-    turn,
 };
 
 const ADDRESS: &str = "10.77.0.240";
@@ -37,7 +36,6 @@ fn add(cluster: &Cluster, address: &str) -> Output {
 
 #[test]
 fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
-    let _turn = turn::beside();
     let agent = Path::new("/usr/lib/ocf/resource.d/heartbeat/IPaddr2");
     let missing = (!agent.exists()).then(|| format!("{} is not installed", agent.display()));
     if let Some(why) = Lab::impossible().or(missing) {
@@ -132,7 +130,6 @@ check_interval = "1s"
 
 #[test]
 fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts() {
-    let _turn = turn::beside();
     let needed =
         ["Filesystem", "mysql", "nginx"].map(|name| format!("/usr/lib/ocf/resource.d/heartbeat/{name}"));
     let programs = ["/usr/sbin/mariadbd", "/usr/sbin/nginx", "/usr/bin/curl"].map(str::to_owned);

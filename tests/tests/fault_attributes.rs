@@ -6,7 +6,6 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true},
     network::Lab,
-    turn,
 };
 
 const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/ethmonitor";
@@ -33,7 +32,6 @@ wait = false
 
 #[test]
 fn a_group_leaves_a_server_whose_link_ethmonitor_reports_down() {
-    let _turn = turn::beside();
     let missing = [AGENT, "/usr/bin/bc"].into_iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
         println!("skipped, because {why}");

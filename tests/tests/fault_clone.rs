@@ -9,7 +9,6 @@ use std::{
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, await_true},
     network::{Lab, Network, presence::Activity},
-    turn,
 };
 
 fn three(detect: Duration) -> Option<Cluster> {
@@ -27,7 +26,6 @@ fn alerts(cluster: &Cluster) -> String {
 #[test]
 fn r5_a_clone_of_the_active_leader_is_refused_and_named_and_the_service_runs_on() {
     const DETECT: Duration = Duration::from_secs(2);
-    let _turn = turn::beside();
     let Some(cluster) = three(DETECT) else { return };
     assert_eq!(cluster.active_and_leader().unwrap(), (0, 0));
     let (service, node) = (cluster.service(0).unwrap().pid, cluster.node(0).unwrap().pid);
@@ -61,7 +59,6 @@ fn r5_a_clone_of_the_active_leader_is_refused_and_named_and_the_service_runs_on(
 #[test]
 fn r5_a_server_that_reboots_within_its_lease_rejoins_when_the_lease_has_run_out() {
     const DETECT: Duration = Duration::from_secs(8);
-    let _turn = turn::beside();
     let Some(cluster) = three(DETECT) else { return };
     // Placement passes over a server until the leader has renewed its first lease.
     await_true("the group on a follower", || {

@@ -13,7 +13,6 @@ use tasuki_tests::{
         balancer::{self, Balancer, HEALTH, ROUTED},
     },
     network::{Lab, Network},
-    turn,
 };
 
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
@@ -77,7 +76,6 @@ fn continue_parent(pid: i32) {
 
 #[test]
 fn the_health_port_and_the_routed_address_follow_the_lease() {
-    let _turn = turn::beside();
     let missing = [(balancer::has_haproxy(), "haproxy"), (Path::new(AGENTS).exists(), AGENTS)];
     let missing =
         missing.iter().find(|(is_there, _)| !is_there).map(|(_, name)| format!("{name} is not installed"));

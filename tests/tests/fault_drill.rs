@@ -7,7 +7,6 @@ use tasuki_tests::{
     client::{Client, History, Pace},
     hosts::{Cluster, ClusterOptions, GROUP, LIMIT, await_some},
     network::Lab,
-    turn,
 };
 
 /// How far the drill's figure may be from the outside client's.
@@ -43,7 +42,6 @@ fn outside_outage(history: &History) -> (u64, u64, u64) {
 
 #[test]
 fn every_fault_is_measured_as_an_outside_client_sees_it_and_undone() {
-    let _turn = turn::alone();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;

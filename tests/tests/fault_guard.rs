@@ -5,7 +5,6 @@ use std::{fs, path::Path, time::Duration};
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, floating},
     network::{Lab, Network},
-    turn,
 };
 
 fn is_skipped(agent: &str) -> bool {
@@ -34,7 +33,6 @@ fn await_other_owner(cluster: &Cluster, old: usize) -> usize {
 
 #[test]
 fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_from_it() {
-    let _turn = turn::beside();
     if is_skipped("symlink") {
         return;
     }
@@ -76,7 +74,6 @@ fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_
 
 #[test]
 fn r42_a_server_keeps_its_routes_when_a_group_with_ipsrcaddr_leaves_it() {
-    let _turn = turn::beside();
     if is_skipped("IPsrcaddr") {
         return;
     }

@@ -10,7 +10,6 @@ use std::{env, time::Duration};
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, fault::Fault},
     network::Lab,
-    turn,
 };
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -20,7 +19,6 @@ fn number(variable: &str, default: u64) -> u64 {
 /// One cluster takes all faults in turn, which also tests that it recovers fully each time.
 #[test]
 fn a_service_survives_every_fault() {
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;

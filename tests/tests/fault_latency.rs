@@ -6,7 +6,6 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_true},
     network::{Lab, presence::Activity},
-    turn,
 };
 
 /// Long enough that host load cannot delay a heartbeat by a lease.
@@ -22,7 +21,6 @@ fn three() -> Option<Cluster> {
 
 #[test]
 fn a_server_behind_a_slow_line_comes_back_after_thousands_of_changes() {
-    let _turn = turn::beside();
     let Some(cluster) = three() else { return };
     cluster.power_off(2).unwrap();
     // More entries than the log retains, so it needs a snapshot.
@@ -41,7 +39,6 @@ fn a_server_behind_a_slow_line_comes_back_after_thousands_of_changes() {
 
 #[test]
 fn a_voter_in_another_town_makes_a_quorum() {
-    let _turn = turn::beside();
     let Some(cluster) = three() else { return };
     // The latency uses up most of the vote timeout.
     let _far = match cluster.lab().move_away(2, DETECT * 7 / 200) {

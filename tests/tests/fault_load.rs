@@ -18,7 +18,6 @@ use tasuki_proto::v1::RunState;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_some, await_true},
     network::Lab,
-    turn,
 };
 
 fn number(variable: &str, otherwise: u64) -> u64 {
@@ -135,7 +134,6 @@ fn possible() -> bool {
 
 #[test]
 fn no_lease_ends_while_processors_disk_and_operators_threads_are_busy() {
-    let _turn = turn::alone();
     if !possible() {
         return;
     }
@@ -152,7 +150,6 @@ fn no_lease_ends_while_processors_disk_and_operators_threads_are_busy() {
 
 #[test]
 fn hundreds_of_groups_that_start_at_once_end_no_lease() {
-    let _turn = turn::alone();
     if !possible() {
         return;
     }
@@ -179,7 +176,6 @@ fn hundreds_of_groups_that_start_at_once_end_no_lease() {
 /// The groups start manually: this tests the registry's size, not running resources.
 #[test]
 fn thousands_of_groups_that_are_pushed_at_once_end_no_lease() {
-    let _turn = turn::alone();
     if !possible() {
         return;
     }

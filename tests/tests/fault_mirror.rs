@@ -15,7 +15,6 @@ use tasuki_tests::{
     hosts::{mirrored::MirroredCluster, witness::Witness},
     ledger::Writer,
     network::Network,
-    turn,
 };
 
 /// Enough lines to show that the service runs.
@@ -27,7 +26,6 @@ fn number(variable: &str, default: u64) -> u64 {
 
 #[test]
 fn nothing_that_was_acknowledged_is_lost() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

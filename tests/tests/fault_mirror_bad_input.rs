@@ -25,7 +25,6 @@ use tasuki_tests::{
     },
     ledger::Writer,
     network::Network,
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -39,7 +38,6 @@ fn done<T>(outcome: io::Result<T>) -> T {
 
 #[test]
 fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
@@ -212,7 +210,6 @@ const DISK_MEBIBYTES: u32 = 48;
 
 #[test]
 fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
@@ -323,7 +320,6 @@ impl Drop for Held {
 
 #[test]
 fn a_replica_with_a_hung_disk_is_evicted_with_a_message_and_rejoins() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

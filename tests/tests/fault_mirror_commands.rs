@@ -19,7 +19,6 @@ use tasuki_tests::{
         witness::Witness,
     },
     network::Network,
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -46,7 +45,6 @@ fn text(output: &Output) -> String {
 
 #[test]
 fn operator_commands_on_mirrored_disks_work_as_described() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

@@ -13,7 +13,6 @@ use std::{
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_true, mirrored::MirroredCluster, raw_disk::RawDisk},
     process::succeeded,
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -72,7 +71,6 @@ fn create_replicas(dir: &Path, areas: [&Path; 2]) {
 
 #[test]
 fn drbd_replicas_become_a_mirror_without_a_full_copy_and_can_go_back() {
-    let _turn = turn::beside();
     let no_drbdmeta = || Command::new("drbdmeta").output().err().map(|_| "drbdmeta is missing".to_owned());
     if let Some(why) = MirroredCluster::impossible().or_else(no_drbdmeta) {
         println!("skipped, because {why}");

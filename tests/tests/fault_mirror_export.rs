@@ -3,15 +3,12 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, process::Command, time::Duration};
 
-use tasuki_tests::{
-    hosts::{
-        Cluster, ClusterOptions,
-        export::{EXPORT_PORT, certificate, qemu},
-        mirrored::MirroredCluster,
-        pgbench::succeeded,
-        raw_disk::RawDisk,
-    },
-    turn,
+use tasuki_tests::hosts::{
+    Cluster, ClusterOptions,
+    export::{EXPORT_PORT, certificate, qemu},
+    mirrored::MirroredCluster,
+    pgbench::succeeded,
+    raw_disk::RawDisk,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -37,7 +34,6 @@ fn holds(file: &File, pattern: u8) -> bool {
 
 #[test]
 fn a_reader_that_holds_the_device_open_sees_a_flushed_write_of_the_export() {
-    let _turn = turn::beside();
     let has_qemu = Command::new("qemu-io").arg("--version").output().is_ok();
     let no_qemu = || (!has_qemu).then(|| "qemu-io is missing".to_owned());
     if let Some(why) = MirroredCluster::impossible().or_else(no_qemu) {

@@ -19,7 +19,6 @@ use tasuki_tests::{
         witness::Witness,
     },
     ledger::{self, Writer},
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -67,7 +66,6 @@ struct Fixture<'a> {
 
 #[test]
 fn corruption_is_reported_until_it_is_repaired_from_a_named_replica_and_a_hung_disk_fails() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

@@ -22,7 +22,6 @@ use tasuki_tests::{
         witness::Witness,
     },
     network::{Process, presence::Activity},
-    turn,
 };
 
 /// Its lease expires well before the guard kills a hung node, after 3 s.
@@ -54,7 +53,6 @@ fn install(dir: &Path) {
 
 #[test]
 fn r46_postgres_commits_through_hangs_kills_and_an_upgrade_of_the_node() {
-    let _turn = turn::alone_on_disk();
     let can_freeze = tasuki_system::confinement::machine_can_freeze();
     let no_freezer = || (!can_freeze).then(|| "this machine has no cgroup freezer".to_owned());
     if let Some(why) = PostgresService::impossible().or_else(no_freezer) {

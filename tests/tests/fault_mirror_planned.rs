@@ -8,7 +8,6 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_true, mirrored::MirroredCluster, raw_disk::RawDisk},
     process::succeeded,
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -36,7 +35,6 @@ fn keys(rate: &str) -> String {
 
 #[test]
 fn a_new_mirror_a_changed_resync_limit_moves_and_a_rebuild_raise_no_error() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

@@ -9,7 +9,6 @@ use tasuki_tests::{
     hosts::{await_true, mirrored::MirroredCluster, witness::Witness},
     ledger::{self, Writer},
     network::Process,
-    turn,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -28,7 +27,6 @@ fn done<T>(outcome: io::Result<T>) -> T {
 
 #[test]
 fn r46_the_mirror_process_ends_with_self_fencing_and_with_its_guard_and_is_replaced_if_it_fails() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

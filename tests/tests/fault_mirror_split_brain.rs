@@ -13,13 +13,10 @@ use std::{
 };
 
 use serde_json::Value;
-use tasuki_tests::{
-    hosts::{
-        NAMES, await_some, await_true,
-        mirrored::{DISK, MirroredCluster},
-        witness::Witness,
-    },
-    turn,
+use tasuki_tests::hosts::{
+    NAMES, await_some, await_true,
+    mirrored::{DISK, MirroredCluster},
+    witness::Witness,
 };
 
 /// Long enough for a loaded host; timing is not under test.
@@ -56,14 +53,12 @@ fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&MirroredCluster, us
 
 #[test]
 fn split_brain_is_shown_and_the_loser_is_saved_before_it_is_overwritten() {
-    let _turn = turn::beside();
     on_a_pair("", 24, |stage, _| go_apart(stage));
 }
 
 #[test]
 #[ignore = "a minute of slow checks and rebuilds: just mirror-apart"]
 fn checks_find_and_repair_and_rebuilds_pause_and_end() {
-    let _turn = turn::beside();
     on_a_pair("resync = { floor = \"8 MiB\", ceiling = \"8 MiB\" }", MEBIBYTES, |stage, active| {
         verify(stage, active, 1 - active);
         rest_and_stop(stage, active, 1 - active);

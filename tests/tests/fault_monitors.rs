@@ -11,7 +11,6 @@ use tasuki_proto::v1::MonitorState;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, program},
     network::{Lab, Network},
-    turn,
 };
 
 /// Waits until each server reports its expected monitor state; returns the last server's detail.
@@ -31,7 +30,6 @@ fn await_states(cluster: &Cluster, monitor: &str, wanted: [MonitorState; 3]) -> 
 #[test]
 fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     use MonitorState::{Error, Normal, Unused};
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
@@ -85,7 +83,6 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
 #[test]
 fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     const ROUNDS: usize = 9;
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }

@@ -7,7 +7,6 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
     network::Lab,
-    turn,
 };
 
 const ADDRESS: &str = "10.77.0.241";
@@ -191,7 +190,6 @@ fn shell(dir: &Path, lines: &str) -> Result<(), String> {
 
 #[test]
 fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
-    let _turn = turn::alone_on_disk();
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/pgsqlms".to_owned(), format!("{POSTGRES}/initdb")];
     let missing = needed.iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {

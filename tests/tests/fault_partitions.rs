@@ -18,7 +18,6 @@ use tasuki_tests::{
         partition_run::PartitionResult, shared_disk::SharedDisk, witness::Witness,
     },
     network::{Lab, presence::control_group},
-    turn,
 };
 
 fn possible() -> bool {
@@ -82,20 +81,17 @@ fn two_with_a_witness(kind: &str) {
 
 #[test]
 fn two_servers_with_a_record_at_a_witness_fall_apart() {
-    let _turn = turn::beside();
     two_with_a_witness("register");
 }
 
 #[test]
 fn two_servers_with_a_voting_witness_fall_apart() {
-    let _turn = turn::beside();
     two_with_a_witness("voter");
 }
 
 /// Two servers with a voting file on a loop device that both have.
 #[test]
 fn two_servers_with_a_voting_file_fall_apart() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -114,7 +110,6 @@ fn two_servers_with_a_voting_file_fall_apart() {
 
 #[test]
 fn three_servers_fall_apart() {
-    let _turn = turn::beside();
     if possible() {
         suffer(
             make(3),
@@ -125,7 +120,6 @@ fn three_servers_fall_apart() {
 
 #[test]
 fn five_servers_fall_apart() {
-    let _turn = turn::beside();
     if possible() {
         suffer(make(5), some(PartitionPattern::of_five(), &["L B | C D E", "L | B C | D E"]));
     }
@@ -144,7 +138,6 @@ fn service(cluster: &Cluster, server: usize) -> Option<(i32, bool)> {
 /// three is cut off, its frozen processes are killed, because another server has owned the group meanwhile.
 #[test]
 fn frozen_groups_resume_unless_another_server_owned_them() {
-    let _turn = turn::beside();
     if !possible() {
         return;
     }
@@ -182,7 +175,6 @@ fn frozen_groups_resume_unless_another_server_owned_them() {
 #[test]
 #[ignore = "minutes: just partitions"]
 fn three_servers_fall_apart_in_every_way() {
-    let _turn = turn::beside();
     if possible() {
         suffer(make(3), PartitionPattern::wanted(PartitionPattern::of_three()));
     }
@@ -191,7 +183,6 @@ fn three_servers_fall_apart_in_every_way() {
 #[test]
 #[ignore = "minutes: just partitions"]
 fn five_servers_fall_apart_in_every_way() {
-    let _turn = turn::beside();
     if possible() {
         suffer(make(5), PartitionPattern::wanted(PartitionPattern::of_five()));
     }

@@ -18,7 +18,6 @@ use std::{
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, Groups, await_some, await_true},
     network::{Lab, Network, presence::Activity},
-    turn,
 };
 
 fn possible(tools: &[&str]) -> bool {
@@ -197,7 +196,6 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
 /// R36: a shared resource that checks fencing tokens accepts nothing more from the old owner.
 #[test]
 fn r36_operations_of_a_frozen_owner_do_not_interfere_after_its_thaw() {
-    let _turn = turn::beside();
     if possible(&["python3"]) {
         assert_eq!(interleaved(&frozen_and_thawed(true, true)), 0);
         assert_eq!(interleaved(&frozen_and_thawed(true, false)), 0);
@@ -208,7 +206,6 @@ fn r36_operations_of_a_frozen_owner_do_not_interfere_after_its_thaw() {
 #[test]
 #[ignore = "a measurement: just partitions"]
 fn a_frozen_owner_still_writes_where_nothing_checks() {
-    let _turn = turn::beside();
     if possible(&["python3"]) {
         frozen_and_thawed(false, true);
     }
@@ -268,7 +265,6 @@ fn lives_beside(
 /// With the default `detect`, the priority that Tasuki requests is enough, however low it was started.
 #[test]
 fn servers_that_were_started_as_unimportant_are_not_taken_for_lost_on_busy_cores() {
-    let _turn = turn::beside();
     if !possible(&["nice"]) {
         return;
     }
@@ -299,7 +295,6 @@ fn starve(cluster: &Cluster, server: usize) {
 #[test]
 #[ignore = "a measurement of minutes: just partitions"]
 fn the_shortest_detect_that_survives_the_least_share_of_busy_cores() {
-    let _turn = turn::beside();
     if !possible(&["nice", "chrt", "renice"]) {
         return;
     }

@@ -17,7 +17,6 @@ use tasuki_tests::{
     ledger::Writer,
     network::{Lab, Network},
     process::succeeded,
-    turn,
 };
 
 /// Enough lines to show that the service runs.
@@ -101,7 +100,6 @@ fn erase_and_rejoin(cluster: &Cluster, left: usize, server: usize) {
 
 #[test]
 fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
@@ -131,7 +129,6 @@ fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
 
 #[test]
 fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

@@ -12,7 +12,6 @@ use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
     network::{Lab, Network},
-    turn,
 };
 
 const ADDRESS: &str = "10.77.0.240";
@@ -71,7 +70,6 @@ check_interval = "1s"
 
 #[test]
 fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
-    let _turn = turn::beside();
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/redis", "/usr/bin/redis-server"];
     let missing = needed.into_iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
@@ -241,7 +239,6 @@ fn new_databases(dir: &Path) {
 
 #[test]
 fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() {
-    let _turn = turn::beside();
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/pgsql".to_owned(), format!("{POSTGRES}/initdb")];
     let missing = needed.iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
@@ -336,7 +333,6 @@ check_interval = "1s"
 
 #[test]
 fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_the_others_wrote() {
-    let _turn = turn::beside();
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/galera", "/usr/sbin/mariadbd", GALERA, "/usr/bin/rsync"];
     let missing = needed.into_iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {

@@ -18,7 +18,6 @@ use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, await_some, mirrored::MirroredCluster, shared_disk::SharedDisk},
     ledger::Writer,
     network::{Lab, Network},
-    turn,
 };
 
 /// The fencing script. It asks the test, which acts as an external power switch.
@@ -96,7 +95,6 @@ fn is_mounted(lab: &Lab, server: usize, mount: &str) -> bool {
 
 #[test]
 fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

@@ -5,7 +5,6 @@ use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true},
     network::Lab,
-    turn,
 };
 
 /// An init script with one pid file per server. Starting a daemon that seems to run is no error.
@@ -85,7 +84,6 @@ impl Scene {
 
 #[test]
 fn an_agents_stray_is_critical_and_not_doubled_until_it_is_stopped_on_request() {
-    let _turn = turn::beside();
     let agent = "/usr/lib/ocf/resource.d/heartbeat/anything";
     if !fs::exists(agent).unwrap() {
         println!("skipped, because {agent} is not installed");
@@ -124,7 +122,6 @@ fn an_agents_stray_is_critical_and_not_doubled_until_it_is_stopped_on_request() 
 
 #[test]
 fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
-    let _turn = turn::beside();
     let Some(scene) = Scene::new() else { return };
     let is_confined = || {
         let all = scene.cluster.lab().processes(0, &["sleep", "100031"]).unwrap();
@@ -154,7 +151,6 @@ fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
 
 #[test]
 fn a_start_that_leaves_no_process_is_reported_unless_it_only_configures() {
-    let _turn = turn::beside();
     let Some(scene) = Scene::new() else { return };
     let keys = "type = \"exec\"\nstart = \"/bin/true\"\n";
     scene.push(keys);

@@ -23,7 +23,6 @@ use tasuki_tests::{
     },
     ledger::{self, Writer},
     network::Lab,
-    turn,
 };
 
 /// An operator's reason, which only the newer version can store.
@@ -87,7 +86,6 @@ fn reason_in_any_history(cluster: &Cluster) -> bool {
 
 #[test]
 fn members_are_replaced_one_by_one_and_the_service_moves_once() {
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
@@ -183,7 +181,6 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
 fn a_mirrored_disk_stays_replicated_between_the_versions() {
     /// Enough lines to show that the service runs.
     const SOME: usize = 20;
-    let _turn = turn::beside();
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;

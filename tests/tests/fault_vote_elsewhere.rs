@@ -5,7 +5,6 @@ use std::{fs, path::Path, process::Output, time::Duration};
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions},
     network::Lab,
-    turn,
 };
 
 fn text(output: &Output) -> String {
@@ -26,7 +25,6 @@ fn configured(cluster: &Cluster) -> usize {
 
 #[test]
 fn a_voting_file_that_not_every_server_finds_is_refused_and_taken_out_of_use_again() {
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }

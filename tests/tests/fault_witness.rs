@@ -13,7 +13,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{Cluster, ClusterOptions, LIMIT, fault::Fault, witness::Witness},
     network::Lab,
-    turn,
 };
 
 const SUFFERED: [Fault; 3] =
@@ -80,20 +79,17 @@ fn two_servers_and_a_witness(kind: &str) {
 
 #[test]
 fn two_servers_with_a_record_at_a_witness_survive_what_three_survive() {
-    let _turn = turn::beside();
     two_servers_and_a_witness("register");
 }
 
 #[test]
 fn two_servers_with_a_voting_witness_survive_what_three_survive() {
-    let _turn = turn::beside();
     two_servers_and_a_witness("voter");
 }
 
 /// For comparison.
 #[test]
 fn three_servers_survive_the_same() {
-    let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;

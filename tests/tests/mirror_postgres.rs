@@ -17,15 +17,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use tasuki_tests::{
-    hosts::{
-        GROUP, NAMES,
-        mirrored::{DISK, MirroredCluster},
-        pgbench::{Bench, succeeded},
-        postgres::{PostgresService, await_ready},
-        witness::Witness,
-    },
-    turn,
+use tasuki_tests::hosts::{
+    GROUP, NAMES,
+    mirrored::{DISK, MirroredCluster},
+    pgbench::{Bench, succeeded},
+    postgres::{PostgresService, await_ready},
+    witness::Witness,
 };
 
 /// Enough commits to show that the database works.
@@ -91,7 +88,6 @@ fn done<T>(outcome: io::Result<T>) -> T {
 
 #[test]
 fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
-    let _turn = turn::alone_on_disk();
     if let Some(why) = PostgresService::impossible() {
         println!("skipped, because {why}");
         return;

@@ -16,7 +16,6 @@ use nix::{
 use tasuki_tests::{
     client::{Client, Pace},
     network::{Lab, Network, floating_v4, floating_v6, holders::HolderProbe},
-    turn,
 };
 
 const SERVICE: &str = "TASUKI_TEST_SERVICE";
@@ -84,7 +83,6 @@ fn read(lab: &Lab, server: usize, path: &str) -> String {
 
 #[test]
 fn an_outage_and_a_hand_over_are_measured_as_they_were_made() {
-    let _turn = turn::alone();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
     // Reuse the services for both rounds: a killed one keeps its port for a moment.
     let _services = [serve(&lab, 0), serve(&lab, 1)];
@@ -117,7 +115,6 @@ fn an_outage_and_a_hand_over_are_measured_as_they_were_made() {
 
 #[test]
 fn two_holders_are_seen_on_the_servers() {
-    let _turn = turn::beside();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
     let text = format!("{}/24", floating_v4(0));
     let probe = HolderProbe::start(&lab, floating_v4(0).into(), Duration::from_millis(5));
@@ -134,7 +131,6 @@ fn two_holders_are_seen_on_the_servers() {
 
 #[test]
 fn a_power_loss_leaves_nothing_but_the_disk() {
-    let _turn = turn::beside();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
     let address = floating_v4(0);
     let _service = serve(&lab, 0);
@@ -174,7 +170,6 @@ fn a_power_loss_leaves_nothing_but_the_disk() {
 
 #[test]
 fn links_and_switches_fail_independently() {
-    let _turn = turn::beside();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
     let carrier = |network: Network| {
         lab.with_machine(0, |machine| machine.has_carrier(network.interface())).unwrap().unwrap()
@@ -202,7 +197,6 @@ fn links_and_switches_fail_independently() {
 
 #[test]
 fn orphans_are_collected_and_nothing_outlives_the_laboratory() {
-    let _turn = turn::beside();
     let Some(lab) = lab(&["kiki"]) else { return };
     // A daemon: its parent ends at once, in a session of its own.
     lab.run(0, &["sh", "-c", "setsid sh -c 'sleep 0.1; exec sleep 1000' >/dev/null 2>&1 & exit 0"]).unwrap();

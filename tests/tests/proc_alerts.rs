@@ -21,7 +21,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::await_true,
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 /// A loopback server that records its messages until the test binary exits.
@@ -99,7 +98,6 @@ fn json(server: &Server, args: &[&str]) -> Value {
 
 #[test]
 fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
-    let _turn = turn::beside();
     let (post, site) = (Mock::open(mail), Mock::open(request));
     let mut trio = Trio::new().unwrap();
     let alert_log = trio.folder().join("told");
@@ -244,7 +242,6 @@ fn a_real_mail_server_takes_them_after_a_log_in_and_markup_stays_text() {
     if !geteuid().is_root() {
         return println!("skipped, because Exim gives its mailbox away only as root");
     }
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let start_command = "[\"sh\", \"-c\", \"echo 'it is <b>bold</b> & Å' >&2; exit 1\"]";
     let fails = format!(

@@ -5,7 +5,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{GROUP, await_true},
     process::{Trio, web},
-    turn,
 };
 
 /// No quorum.
@@ -13,7 +12,6 @@ const UNREACHABLE: Option<i32> = Some(5);
 
 #[test]
 fn an_isolated_server_does_not_show_stopped_resources_as_online() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("alone", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

@@ -7,7 +7,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{GROUP, await_true},
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 /// One more group.
@@ -61,7 +60,6 @@ fn lose(server: &mut Server) {
 
 #[test]
 fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let secret = "environment = { APP_PASSWORD = \"hunter2\" }\n";
     let config = trio.subnet.config("kept", &format!("{}{secret}{SPARE}", web(trio.subnet).unwrap()));

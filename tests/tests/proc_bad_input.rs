@@ -6,7 +6,6 @@ use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, path::Path, proces
 use tasuki_tests::{
     hosts::{await_some, await_true},
     process::{Trio, content, succeeded, tasuki, web},
-    turn,
 };
 
 /// The error output of a failed command.
@@ -33,7 +32,6 @@ fn trio() -> (Trio, String) {
 
 #[test]
 fn a_port_in_use_is_named_and_the_node_comes_up_when_it_is_free() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     let file = trio.file("cluster.toml", &config).unwrap();
     let kiki = &mut trio.servers[0];
@@ -53,7 +51,6 @@ fn a_port_in_use_is_named_and_the_node_comes_up_when_it_is_free() {
 
 #[test]
 fn a_directory_of_another_server_is_left_unchanged() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found(&config).unwrap();
     let token = trio.token("lala").unwrap();
@@ -106,7 +103,6 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn tokens_serve_once_and_expire() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found(&config).unwrap();
     let member = trio.subnet.address(0).to_string();
@@ -149,7 +145,6 @@ fn now_ms() -> u64 {
 
 #[test]
 fn a_client_without_a_cluster_certificate_gets_nothing() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found(&config).unwrap();
     let member = trio.subnet.address(0).to_string();
@@ -202,7 +197,6 @@ async fn without_certificate(identity: &Path, member: &str) -> Result<(), tonic:
 
 #[test]
 fn a_second_cluster_on_the_same_network_does_not_interfere() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found_all(&config).unwrap();
     let before = trio.calls.status(trio.servers[1].data()).unwrap();
@@ -256,7 +250,6 @@ fn configurations(trio: &Trio) -> Vec<u64> {
 
 #[test]
 fn scripts_that_cannot_run_are_found_before_anything_changes() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found_all(&config).unwrap();
     let script = |start: &str| {
@@ -282,7 +275,6 @@ fn scripts_that_cannot_run_are_found_before_anything_changes() {
 
 #[test]
 fn a_configuration_is_pushed_to_all_or_to_none() {
-    let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found_all(&config).unwrap();
     let before = configurations(&trio);

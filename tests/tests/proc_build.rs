@@ -13,7 +13,6 @@ use tasuki_tests::{
     browser::Browser,
     hosts::program,
     process::{Trio, succeeded, web},
-    turn,
 };
 
 /// Runs one part of `build.py` in the browser, which trusts the CA of the server with the data directory `data`.
@@ -59,7 +58,6 @@ fn a_cluster_is_described_from_nothing_without_a_cluster() {
 
 #[test]
 fn a_running_cluster_is_changed_by_its_plan() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
     let config = trio.subnet.config("build", &web(trio.subnet).unwrap());

@@ -11,7 +11,6 @@ use tasuki_system::process::stat;
 use tasuki_tests::{
     hosts::await_true,
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 /// A shell that finds the commands, on one server.
@@ -41,7 +40,6 @@ fn has_ended(server: &Server) -> bool {
 
 #[test]
 fn a_day_with_the_commands_that_operators_know() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ml-cluster", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

@@ -11,7 +11,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{SERVERS, await_true},
     process::{Trio, children, succeeded, web},
-    turn,
 };
 
 /// The JSON output of a command on the first server.
@@ -74,7 +73,6 @@ fn process_of(trio: &Trio, argument: &str) -> Option<Pid> {
 
 #[test]
 fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("engine", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
@@ -234,7 +232,6 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
 
 #[test]
 fn pools_are_filled_again_and_a_monitor_has_a_resource_restarted() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("pools", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

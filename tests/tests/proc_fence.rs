@@ -14,7 +14,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_some},
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 /// The fencing script. `NAME.guard`, next to it, holds the pid from which all of a server's processes
@@ -78,7 +77,6 @@ fn until_status(server: &Server, of: &str, wanted: &str) -> String {
 
 #[test]
 fn a_server_that_hangs_with_its_guard_is_switched_off_and_taken_over() {
-    let _turn = turn::beside();
     let mut trio = on_an_outlet();
     let target = SocketAddr::new(trio.subnet.floating(), 8080);
     let pace = Pace { every: Duration::from_millis(20), ..Pace::default() };
@@ -114,7 +112,6 @@ fn a_server_that_hangs_with_its_guard_is_switched_off_and_taken_over() {
 
 #[test]
 fn operator_commands_for_fencing() {
-    let _turn = turn::beside();
     let trio = on_an_outlet();
     let kiki = &trio.servers[0];
     let list = succeeded(&run_cli(kiki, &["fence", "list"])).unwrap();

@@ -14,7 +14,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{GROUP, LIMIT, await_some},
     process::{Trio, succeeded, web},
-    turn,
 };
 
 const AGENT: &str = "/usr/sbin/fence_ipmilan";
@@ -115,7 +114,6 @@ fn r36_the_manuals_ipmi_device_powers_off_the_hung_server_and_no_other() {
     if !is_installed(AGENT) {
         return;
     }
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let device = manual(&trio);
     let text = config(&trio, &device);
@@ -146,7 +144,6 @@ fn r36_a_stored_device_that_would_power_off_the_wrong_server_is_not_run() {
     if !is_installed(AGENT) {
         return;
     }
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     // The agent is installed only after the configuration has been stored.
     let agent = trio.folder().join("fence_ipmilan");
@@ -169,7 +166,6 @@ fn unusable_devices_are_refused_before_there_is_a_cluster() {
     if !is_installed(AGENT) {
         return;
     }
-    let _turn = turn::beside();
     let trio = Trio::new().unwrap();
     let check = |device: &str| run_with(&trio, &["config", "check"], &config(&trio, device));
     let device = manual(&trio);
@@ -198,7 +194,6 @@ fn ocf_values_that_contradict_the_metadata_are_warnings() {
     if !is_installed("/usr/lib/ocf/resource.d/heartbeat/Filesystem") {
         return;
     }
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let text = trio.subnet.config("ours", &web(trio.subnet).unwrap());
     trio.found_all(&text).unwrap();

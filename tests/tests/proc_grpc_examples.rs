@@ -10,7 +10,6 @@ use std::{
 use tasuki_tests::{
     hosts::{GROUP, SERVERS},
     process::{Trio, succeeded, web},
-    turn,
 };
 
 fn root() -> PathBuf {
@@ -68,7 +67,6 @@ fn python(trio: &Trio) -> io::Result<Command> {
 
 #[test]
 fn the_examples_move_a_group_and_see_it_there() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

@@ -12,7 +12,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{GROUP, SERVERS, await_some, await_true},
     process::{Trio, succeeded, tasuki, web},
-    turn,
 };
 
 /// The server's address on the page.
@@ -121,7 +120,6 @@ impl Drop for Watch {
 
 #[test]
 fn an_external_client_reads_watches_and_moves_a_group() {
-    let _turn = turn::beside();
     if Command::new("grpcurl").arg("-version").output().is_err() {
         println!("skipped, because grpcurl is not here (conda-forge has it)");
         return;

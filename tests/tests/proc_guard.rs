@@ -6,7 +6,6 @@ use nix::unistd::Pid;
 use tasuki_tests::{
     hosts::{await_some, await_true, program},
     process::{Server, Trio, succeeded},
-    turn,
 };
 
 /// In bytes, for the unoptimised test build.
@@ -56,7 +55,6 @@ fn await_up(server: &Server) -> Pid {
 
 #[test]
 fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let file = trio.file("services.toml", CONFIG).unwrap();
     let server = &mut trio.servers[0];

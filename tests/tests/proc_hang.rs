@@ -13,7 +13,7 @@ use nix::{
     unistd::Pid,
 };
 use tasuki_core::timing::Timing;
-use tasuki_tests::{hosts::await_some, process::Trio, turn};
+use tasuki_tests::{hosts::await_some, process::Trio};
 
 /// The thread of a process with this name.
 fn thread(process: Pid, name: &str) -> Option<Pid> {
@@ -33,7 +33,6 @@ fn policy(process: Pid, thread: Pid) -> Option<u32> {
 
 #[test]
 fn a_watcher_that_hangs_alone_ends_its_node_within_misscount() {
-    let _turn = turn::alone();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", "");
     trio.found(&config).unwrap();

@@ -20,7 +20,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_true},
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 use tokio::sync::watch;
 
@@ -52,7 +51,6 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn new_keys_while_everything_runs() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("renewed", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
@@ -152,7 +150,6 @@ fn listed(server: &Server, name: &str) -> (String, u64) {
 
 #[test]
 fn a_member_with_a_certificate_of_before_gets_the_next_one_while_everything_runs() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("certified", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

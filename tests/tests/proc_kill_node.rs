@@ -7,7 +7,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_some},
     process::{Trio, web},
-    turn,
 };
 
 /// Longer than the guard's threshold for a crash loop.
@@ -15,7 +14,6 @@ const LIFE: Duration = Duration::from_millis(2500);
 
 #[test]
 fn a_service_does_not_notice_that_its_node_is_killed_in_a_loop() {
-    let _turn = turn::alone();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

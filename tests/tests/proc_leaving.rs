@@ -7,7 +7,6 @@ use tasuki_system::process::stat;
 use tasuki_tests::{
     hosts::await_true,
     process::{Server, Trio, succeeded},
-    turn,
 };
 
 fn must(server: &Server, args: &[&str]) -> String {
@@ -39,7 +38,6 @@ fn has_ended(server: &Server) -> bool {
 
 #[test]
 fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("leaving", &slow(trio.folder()));
     trio.found_all(&config).unwrap();

@@ -19,7 +19,6 @@ use tasuki_system::process::{ProcessId, stat};
 use tasuki_tests::{
     hosts::{await_some, await_true, program},
     process::{Server, Trio, children, succeeded},
-    turn,
 };
 
 /// A sleep duration that no other test uses.
@@ -59,7 +58,6 @@ fn await_programs(server: &Server, expected: &[(&str, bool)]) {
 
 #[test]
 fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("locks", "");
     trio.found_all(&config).unwrap();
@@ -207,7 +205,6 @@ fn assert_lost((code, text): (Option<i32>, String)) {
 
 #[test]
 fn r41_the_whole_job_is_gone_before_the_next_holder_starts_however_the_holder_ends() {
-    let _turn = turn::beside();
     let trio = cluster();
     for (signal, code) in [(Signal::SIGTERM, Some(143)), (Signal::SIGHUP, Some(129)), (Signal::SIGKILL, None)]
     {
@@ -229,7 +226,6 @@ fn r41_the_whole_job_is_gone_before_the_next_holder_starts_however_the_holder_en
 
 #[test]
 fn r41_a_node_that_restarts_ends_the_job_of_a_stopped_holder() {
-    let _turn = turn::beside();
     let trio = cluster();
     let handover = Handover::begin(&trio, &[]);
     handover.stop_both();
@@ -239,7 +235,6 @@ fn r41_a_node_that_restarts_ends_the_job_of_a_stopped_holder() {
 
 #[test]
 fn r41_the_job_of_a_stopped_holder_ends_with_the_lease() {
-    let _turn = turn::beside();
     let mut trio = cluster();
     let handover = Handover::begin(&trio, &[]);
     let supervisor = handover.stop_both();
@@ -302,7 +297,6 @@ impl Relay {
 
 #[test]
 fn r41_a_remote_holder_is_not_misled_by_a_late_message_or_by_being_stopped() {
-    let _turn = turn::beside();
     let trio = cluster();
     let identity = trio.folder().join("mei").display().to_string();
     let certify = ["cluster", "certificate", "mei", "--role", "operator", "--out", &identity];
@@ -329,7 +323,6 @@ fn r41_a_remote_holder_is_not_misled_by_a_late_message_or_by_being_stopped() {
 
 #[test]
 fn r35_tokens_grow_over_two_recoveries_and_two_restores_from_one_backup() {
-    let _turn = turn::beside();
     let mut trio = cluster();
     let backup = trio.folder().join("backup").display().to_string();
     succeeded(&trio.servers[0].tasuki(&["registry", "backup", &backup]).unwrap()).unwrap();

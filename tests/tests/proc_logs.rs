@@ -4,14 +4,10 @@
 use std::{fs, process::Command};
 
 use nix::sys::signal::{Signal, kill};
-use tasuki_tests::{
-    process::{Trio, succeeded, web},
-    turn,
-};
+use tasuki_tests::process::{Trio, succeeded, web};
 
 #[test]
 fn one_command_brings_the_logs_of_all_servers() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("logs", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();

@@ -17,7 +17,6 @@ use tasuki_proto::v1::ServerState;
 use tasuki_tests::{
     hosts::await_true,
     process::{Server, Trio, children, succeeded, web},
-    turn,
 };
 
 #[track_caller]
@@ -104,7 +103,6 @@ fn lose(server: &mut Server) {
 
 #[test]
 fn servers_come_and_go_and_the_service_runs_on() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("members", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
@@ -200,7 +198,6 @@ fn servers_come_and_go_and_the_service_runs_on() {
 
 #[test]
 fn a_server_comes_back_to_a_cluster_that_has_moved() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("moved", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
@@ -258,7 +255,6 @@ fn a_server_comes_back_to_a_cluster_that_has_moved() {
 
 #[test]
 fn a_damaged_local_registry_stops_the_start_and_names_the_way_back() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("local", &web(trio.subnet).unwrap());
     trio.found(&config).unwrap();

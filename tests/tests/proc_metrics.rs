@@ -21,7 +21,6 @@ use tasuki_core::config::METRICS_PORT;
 use tasuki_tests::{
     hosts::{GROUP, await_some, await_true},
     process::{Server, Trio, succeeded},
-    turn,
 };
 
 /// Metrics that have no series in a healthy cluster without a mirrored disk.
@@ -174,7 +173,6 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
     if !has_prometheus() {
         return;
     }
-    let _turn = turn::beside();
     let (mut trio, (collector, requests)) = (Trio::new().unwrap(), collector());
     let targets = [0, 1, 2].map(|server| SocketAddr::new(trio.subnet.address(server), METRICS_PORT));
     let monitor = format!(

@@ -19,7 +19,6 @@ use nix::{
 use tasuki_tests::{
     hosts::{GROUP, await_some},
     process::{Server, Trio, children, succeeded},
-    turn,
 };
 
 const WELL: &str = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\nConnection: close\r\n\r\nready\n";
@@ -82,7 +81,6 @@ fn helper(node: Pid) -> Option<Pid> {
 
 #[test]
 fn the_web_server_response_is_shown_and_a_killed_helper_costs_nothing() {
-    let _turn = turn::beside();
     let site = Site::open().unwrap();
     let mut trio = Trio::new().unwrap();
     let monitor = format!(

@@ -11,7 +11,6 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{await_some, await_true},
     process::{Server, Trio, succeeded},
-    turn,
 };
 
 /// Other programs on this host may use the default ports on 127.0.0.1.
@@ -34,7 +33,6 @@ fn listens_at(server: &Server) -> Vec<String> {
 
 #[test]
 fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let pids = trio.folder().join("pids");
     let file = trio.file(

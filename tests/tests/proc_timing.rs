@@ -6,12 +6,10 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::LIMIT,
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 #[test]
 fn r9_a_lower_detect_ends_no_node_and_no_service() {
-    let _turn = turn::alone();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", &web(trio.subnet).unwrap());
     let detect = |value: &str| config.replace("detect = \"3s\"", &format!("detect = \"{value}\""));

@@ -20,7 +20,6 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_some, await_true},
     process::{Server, Trio, children, succeeded, web},
-    turn,
 };
 
 fn run_cli(server: &Server, args: &[&str]) -> Output {
@@ -59,7 +58,6 @@ fn with_file(config: &str, file: &Path) -> String {
 
 #[test]
 fn voting_files_of_a_running_cluster() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let path_of = |name: &str| trio.folder().join(name);
     let [a, b, c, d] = ["vote-a", "vote-b", "vote-c", "vote-d"].map(path_of);
@@ -188,7 +186,6 @@ fn until_noted(server: &Server, file: &Path) {
 
 #[test]
 fn r14_of_two_servers_with_a_voting_file_the_survivor_goes_on_alone_and_takes_the_other_back() {
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let vote = trio.folder().join("vote");
     let config = with_file(&trio.subnet.config("pair", &web(trio.subnet).unwrap()), &vote);

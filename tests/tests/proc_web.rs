@@ -13,7 +13,6 @@ use tasuki_tests::{
     browser::Browser,
     hosts::await_some,
     process::{Server, Trio, succeeded, web},
-    turn,
 };
 
 /// Makes the browser trust the cluster, and returns a login link of the first server.
@@ -34,7 +33,6 @@ fn kill_on_request(server: &Server, line: &str, browsing: &mut Child) {
 #[test]
 fn a_browser_acts_by_a_plan_and_goes_on_when_its_server_dies() {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return };
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let floating = trio.subnet.public(101);
     let gate = "[[monitor]]\nname = \"gate\"\ntype = \"ip\"\naddresses = [\"127.0.0.1\"]\n\
@@ -67,7 +65,6 @@ fn a_plain_nginx_serves_it_and_the_builder_keeps_its_draft() {
         return;
     }
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return };
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
     // The proxy is at mimi's address, with her certificate, and passes to lala. kiki issues the link.
@@ -108,7 +105,6 @@ fn a_plain_nginx_serves_it_and_the_builder_keeps_its_draft() {
 #[test]
 fn pages_of_four_hundred_resources_are_seen_soon() {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return };
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     trio.servers[0].set("TASUKI_WEB", "on");
     let mut config = trio.subnet.config("many", "");
@@ -143,7 +139,6 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
         return;
     }
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return };
-    let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
     let area =

@@ -15,7 +15,6 @@ use tasuki_tests::{
     hosts::{await_true, mirrored::MirroredCluster, program},
     network::machine::Machine,
     process::succeeded,
-    turn,
 };
 use tempfile::TempDir;
 
@@ -227,7 +226,6 @@ fn missed(cluster: &Opened) -> (usize, Vec<String>) {
 
 #[test]
 fn data_of_0_1_0_opens_completely() {
-    let _turn = turn::beside();
     let Some(cluster) = Opened::start("0.1.0") else { return };
 
     // All changes with their authors and reasons, in their order.
@@ -295,7 +293,6 @@ fn json_may_grow_but_not_lose_or_change_anything() {
 
 #[test]
 fn data_of_registry_level_10_opens_without_loss() {
-    let _turn = turn::beside();
     let Some(cluster) = Opened::start("level-10") else { return };
     let status = cluster.json(&["cluster", "status"]);
     let groups = status["groups"].as_array().unwrap().iter().map(|group| group["name"].as_str().unwrap());

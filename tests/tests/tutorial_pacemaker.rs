@@ -2,10 +2,7 @@
 
 use std::path::Path;
 
-use tasuki_tests::{
-    turn,
-    tutorial::{PAIR_AND_WITNESS, Page, Site},
-};
+use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page, Site};
 
 const PAIR: [&str; 2] = ["kiki", "lala"];
 const DRY_RUN: &str = "tasuki config push --dry-run /etc/tasuki/cluster.toml";
@@ -31,7 +28,6 @@ fn a_pacemaker_pair_is_taken_over_and_given_back() {
     if !Path::new("/usr/sbin/cibadmin").exists() {
         return println!("skipped, because pacemaker-cli-utils is not installed");
     }
-    let _turn = turn::beside();
     let site = match Site::boot(&PAIR_AND_WITNESS, &[]) {
         Ok(site) => site,
         Err(why) => return println!("skipped, because {why}"),

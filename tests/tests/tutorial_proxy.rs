@@ -4,7 +4,6 @@ use std::{path::Path, process::Stdio};
 
 use tasuki_tests::{
     hosts::{baselines::has_keepalived, program},
-    turn,
     tutorial::{PAIR_AND_WITNESS, Page, Site},
 };
 
@@ -34,7 +33,6 @@ fn proxy_pid(site: &Site, name: &str) -> String {
 
 #[test]
 fn the_address_follows_a_healthy_proxy() {
-    let _turn = turn::beside();
     let Some(site) = site() else { return };
     site.client().ip("address add 10.1.0.21/24 dev public\naddress add 10.1.0.22/24 dev public\n").unwrap();
     let mut application = site.client().command(program().unwrap());
@@ -73,7 +71,6 @@ fn the_address_follows_a_healthy_proxy() {
 
 #[test]
 fn a_keepalived_pair_is_taken_over_and_given_back() {
-    let _turn = turn::beside();
     if !has_keepalived() || !Path::new("/lib/systemd/system/keepalived.service").exists() {
         println!("skipped, because keepalived is not installed");
         return;

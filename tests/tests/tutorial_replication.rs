@@ -7,10 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tasuki_tests::{
-    turn,
-    tutorial::{Host, Page, Site},
-};
+use tasuki_tests::tutorial::{Host, Page, Site};
 
 const HOSTS: [Host; 3] = [
     Host { name: "kiki", public: 85, interconnect: Some(1) },
@@ -52,7 +49,6 @@ fn the_page_quotes_the_sample() {
 
 #[test]
 fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
-    let _turn = turn::alone_on_disk();
     let booted = match Path::new("/usr/lib/postgresql/15/bin/initdb").exists() {
         true => Site::boot(&HOSTS, &[]),
         false => Err("PostgreSQL 15 is not installed".to_owned()),

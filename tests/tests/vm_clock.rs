@@ -10,7 +10,6 @@ use tasuki_app::clocks::ServerClock;
 use tasuki_core::wall_clock::RATE;
 use tasuki_tests::{
     hosts::program,
-    turn,
     vm::{Kit, Machine, VmExit, VmRecording},
 };
 
@@ -42,7 +41,6 @@ fn run(dir: &Path) -> Result<VmRecording, String> {
 
 #[test]
 fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
-    let _turn = turn::alone();
     let dir = tempfile::tempdir().unwrap();
     let seen = match run(dir.path()) {
         Ok(seen) => seen,

@@ -2,14 +2,10 @@
 
 use std::path::Path;
 
-use tasuki_tests::{
-    turn,
-    vm::{Kit, VmExit},
-};
+use tasuki_tests::vm::{Kit, VmExit};
 
 #[test]
 fn a_program_gets_no_more_memory_and_no_more_of_a_processor_than_it_may_have() {
-    let _turn = turn::alone();
     let kit = match Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR"))) {
         Ok(kit) => kit,
         Err(why) => return println!("skipped, because {why}"),

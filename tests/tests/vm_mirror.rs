@@ -9,10 +9,7 @@ use std::{
     process::Command,
 };
 
-use tasuki_tests::{
-    turn,
-    vm::{Kit, Machine, RunningVm, VmImage},
-};
+use tasuki_tests::vm::{Kit, Machine, RunningVm, VmImage};
 use tempfile::TempDir;
 
 use crate::pair;
@@ -142,7 +139,6 @@ fn left_alone(kiki: &RunningVm, lala: RunningVm) -> usize {
 
 #[test]
 fn r29_r30_a_secondary_that_loses_its_power_amid_writes_and_amid_a_resync_has_all_in_the_end() {
-    let _turn = turn::beside();
     // The resync is slow enough to be still in progress when its line is read.
     let Some(bench) = Bench::new(5, 384 * 1024) else { return };
     let (kiki, lala) = begun(&bench);
@@ -163,7 +159,6 @@ fn r29_r30_a_secondary_that_loses_its_power_amid_writes_and_amid_a_resync_has_al
 /// returns.
 #[test]
 fn r29_r30_acked_writes_survive_on_the_secondary_and_the_reset_primary_returns() {
-    let _turn = turn::beside();
     let Some(bench) = Bench::new(0, 1 << 30) else { return };
     let (kiki, mut lala) = begun(&bench);
     let console = kiki.cut();
@@ -185,7 +180,6 @@ fn r29_r30_acked_writes_survive_on_the_secondary_and_the_reset_primary_returns()
 #[test]
 #[ignore = "more of two machines: just vm-mirror"]
 fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and_ends_the_resync() {
-    let _turn = turn::beside();
     let Some(mut bench) = Bench::new(5, 384 * 1024) else { return };
     let (kiki, lala) = begun(&bench);
     let alone = left_alone(&kiki, lala);
@@ -211,7 +205,6 @@ fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and
 #[test]
 #[ignore = "more of two machines: just vm-mirror"]
 fn r29_r32_flushed_data_is_on_both_replicas_after_both_lose_power() {
-    let _turn = turn::beside();
     let Some(bench) = Bench::new(0, 1 << 30) else { return };
     let (kiki, lala) = begun(&bench);
     let console = kiki.cut();

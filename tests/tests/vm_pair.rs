@@ -16,7 +16,6 @@ use tasuki_core::{ids::Incarnation, timing::Timing};
 use tasuki_storage::votes::{FileInspection, VotingFile, examine};
 use tasuki_tests::{
     hosts::programs,
-    turn,
     vm::{Kit, Machine, VmExit, VmRecording},
 };
 use tempfile::TempDir;
@@ -113,7 +112,6 @@ fn reset_before_the_service_began(seen: &[VmRecording; 2]) -> Duration {
 
 #[test]
 fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
-    let _turn = turn::alone();
     let Some((seen, written)) = with_kit("evicted", |kit| {
         let (_folder, disks) = disks()?;
         let machine = Machine {
@@ -161,7 +159,6 @@ fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
 #[test]
 #[ignore = "two machines that need the processor for themselves: just vm-pair"]
 fn r10_a_server_that_is_frozen_and_does_not_read_its_eviction_is_reset_by_its_watchdog() {
-    let _turn = turn::alone();
     let Some((seen, kiki)) = pair("frozen") else { return };
     reset_before_the_service_began(&seen);
     assert_eq!(kiki.evicts, BTreeMap::from([("lala".into(), Incarnation(1))]), "{}", consoles(&seen));
@@ -171,7 +168,6 @@ fn r10_a_server_that_is_frozen_and_does_not_read_its_eviction_is_reset_by_its_wa
 #[test]
 #[ignore = "two machines that need the processor for themselves: just vm-pair"]
 fn r36_a_fence_by_watchdog_confirms_a_server_whose_guard_was_killed() {
-    let _turn = turn::alone();
     let Some((seen, _)) = pair("dog") else { return };
     let began = reset_before_the_service_began(&seen);
     // The last lease was granted one or two heartbeat intervals earlier.
@@ -184,7 +180,6 @@ fn r36_a_fence_by_watchdog_confirms_a_server_whose_guard_was_killed() {
 #[test]
 #[ignore = "two machines that need the processor for themselves: just vm-pair"]
 fn a_server_whose_clock_is_wrong_by_years_joins_serves_and_reports_it() {
-    let _turn = turn::alone();
     let Some((seen, _)) = pair("clocks") else { return };
     let mark_text =
         |machine: &VmRecording, mark: &str| machine.mark(mark).map(|(_, mark_text)| mark_text.to_owned());

@@ -2,14 +2,10 @@
 
 use std::path::Path;
 
-use tasuki_tests::{
-    turn,
-    vm::{Kit, VmExit},
-};
+use tasuki_tests::vm::{Kit, VmExit};
 
 #[test]
 fn a_server_writes_over_every_path_to_a_shared_disk_also_over_one_that_comes_later() {
-    let _turn = turn::beside();
     let modules = ["sd_mod", "target_core_file", "tcm_loop"];
     let kit = match Kit::with(Path::new(env!("CARGO_TARGET_TMPDIR")), "vm-scsi", &modules) {
         Ok(kit) => kit,

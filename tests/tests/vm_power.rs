@@ -10,10 +10,7 @@ use std::{
     sync::OnceLock,
 };
 
-use tasuki_tests::{
-    turn,
-    vm::{Kit, Machine, VmExit, VmRecording},
-};
+use tasuki_tests::vm::{Kit, Machine, VmExit, VmRecording};
 
 use crate::pair;
 
@@ -110,7 +107,6 @@ fn regions(verdict: &str) -> u64 {
 
 #[test]
 fn r29_r30_flushed_data_survives_a_reset_during_a_resync_with_writes() {
-    let _turn = turn::beside();
     let Some((seen, verdict)) = reset(1, "MARK amid", 2) else { return };
     let [resync, back, flushed] =
         ["MARK resync", "MARK back", "MARK flushed"].map(|mark| last(&seen, mark).map(|(at, _)| at));
@@ -121,7 +117,6 @@ fn r29_r30_flushed_data_survives_a_reset_during_a_resync_with_writes() {
 #[test]
 #[ignore = "one more machine: just vm-mirror"]
 fn r29_r32_flushed_data_survives_a_reset_while_regions_leave_a_full_activity_log() {
-    let _turn = turn::beside();
     let Some((seen, verdict)) = reset(2, "MARK evicted", 3) else { return };
     assert!(last(&seen, "MARK round").is_some(), "{}", seen.console());
     assert!(regions(&verdict) > 900, "{verdict}");
@@ -129,7 +124,6 @@ fn r29_r32_flushed_data_survives_a_reset_while_regions_leave_a_full_activity_log
 
 #[test]
 fn r29_flushed_data_survives_a_reset_while_a_full_log_forces_a_map_write() {
-    let _turn = turn::beside();
     let Some((seen, verdict)) = reset(0, "MARK map full", 2) else { return };
     assert!(last(&seen, "MARK out") > last(&seen, "MARK back"), "{}", seen.console());
     // The log has wrapped by then. Whether regions were evicted first depends on the machine's speed.
@@ -140,7 +134,6 @@ fn r29_flushed_data_survives_a_reset_while_a_full_log_forces_a_map_write() {
 #[test]
 #[ignore = "a dozen machines: just vm-mirror"]
 fn r29_r32_flushed_data_survives_a_reset_at_any_moment_and_differences_are_named() {
-    let _turn = turn::beside();
     for seed in 10..14 {
         let few = usize::try_from(seed).unwrap() - 8;
         for (at, count) in
@@ -175,7 +168,6 @@ fn met(verdict: &str, what: &str) -> u64 {
 
 #[test]
 fn r29_r32_what_was_flushed_survives_torn_and_reordered_writes_and_what_differs_is_named() {
-    let _turn = turn::beside();
     let Some(verdict) = replay("all", RECORDED_WRITES) else { return };
     let verdict = verdict.unwrap();
     println!("{verdict}");
@@ -203,6 +195,5 @@ fn is_noticed(rule: &str) {
 
 #[test]
 fn r29_a_write_before_its_log_is_noticed_on_a_real_disk() {
-    let _turn = turn::beside();
     is_noticed("R29NoLog");
 }

@@ -3,10 +3,7 @@
 use std::{path::Path, sync::OnceLock, time::Duration};
 
 use tasuki_core::timing::Timing;
-use tasuki_tests::{
-    turn,
-    vm::{Kit, VmExit, VmRecording},
-};
+use tasuki_tests::vm::{Kit, VmExit, VmRecording};
 
 /// As configured in the scenarios.
 const DETECT: Duration = Duration::from_secs(10);
@@ -54,7 +51,6 @@ fn by_the_watchdog(seen: &VmRecording) {
 
 #[test]
 fn r10_a_machine_whose_guard_was_killed_is_reset_by_its_watchdog() {
-    let _turn = turn::alone();
     let Some(seen) = run("guard_killed") else { return };
     reset_in_time(&seen, "the guard was killed");
     by_the_watchdog(&seen);
@@ -66,7 +62,6 @@ fn r10_a_machine_whose_guard_was_killed_is_reset_by_its_watchdog() {
 
 #[test]
 fn r10_a_machine_whose_guard_and_node_are_frozen_is_reset_by_its_watchdog() {
-    let _turn = turn::alone();
     let Some(seen) = run("all_frozen") else { return };
     reset_in_time(&seen, "everything of Tasuki was frozen");
     by_the_watchdog(&seen);
@@ -74,7 +69,6 @@ fn r10_a_machine_whose_guard_and_node_are_frozen_is_reset_by_its_watchdog() {
 
 #[test]
 fn a_final_action_resets_the_machine_through_the_kernels_key() {
-    let _turn = turn::alone();
     let Some(seen) = run("final_reset") else { return };
     reset_in_time(&seen, "the start failed");
     let logged = seen.lines.iter().any(|(_, line)| line.contains("sysrq: Resetting"));
@@ -83,7 +77,6 @@ fn a_final_action_resets_the_machine_through_the_kernels_key() {
 
 #[test]
 fn a_machine_whose_guard_lives_or_ends_in_order_is_not_reset() {
-    let _turn = turn::alone();
     let Some(seen) = run("no_reset") else { return };
     assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     // Fencing by watchdog needs the timeout that the driver accepted.
