@@ -5,10 +5,7 @@
 use std::{
     collections::BTreeSet,
     io,
-    sync::{
-        Arc, Condvar, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Condvar, Mutex, atomic::Ordering, mpsc},
     time::Duration,
 };
 
@@ -18,6 +15,7 @@ use tasuki_volume::{
     block::BlockError,
     path::{Planted, VolumeEvent},
 };
+use tokio::time::timeout;
 
 use crate::path_common::{
     EXTENT, Pair, begin_durable, begin_flush, begin_write, block, flush, name, read, run, until, write,
@@ -96,38 +94,30 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
         let handle = pair.promote(0).await;
         pair.cable.cut();
         write(&handle, 0, vec![1; 64 * 1024]).await.unwrap();
-        // Between the resync's read and its write, a client tries to write to the same range.
-        let passed = Arc::new((Mutex::new(false), Condvar::new()));
-        let seen = passed.clone();
-        let own = pair.hosts[0].data.clone();
-        own.watch(move |operation| {
-            if operation == Operation::Write(0, EXTENT) {
-                *seen.0.lock().unwrap() = true;
-                seen.1.notify_all();
-            }
-            Ok(())
-        });
-        // After the read, the resync asks the target for checksums. It is held there until the write
-        // completes.
-        let (met, far) = (passed.clone(), pair.hosts[1].data.clone());
-        let once = AtomicBool::new(true);
-        let asked = Arc::new(AtomicBool::new(false));
-        let asking = asked.clone();
+        // After its read, the resync asks the target for checksums. It is held there while a client writes to the
+        // same range.
+        let (release, released) = mpsc::channel::<()>();
+        let (gate, far) = (Arc::new(Mutex::new(Some(released))), pair.hosts[1].data.clone());
+        let unused = gate.clone();
         far.watch(move |operation| {
-            if matches!(operation, Operation::Read(0, length) if length > EXTENT)
-                && once.swap(false, Ordering::SeqCst)
-            {
-                asking.store(true, Ordering::SeqCst);
-                let guard = met.0.lock().unwrap();
-                // With the rule, the write waits for this block, so this wait times out.
-                let _either =
-                    met.1.wait_timeout_while(guard, Duration::from_millis(500), |written| !*written);
+            if matches!(operation, Operation::Read(0, length) if length > EXTENT) {
+                let first = unused.lock().unwrap().take();
+                let _dropped = first.map(|released| released.recv());
             }
             Ok(())
         });
         pair.cable.mend();
-        until(|| asked.load(Ordering::SeqCst)).await;
-        write(&handle, 0, block(9)).await.unwrap();
+        until(|| gate.lock().unwrap().is_none()).await;
+        let written = begin_write(&handle, 0, block(9)).await;
+        // Blocks and writes travel on separate streams, so only the target's disk shows that the write is ahead.
+        let overtaken = until(|| holds(&far, 0, 9));
+        match pair.planted {
+            Some(_) => overtaken.await,
+            // With the rule, the write waits for the block.
+            None => drop(timeout(Duration::from_millis(500), overtaken).await),
+        }
+        drop(release);
+        written.await.unwrap().unwrap();
         pair.both_good().await;
         flush(&handle).await.unwrap();
         pair.equal()
