@@ -1,6 +1,7 @@
 //! Runs agents and action scripts, including some of Debian's, in private network and mount namespaces.
 //!
-//! Programs are started through this binary, so it has its own test runner, which accepts name filters.
+//! Programs are started through this binary, so it has its own test runner, which accepts name filters,
+//! `--exact` and `--list`.
 #![allow(clippy::unwrap_used)]
 
 mod cloud;
@@ -35,8 +36,12 @@ fn main() -> ExitCode {
     let all = || {
         ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS).chain(lsb::TESTS).chain(cloud::TESTS)
     };
-    if args.iter().any(|arg| arg == "--list") {
-        all().for_each(|(name, _)| println!("{name}: test"));
+    let has = |flag: &str| args.iter().any(|arg| arg == flag);
+    if has("--list") {
+        // Nextest does not run the tests that are listed under `--ignored`.
+        if !has("--ignored") {
+            all().for_each(|(name, _)| println!("{name}: test"));
+        }
         return ExitCode::SUCCESS;
     }
     if let Err(why) = environment::leave_the_machine() {
@@ -44,8 +49,9 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let filters: Vec<&String> = args.iter().filter(|arg| !arg.starts_with('-')).collect();
-    let wanted =
-        |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
+    let matches =
+        |name: &str, filter: &str| if has("--exact") { name == filter } else { name.contains(filter) };
+    let wanted = |name: &str| filters.is_empty() || filters.iter().any(|filter| matches(name, filter));
     let mut failed: Vec<&str> = Vec::new();
     for (name, test) in all().filter(|(name, _)| wanted(name)) {
         let passed = panic::catch_unwind(test).is_ok();

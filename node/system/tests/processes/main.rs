@@ -36,7 +36,10 @@ fn run_tests() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     let has = |flag: &str| args.iter().any(|arg| arg == flag);
     if has("--list") {
-        tests.iter().for_each(|(name, _)| println!("{name}: test"));
+        // Nextest does not run the tests that are listed under `--ignored`.
+        if !has("--ignored") {
+            tests.iter().for_each(|(name, _)| println!("{name}: test"));
+        }
         return ExitCode::SUCCESS;
     }
     let filters: Vec<&str> =
