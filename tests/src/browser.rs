@@ -8,6 +8,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use nix::fcntl::{Flock, FlockArg};
+
 use crate::process::succeeded;
 
 /// A package that bundles axe-core, the accessibility checker.
@@ -107,6 +109,9 @@ fn installed() -> io::Result<PathBuf> {
 
 /// Python with Playwright, and with axe-core if available.
 fn python(venv: &Path) -> io::Result<PathBuf> {
+    // Concurrent tests share the environment.
+    let lock = fs::File::create(venv.with_extension("lock"))?;
+    let _lock = Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, error)| error)?;
     let requirements = scripts().join("requirements.txt");
     let wanted = fs::read_to_string(&requirements)?;
     let (python, ready) = (venv.join("bin/python"), venv.join("requirements.txt"));
