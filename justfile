@@ -17,6 +17,11 @@ fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
 
+# Real clusters under seeded faults; needs root: `just chaos --seed 7 --minutes 10`.
+chaos *ARGS:
+    cargo build -p tasuki
+    cargo run -p tasuki-chaos --example chaos -- {{ARGS}}
+
 # Failover over the real actors, in one process.
 sim:
     cargo test -p tasuki-sim --test clusters failover -- --nocapture

@@ -124,6 +124,7 @@ install_conda() {
 install_tools() {
   install_debian
   install_conda grpcurl grpcurl
+  install_conda cargo-nextest cargo-nextest
   install_conda cargo-deny cargo-deny=0.19
   have rustup || return 0
   cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
