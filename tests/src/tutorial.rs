@@ -1,7 +1,13 @@
 //! Types the commands of a page of the manual on fresh machines with systemd, which share this host's packages
 //! (`tests/systemd/host-root.sh`).
 
-use std::{cell::RefCell, fs, path::Path, process::Command, thread};
+use std::{
+    cell::RefCell,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    thread,
+};
 
 use crate::{
     hosts::program,
@@ -23,6 +29,33 @@ pub struct Host {
     pub public: u8,
     pub interconnect: Option<u8>,
 }
+
+impl Host {
+    /// The network, address and switch port of each of its links.
+    #[must_use]
+    pub fn cables(self) -> Vec<(&'static str, String, String)> {
+        let last = self.public;
+        let public = ("public", format!("10.1.0.{last}"), format!("p{last}"));
+        let interconnect =
+            self.interconnect.map(|last| ("interconnect", format!("192.168.0.{last}"), format!("i{last}")));
+        [public].into_iter().chain(interconnect).collect()
+    }
+}
+
+/// A program or device of this host that a machine has under another path.
+#[derive(Clone, Debug)]
+pub struct Provided {
+    pub machine: &'static str,
+    /// The path in the machine, without the leading slash.
+    pub inside: String,
+    pub outside: PathBuf,
+}
+
+pub const THREE_SERVERS: [Host; 3] = [
+    Host { name: "kiki", public: 85, interconnect: Some(1) },
+    Host { name: "lala", public: 86, interconnect: Some(2) },
+    Host { name: "momo", public: 87, interconnect: Some(3) },
+];
 
 pub const PAIR_AND_WITNESS: [Host; 3] = [
     Host { name: "kiki", public: 85, interconnect: Some(1) },
@@ -99,6 +132,7 @@ pub struct Site {
     // Field order is drop order: machines first, the directory last.
     machines: Vec<(Host, Option<SystemdContainer>)>,
     client: Machine,
+    provided: Vec<Provided>,
     /// Everything that typed commands have printed.
     printed: RefCell<String>,
     dir: tempfile::TempDir,
@@ -107,6 +141,11 @@ pub struct Site {
 impl Site {
     /// Boots the machines, each with a copy of these paths of the host. The error says why this host cannot.
     pub fn boot(hosts: &[Host], copied: &[&str]) -> Result<Self, String> {
+        Self::boot_with(hosts, copied, Vec::new())
+    }
+
+    /// Like `boot`, with further programs and devices. A provided `usr/bin/tasuki` replaces the one of this build.
+    pub fn boot_with(hosts: &[Host], copied: &[&str], provided: Vec<Provided>) -> Result<Self, String> {
         if let Some(why) = Lab::impossible() {
             return Err(why);
         }
@@ -128,16 +167,24 @@ impl Site {
         // A bridge would take the address of a port, and change it when that machine is powered off.
         client.ip("link set public address 02:00:0a:01:00:01\n").map_err(|error| error.to_string())?;
         let machines = thread::scope(|scope| {
-            let (dir, client) = (dir.path(), &client);
-            let booting: Vec<_> =
-                hosts.iter().map(|host| (*host, scope.spawn(move || boot(dir, client, *host)))).collect();
+            let (dir, client, provided) = (dir.path(), &client, &provided);
+            let booting: Vec<_> = hosts
+                .iter()
+                .map(|host| (*host, scope.spawn(move || boot(dir, client, *host, provided))))
+                .collect();
             let booted = booting.into_iter().map(|(host, thread)| {
                 let machine = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 machine.map(|machine| (host, Some(machine)))
             });
             booted.collect::<Result<Vec<_>, String>>()
         })?;
-        Ok(Self { machines, client, printed: RefCell::default(), dir })
+        Ok(Self { machines, client, provided, printed: RefCell::default(), dir })
+    }
+
+    /// Provides a file from the machine's next boot on.
+    pub fn provide(&mut self, file: Provided) {
+        self.provided.retain(|old| (old.machine, &old.inside) != (file.machine, &file.inside));
+        self.provided.push(file);
     }
 
     /// Panics if the machine is off.
@@ -160,6 +207,13 @@ impl Site {
 
     /// Runs the shell blocks of a section, and returns their output. Panics if a command fails.
     pub fn type_section(&self, page: &Page, heading: &str) -> String {
+        let printed = self.try_section(page, heading).unwrap_or_else(|error| panic!("{error}"));
+        println!("{heading}\n{printed}");
+        printed
+    }
+
+    /// Like `type_section`, but prints nothing. The error has the failed commands, their output and the logs.
+    pub fn try_section(&self, page: &Page, heading: &str) -> Result<String, String> {
         let names: Vec<&str> = self.machines.iter().map(|(host, _)| host.name).chain([CLIENT]).collect();
         let before = self.printed.borrow().len();
         for step in page.steps(heading, &names) {
@@ -172,28 +226,26 @@ impl Site {
                     CLIENT => self.on_client(&script),
                     _ => self.on(name).sh(&format!("cd /root; {script}")),
                 };
-                let output =
-                    output.unwrap_or_else(|error| panic!("{name}: {lines}\n{error}\n{}", self.logs()));
-                println!("{name}: {lines}{output}");
+                let output = output.map_err(|error| format!("{name}: {lines}\n{error}\n{}", self.logs()))?;
                 self.printed.borrow_mut().push_str(&(output + "\n"));
             }
         }
-        self.printed.borrow()[before..].to_owned()
+        Ok(self.printed.borrow()[before..].to_owned())
     }
 
     /// Simulates a power loss: the machine falls silent first.
     pub fn power_off(&mut self, name: &str) {
         let at = self.position(name);
-        let ports = cables(self.machines[at].0).into_iter().map(|(_, _, port)| format!("link del {port}\n"));
-        let unplugged = self.client.ip(&ports.collect::<String>());
-        assert!(unplugged.is_ok(), "{name}: {unplugged:?}");
+        for (_, _, port) in self.machines[at].0.cables() {
+            let _gone_if_its_init_was_killed = self.client.ip(&format!("link del {port}\n"));
+        }
         self.machines[at].1 = None;
     }
 
     /// Boots a machine that is off, with the files that it had.
     pub fn power_on(&mut self, name: &str) {
         let at = self.position(name);
-        let booted = boot(self.dir.path(), &self.client, self.machines[at].0);
+        let booted = boot(self.dir.path(), &self.client, self.machines[at].0, &self.provided);
         self.machines[at].1 = Some(booted.unwrap_or_else(|why| panic!("{name}: {why}")));
     }
 
@@ -219,26 +271,24 @@ impl Site {
     }
 }
 
-/// The network, address and switch port of each of a machine's links.
-fn cables(host: Host) -> Vec<(&'static str, String, String)> {
-    let last = host.public;
-    let public = ("public", format!("10.1.0.{last}"), format!("p{last}"));
-    let interconnect =
-        host.interconnect.map(|last| ("interconnect", format!("192.168.0.{last}"), format!("i{last}")));
-    [public].into_iter().chain(interconnect).collect()
-}
-
-fn boot(dir: &Path, client: &Machine, host: Host) -> Result<SystemdContainer, String> {
+fn boot(dir: &Path, client: &Machine, host: Host, provided: &[Provided]) -> Result<SystemdContainer, String> {
     let tasuki = program().and_then(fs::canonicalize).map_err(|error| error.to_string())?;
     let guard = tasuki.with_file_name("tasuki-guard");
-    let files = [
+    let mut files = vec![
         ("usr", Path::new("/usr")),
         ("usr/bin/tasuki", tasuki.as_path()),
         ("usr/bin/tasuki-guard", guard.as_path()),
     ];
+    for file in provided.iter().filter(|file| file.machine == host.name) {
+        files.retain(|(inside, _)| *inside != file.inside);
+        files.push((&file.inside, &file.outside));
+    }
     let machine = SystemdContainer::boot(&dir.join("root"), &dir.join(host.name), host.name, &files)?;
-    for (network, address, port) in cables(host) {
+    for (network, address, port) in host.cables() {
         machine.cable(network, &address, &port, client.init());
+        // The MAC address survives a reboot, as on real hardware.
+        let hardware = format!("02:00:00:00:{:02x}:{:02x}", u8::from(network == "public"), host.public);
+        machine.on_network(&format!("ip link set {network} address {hardware}"), "");
         client.ip(&format!("link set {port} master {network} up\n")).map_err(|error| error.to_string())?;
     }
     Ok(machine)

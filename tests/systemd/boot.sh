@@ -51,6 +51,8 @@ done
 # What is the whole kernel'\''s stays as it is.
 mount --bind proc/sys proc/sys
 mount -o remount,bind,ro proc/sys
+cat /proc/sys/kernel/random/uuid > run/boot_id
+mount --bind run/boot_id proc/sys/kernel/random/boot_id
 [ ! -e proc/sysrq-trigger ] || mount --bind dev/null proc/sysrq-trigger
 echo "$name" > etc/hostname
 hostname "$name"

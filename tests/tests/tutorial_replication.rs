@@ -7,13 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tasuki_tests::tutorial::{Host, Page, Site};
+use tasuki_tests::tutorial::{Page, Site, THREE_SERVERS};
 
-const HOSTS: [Host; 3] = [
-    Host { name: "kiki", public: 85, interconnect: Some(1) },
-    Host { name: "lala", public: 86, interconnect: Some(2) },
-    Host { name: "momo", public: 87, interconnect: Some(3) },
-];
 /// Prints the number of each row whose commit was acknowledged.
 const WRITER: &str = r#"
 number=0
@@ -50,7 +45,7 @@ fn the_page_quotes_the_sample() {
 #[test]
 fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
     let booted = match Path::new("/usr/lib/postgresql/15/bin/initdb").exists() {
-        true => Site::boot(&HOSTS, &[]),
+        true => Site::boot(&THREE_SERVERS, &[]),
         false => Err("PostgreSQL 15 is not installed".to_owned()),
     };
     let mut site = match booted {
@@ -115,7 +110,7 @@ fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
     assert!(site.on("lala").is("ls /var/lib/postgresql/pg/kept/*-rewound/0*"), "its WAL is kept");
     assert!(!site.on("lala").is("ls -d /var/lib/postgresql/pg/kept/*-data"), "the rewind was enough");
     let expected = acknowledged();
-    for host in HOSTS {
+    for host in THREE_SERVERS {
         let rows = || -> BTreeSet<u32> {
             sql(&site, host.name, "SELECT number FROM orders")
                 .lines()
