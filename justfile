@@ -72,7 +72,7 @@ upgrade:
     cargo build -p tasuki --features level-1 --target-dir target/older
     cargo build -p tasuki
     cargo build -p tasuki-tests --examples
-    TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture --include-ignored
+    TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture
 
 # Builds the Debian package and the RPM, and tests their contents and the former in a clean Debian.
 package:

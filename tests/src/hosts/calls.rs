@@ -13,7 +13,7 @@ use std::{
 use hyper_util::rt::TokioIo;
 use tasuki_proto::v1::{
     self as wire, cluster_client::ClusterClient, event_client::EventClient, group_client::GroupClient,
-    registry_client::RegistryClient, server_client::ServerClient,
+    incident_client::IncidentClient, registry_client::RegistryClient, server_client::ServerClient,
 };
 use tokio::{net::UnixStream, runtime::Runtime};
 use tonic::{
@@ -52,6 +52,13 @@ impl Calls {
         self.call(async {
             ClusterClient::new(channel(data).await?).status(wire::ClusterStatusRequest {}).await
         })
+    }
+
+    /// The latest incidents, without their outages and alerts.
+    pub fn incidents(&self, data: &Path) -> io::Result<Vec<wire::IncidentRecord>> {
+        let request = wire::ListIncidentsRequest::default();
+        let answer = self.call(async { IncidentClient::new(channel(data).await?).list(request).await })?;
+        Ok(answer.incidents)
     }
 
     /// The current `detect`.

@@ -1,0 +1,83 @@
+//! Work behind Tasuki's back.
+
+use super::{Action, Context, Kind::Operation};
+use crate::{history::Impact, layout::Protocol};
+
+pub const ACTIONS: &[Action] = &[
+    Action::new("restart-by-hand", Operation, restart)
+        .variants(&["in-maintenance", "unannounced"])
+        .only(|_, service| service.restart_by_hand.is_some()),
+    Action::new("reload-by-hand", Operation, reload)
+        .at_once()
+        .only(|_, service| service.reload_by_hand.is_some()),
+    Action::new("unmount", Operation, unmount).at_once().only(|layout, _| layout.mirror().is_some()),
+    Action::new("hold-mount", Operation, hold_mount)
+        .variants(&["bind-mount", "shell"])
+        .only(|layout, _| layout.mirror().is_some()),
+    Action::new("fsfreeze", Operation, fsfreeze).only(|layout, _| layout.data_mount().is_some()),
+    Action::new("alter-system", Operation, alter_system)
+        .at_once()
+        .variants(&["work_mem=8192", "default_transaction_isolation=serializable", "statement_timeout=5000"])
+        .only(|_, service| service.protocol == Protocol::Postgres),
+];
+
+fn restart(step: &Context<'_>) {
+    let Some(restart) = &step.service.restart_by_hand else { return };
+    step.on_group(Impact::Restarts);
+    let maintenance = format!("tasuki --idempotent group maintenance {}", step.group);
+    if step.how == "in-maintenance" {
+        step.on_group(Impact::Unmanaged);
+        step.admin(&format!("{maintenance} --for 10m"));
+    }
+    // An administrator restarts only what runs there.
+    let running = step.service.process().and_then(|text| step.machine.process(text));
+    if running.is_some_and(|process| !process.is_frozen()) {
+        step.here(restart);
+    }
+    if step.how == "in-maintenance" {
+        step.hold();
+        step.insist(&format!("{maintenance} --end"));
+    }
+}
+
+fn reload(step: &Context<'_>) {
+    if let Some(reload) = &step.service.reload_by_hand {
+        step.here(reload);
+    }
+}
+
+/// The service keeps its open files, and finds no others.
+fn unmount(step: &Context<'_>) {
+    let Some(mount) = step.cluster.layout.data_mount() else { return };
+    step.on_group(Impact::Restarts);
+    step.on_group(Impact::Hangs);
+    step.here(&format!("umount --lazy {mount}"));
+}
+
+fn hold_mount(step: &Context<'_>) {
+    let Some(mount) = step.cluster.layout.data_mount() else { return };
+    if step.how == "shell" {
+        step.here(&format!("mountpoint -q {mount} && cd {mount} && sleep {}", step.step.seconds));
+        return;
+    }
+    step.here(&format!("mountpoint -q {mount} && mount --bind {mount} /srv"));
+    step.hold();
+    step.here("! mountpoint -q /srv || umount /srv");
+}
+
+/// As a backup tool does around a snapshot.
+fn fsfreeze(step: &Context<'_>) {
+    let Some(mount) = step.cluster.layout.data_mount() else { return };
+    step.on_group(Impact::Hangs);
+    step.here(&format!("mountpoint -q {mount} && touch /run/frozen && fsfreeze --freeze {mount}"));
+    step.hold();
+    step.here(&format!("rm /run/frozen && mountpoint -q {mount} && fsfreeze --unfreeze {mount}"));
+}
+
+/// The setting stays, on every server that runs PostgreSQL now.
+fn alter_system(step: &Context<'_>) {
+    let psql = format!("psql -c 'ALTER SYSTEM SET {}' -c 'SELECT pg_reload_conf()'", step.how);
+    for server in step.cluster.servers().filter(|server| server.is_running()) {
+        step.cluster.sh(server, &format!("timeout 10 su - postgres -c \"{psql}\""));
+    }
+}

@@ -1,0 +1,52 @@
+//! An administrator's commands for a mirrored disk, none of which has a reason to disturb its service.
+
+use super::{Action, Context, Kind::Operation};
+use crate::{
+    history::Impact,
+    layout::{Layout, Service},
+    plan::Role,
+};
+
+const GROWTH_MEBIBYTES: usize = 16;
+
+pub const ACTIONS: &[Action] = &[
+    Action::new("mirror-verify", Operation, verify)
+        .variants(&["to-the-end", "stopped"])
+        .at_once()
+        .only(has_mirror),
+    Action::new("mirror-rebuild", Operation, rebuild).on(&[Role::Standby]).only(has_mirror),
+    Action::new("mirror-resize", Operation, resize).at_once().only(has_mirror),
+];
+
+fn has_mirror(layout: &Layout, _: &Service) -> bool {
+    layout.mirror().is_some()
+}
+
+fn verify(step: &Context<'_>) {
+    let Some(disk) = step.cluster.layout.mirror() else { return };
+    match step.how {
+        "stopped" => {
+            step.admin(&format!("tasuki mirror verify {disk} --no-wait && tasuki mirror stop {disk}"))
+        }
+        _ => step.admin(&format!("tasuki mirror verify {disk} --timeout 40s")),
+    };
+}
+
+/// A full resync, which is paused for as long as the step lasts.
+fn rebuild(step: &Context<'_>) {
+    let Some(disk) = step.cluster.layout.mirror() else { return };
+    step.on_machine(Impact::Weakened);
+    let rebuild = format!("tasuki mirror rebuild {disk} --full --server {} --no-wait", step.machine.name());
+    step.admin(&format!("{rebuild} && tasuki mirror pause {disk}"));
+    step.hold();
+    step.insist(&format!(
+        "tasuki mirror resume {disk} || {{ replicas=$(tasuki mirror status {disk}) && ! echo $replicas | grep -q Paused; }}"
+    ));
+}
+
+fn resize(step: &Context<'_>) {
+    let Some(disk) = step.cluster.layout.mirror() else { return };
+    if step.cluster.servers().all(|server| server.disks[0].grow(GROWTH_MEBIBYTES).is_ok()) {
+        step.here(&format!("tasuki mirror resize {disk} && resize2fs /dev/tasuki/{disk}"));
+    }
+}

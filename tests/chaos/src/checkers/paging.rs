@@ -1,0 +1,206 @@
+//! One outage sends one page and one resolution, in time, and no resolution while its clients still fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Checker, Exception, Finding, seconds, truthful::PLANNED};
+use crate::history::{History, Impact, Incident, Message, Millis, messages, reports};
+
+pub const CHECKER: Checker =
+    Checker { name: "truthful", check, exceptions: &[RETRIED, REPEATED, FLAPS, PLANNED] };
+
+const RETRIED: Exception = Exception {
+    page: "notifications.md",
+    sentence: "**A failed delivery is retried** at least every five minutes",
+};
+const REPEATED: Exception = Exception {
+    page: "notifications.md",
+    sentence: "A new leader continues after the last recorded message, so one may arrive twice, with the same `id`",
+};
+const FLAPS: Exception = Exception {
+    page: "notifications.md",
+    sentence: "once the resolution has lasted 10 s, or up to 5 min if the incident flaps",
+};
+
+/// A message is due after 10 s. The rest is for an election, and a retry.
+const DUE: Millis = 25_000;
+/// Clients must have failed for this long on both sides of a resolution.
+const MARGIN: Millis = 4_000;
+
+/// An incident as last reported, with the times at which it was first seen at all and in that state.
+struct Tracked<'a> {
+    opened: Millis,
+    changed: Millis,
+    incident: &'a Incident,
+}
+
+fn check(history: &History) -> Vec<Finding> {
+    let incidents = track(history);
+    let all: Vec<(Millis, &Message)> = messages(&history.entries).collect();
+    let mut findings = late_messages(history, &incidents, &all);
+    let mut paged: BTreeMap<&str, &Message> = BTreeMap::new();
+    for (at, message) in &all {
+        let Some(tracked) = message.incident.and_then(|id| incidents.get(&id)) else { continue };
+        if message.status == "resolved" {
+            paged.remove(message.key.as_str());
+            findings.extend(early_resolution(history, *at, message, tracked.incident));
+        } else if let Some(earlier) = message.first.then(|| paged.insert(&message.key, message)).flatten() {
+            let text = format!("a second page for {}: {}", message.key, message.subject);
+            findings
+                .push(Finding::new("paged-twice", *at, "", text).allow(REPEATED, earlier.id == message.id));
+        }
+    }
+    findings.extend(split_outages(history, &incidents));
+    findings
+}
+
+fn track(history: &History) -> BTreeMap<u64, Tracked<'_>> {
+    let mut all: BTreeMap<u64, Tracked<'_>> = BTreeMap::new();
+    for (at, report) in reports(&history.entries).filter(|(_, report)| report.confirmed) {
+        for incident in report.incidents.iter().filter(|incident| incident.id != 0) {
+            let tracked = all.entry(incident.id).or_insert(Tracked { opened: at, changed: at, incident });
+            if (&tracked.incident.status, tracked.incident.reopened) != (&incident.status, incident.reopened)
+            {
+                tracked.changed = at;
+            }
+            tracked.incident = incident;
+        }
+    }
+    all
+}
+
+fn late_messages(
+    history: &History,
+    incidents: &BTreeMap<u64, Tracked<'_>>,
+    all: &[(Millis, &Message)],
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (id, Tracked { opened, changed, incident }) in incidents {
+        let about = || all.iter().filter(|(_, message)| message.incident == Some(*id));
+        let (kind, since) = if !about().any(|(at, _)| *at <= opened + DUE) {
+            ("not-paged", *opened)
+        } else if !incident.is_open()
+            && about().next_back().is_some_and(|(_, last)| last.status != "resolved")
+        {
+            ("not-resolved", *changed)
+        } else {
+            continue;
+        };
+        if since + DUE > history.end() {
+            continue;
+        }
+        // A delivery that failed earlier is retried with back-off, and holds up this one.
+        let was_unreachable =
+            history.rounds().take_while(|round| round.span().start < since + DUE).any(|round| {
+                round.has(&Impact::ReceiverUnreachable)
+                    || round.has_double_fault(Millis::MAX)
+                    || round.host_stalled()
+            });
+        let text = format!("no message for {} about incident {id}: {}", seconds(DUE), incident.text);
+        findings.push(
+            Finding::new(kind, since, "", text)
+                .allow(RETRIED, was_unreachable)
+                .allow(FLAPS, incident.reopened > 0),
+        );
+    }
+    findings
+}
+
+/// The resolution of an incident whose outage, which began before it was opened, still lasts.
+fn early_resolution(
+    history: &History,
+    at: Millis,
+    message: &Message,
+    incident: &Incident,
+) -> Option<Finding> {
+    let opened = reports(history.until(at))
+        .find(|(_, report)| report.incidents.iter().any(|it| it.id == incident.id))?
+        .0;
+    let mut services =
+        history.layout.services.iter().filter(|service| incident.groups.contains(&service.group));
+    let still_down = services.find(|service| {
+        history.outages(&service.group).iter().any(|outage| outage.start < opened && at + MARGIN < outage.end)
+    })?;
+    let text =
+        format!("clients of {} still fail, but the receiver gets: {}", still_down.group, message.subject);
+    let planned = history.round_at(at)?.has(&Impact::Unmanaged(still_down.group.clone()));
+    Some(Finding::new("resolved-while-down", at, &still_down.group, text).allow(PLANNED, planned))
+}
+
+/// One step opens one incident for a service.
+fn split_outages(history: &History, incidents: &BTreeMap<u64, Tracked<'_>>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for round in history.rounds().filter(|round| round.steps() == 1 && !round.host_stalled()) {
+        let span = round.span().start..round.recovered_at().unwrap_or(0);
+        for service in &history.layout.services {
+            let concerns = |tracked: &&Tracked<'_>| {
+                span.contains(&tracked.opened)
+                    && tracked.incident.groups.iter().any(|name| service.includes(name))
+            };
+            let ids: BTreeSet<u64> =
+                incidents.values().filter(concerns).map(|tracked| tracked.incident.id).collect();
+            if ids.len() > 1 {
+                let text = format!("one fault opened the incidents {ids:?} for {}", service.group);
+                findings.push(Finding::new("several-incidents", span.end, &service.group, text));
+            }
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::example::{Example, incident},
+        *,
+    };
+    use crate::history::Event;
+
+    /// The clients fail from 2 s on. An incident opens at 8 s, and is resolved at 30 s.
+    fn with_messages(served_again: Millis, sent: &[(Millis, &str, u64)]) -> Vec<&'static str> {
+        let mut example = Example::new();
+        example.round(&[Impact::Lost("kiki".to_owned())]).requests(2_000, true);
+        for now in (3_000..=70_000).step_by(1_000) {
+            example.requests(now, now > served_again);
+            if now >= 8_000 {
+                example.reports(|report| {
+                    report.incidents = vec![incident(if now < 30_000 { "down" } else { "resolved" }, 0)]
+                });
+            }
+            for (_, status, id) in sent.iter().filter(|(at, ..)| *at == now) {
+                let (status, first, id) = ((*status).to_owned(), *status == "open", (*id).into());
+                example.event(Event::Message(Message {
+                    id,
+                    status,
+                    first,
+                    incident: Some(1),
+                    ..Message::default()
+                }));
+            }
+        }
+        example.violations(&CHECKER)
+    }
+
+    #[test]
+    fn an_outage_has_one_page_and_one_resolution() {
+        let (page, resolution) = ((18_000, "open", 1), (40_000, "resolved", 3));
+        assert_eq!(with_messages(30_000, &[page, resolution]), [""; 0]);
+        assert_eq!(with_messages(30_000, &[resolution]), ["not-paged"]);
+        assert_eq!(with_messages(30_000, &[page]), ["not-resolved"]);
+        assert_eq!(with_messages(30_000, &[page, (20_000, "open", 1), resolution]), [""; 0]);
+        assert_eq!(with_messages(30_000, &[page, (20_000, "open", 2), resolution]), ["paged-twice"]);
+        assert_eq!(with_messages(60_000, &[page, resolution]), ["resolved-while-down"]);
+    }
+
+    #[test]
+    fn one_fault_is_one_incident() {
+        let mut example = Example::new();
+        example.round(&[Impact::Hangs("web".to_owned())]).at(5_000);
+        example.reports(|report| {
+            report.incidents = vec![incident("resolved", 0), Incident { id: 2, ..incident("resolved", 0) }]
+        });
+        assert_eq!(
+            example.at(6_000).event(Event::RoundEnded { recovered: true }).violations(&CHECKER),
+            ["several-incidents"]
+        );
+    }
+}

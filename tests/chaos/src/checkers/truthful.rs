@@ -1,0 +1,244 @@
+//! At every moment, what Tasuki reports agrees with what its clients experience.
+
+use std::ops::Range;
+
+use super::{Checker, Exception, Finding, seconds};
+use crate::{
+    history::{Event, History, Impact, Millis, Report, Round, reports},
+    layout::{Service, TAKEOVER},
+};
+
+pub const CHECKER: Checker = Checker { name: "truthful", check, exceptions: &[PLANNED, UNCHECKED] };
+
+pub(super) const PLANNED: Exception = Exception {
+    page: "incidents.md",
+    sentence: "**Planned work opens none**: a move, stop, restart, standby, shutdown, announced pause, maintenance, push \
+               or rename.",
+};
+const UNCHECKED: Exception =
+    Exception { page: "resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
+
+/// For a client's timeout, an election and a busy host.
+const SLACK: Millis = 4_000;
+
+fn check(history: &History) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for service in &history.layout.services {
+        let outages = history.outages(&service.group);
+        for round in history.rounds().skip(1) {
+            for (at, report) in reports(round.entries) {
+                findings.extend(silent_outage(history, round, service, &outages, at, report));
+                findings.extend(
+                    false_alarm(service, &outages, at, report).filter(|_| at + SLACK < history.end()),
+                );
+                findings.extend(online_without_power(history, service, at, report));
+            }
+            findings.extend(wrong_length(history, round, service, &outages));
+        }
+    }
+    findings
+}
+
+/// Once clients have failed for longer than the checks need, `tasuki check` is not OK and an incident is open.
+fn silent_outage(
+    history: &History,
+    round: Round<'_>,
+    service: &Service,
+    outages: &[Range<Millis>],
+    at: Millis,
+    report: &Report,
+) -> Option<Finding> {
+    let group = &service.group;
+    let concerns = |impact: fn(String) -> Impact| {
+        [group].into_iter().chain(&service.needs).any(|group| round.has(&impact(group.clone())))
+    };
+    let needs = service.notices_hang.filter(|_| concerns(Impact::Hangs)).unwrap_or(0).max(TAKEOVER) + SLACK;
+    let outage =
+        outages.iter().find(|outage| outage.start + needs < report.began && at + SLACK < outage.end)?;
+    // The checks need their time again after a fault has ended or a server has booted.
+    let is_news = |event: &Event| {
+        matches!(event, Event::StepEnded { .. } | Event::Power { .. } | Event::HostStalled(_))
+    };
+    let mut recent = history.until(at).iter().rev().take_while(|entry| entry.at + needs > report.began);
+    if recent.any(|entry| is_news(&entry.event)) {
+        return None;
+    }
+    let (kind, claim) = if report.check.0 == 0 {
+        ("check-ok-while-down", format!("says {}", report.check.1))
+    } else if report.confirmed && !report.incidents.iter().any(|incident| incident.is_open()) {
+        ("no-incident-while-down", format!("has no open incident, and says {}", report.check.1))
+    } else {
+        return None;
+    };
+    let text = format!(
+        "clients of {group} have failed for {}, and {} {claim}",
+        seconds(at - outage.start),
+        report.server
+    );
+    let only_planned = concerns(Impact::Moves) || concerns(Impact::Restarts) && !concerns(Impact::Hangs);
+    Some(
+        Finding::new(kind, at, group, text)
+            .allow(PLANNED, concerns(Impact::Unmanaged) || only_planned && report.check.0 != 0)
+            .allow(UNCHECKED, concerns(Impact::Hangs) && service.notices_hang.is_none()),
+    )
+}
+
+/// While clients are served, no incident says that their service is down.
+fn false_alarm(service: &Service, outages: &[Range<Millis>], at: Millis, report: &Report) -> Option<Finding> {
+    let served = !outages
+        .iter()
+        .any(|outage| outage.start < at + SLACK && report.began < outage.end + TAKEOVER + SLACK);
+    let is_down = |name: &String| report.groups.iter().any(|group| group.name == *name && !group.online);
+    let incident = report.incidents.iter().find(|incident| {
+        let mut down = incident.groups.iter().filter(|name| is_down(name)).peekable();
+        incident.status == "down" && down.peek().is_some() && down.all(|name| service.includes(name))
+    });
+    let incident = incident.filter(|_| served && report.confirmed)?;
+    let text = format!(
+        "clients of {} are served, but incident {} is down: {}",
+        service.group, incident.id, incident.text
+    );
+    Some(Finding::new("down-while-served", at, &service.group, text))
+}
+
+/// A group is not online on a server whose lease must have expired.
+fn online_without_power(
+    history: &History,
+    service: &Service,
+    at: Millis,
+    report: &Report,
+) -> Option<Finding> {
+    let group =
+        report.groups.iter().find(|group| group.name == service.group && group.online && report.confirmed)?;
+    let switched = history.until(at).iter().rev().find_map(|entry| match &entry.event {
+        Event::Power { machine, on } if *machine == group.server => Some((entry.at, *on)),
+        _ => None,
+    });
+    let (since, _) = switched.filter(|(since, on)| !on && since + TAKEOVER + SLACK < report.began)?;
+    let round = history.round_at(at).filter(|round| !round.has_double_fault(at))?;
+    let text = format!(
+        "{} is shown online on {}, which has been off for {}",
+        group.name,
+        group.server,
+        seconds(at - since)
+    );
+    let unmanaged = round.has(&Impact::Unmanaged(group.name.clone()));
+    Some(Finding::new("online-without-power", at, &group.name, text).allow(PLANNED, unmanaged))
+}
+
+/// After one fault, the recorded outage of a service is as long as its clients'.
+fn wrong_length(
+    history: &History,
+    round: Round<'_>,
+    service: &Service,
+    outages: &[Range<Millis>],
+) -> Option<Finding> {
+    let (span, group) = (round.span(), &service.group);
+    let ended = round.recovered_at()?;
+    let is_planned = |(_, impact)| matches!(impact, &Impact::Unmanaged(_) | &Impact::Moves(_));
+    if round.steps() != 1 || round.host_stalled() || round.impacts(span.end).any(is_planned) {
+        return None;
+    }
+    // An incident's outage covers all its groups, so only one that concerns this service alone can be compared.
+    let incidents_at = |at: Millis| {
+        reports(history.until(at)).rfind(|(_, report)| report.confirmed).map(|(_, report)| &report.incidents)
+    };
+    let (before, after) = (incidents_at(span.start)?, incidents_at(span.end)?);
+    let changed: Vec<_> =
+        after.iter().filter(|incident| !before.contains(incident) && !incident.groups.is_empty()).collect();
+    if changed.is_empty()
+        || !changed.iter().flat_map(|incident| &incident.groups).all(|name| service.includes(name))
+    {
+        return None;
+    }
+    let earlier =
+        |id: u64| before.iter().find(|incident| incident.id == id).map_or(0, |incident| incident.outage);
+    let recorded: Millis =
+        changed.iter().map(|incident| incident.outage.saturating_sub(earlier(incident.id))).sum();
+    let seen: Millis = outages
+        .iter()
+        .filter(|outage| span.contains(&outage.end))
+        .map(|outage| outage.end - outage.start)
+        .sum();
+    let hangs = round.has(&Impact::Hangs(group.clone()));
+    let tolerance = SLACK + service.check_interval.filter(|_| hangs).unwrap_or(0);
+    let text = format!(
+        "clients of {group} were not served for {}, but incidents record {}",
+        seconds(seen),
+        seconds(recorded)
+    );
+    let finding = Finding::new(
+        if recorded > seen { "outage-too-long" } else { "outage-too-short" },
+        ended,
+        group,
+        text,
+    );
+    (recorded.abs_diff(seen) > tolerance)
+        .then(|| finding.allow(UNCHECKED, hangs && service.notices_hang.is_none()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::example::{Example, incident},
+        *,
+    };
+
+    /// The clients fail from 2 s to 40 s, and the servers report at that time.
+    fn during_an_outage(impacts: &[Impact], at: Millis, edit: impl Fn(&mut Report)) -> Vec<&'static str> {
+        let mut example = Example::new();
+        example
+            .round(impacts)
+            .requests(2_000, true)
+            .requests(at, false)
+            .reports(edit)
+            .requests(40_000, false);
+        example.violations(&CHECKER)
+    }
+
+    #[test]
+    fn an_outage_is_reported_once_the_checks_have_had_their_time() {
+        assert_eq!(during_an_outage(&[], 8_000, |_| ()), [""; 0]);
+        assert_eq!(during_an_outage(&[], 15_000, |_| ()), ["check-ok-while-down"]);
+        assert_eq!(during_an_outage(&[], 15_000, |report| report.check.0 = 2), ["no-incident-while-down"]);
+        let reported =
+            |report: &mut Report| (report.check.0, report.incidents) = (2, vec![incident("down", 0)]);
+        assert_eq!(during_an_outage(&[], 15_000, reported), [""; 0]);
+        let hang = [Impact::Hangs("web".to_owned())];
+        assert_eq!(during_an_outage(&hang, 15_000, |_| ()), [""; 0]);
+        assert_eq!(during_an_outage(&hang, 30_000, |_| ()), ["check-ok-while-down"]);
+        assert_eq!(during_an_outage(&[Impact::Unmanaged("web".to_owned())], 30_000, |_| ()), [""; 0]);
+    }
+
+    #[test]
+    fn a_service_that_is_served_is_not_down() {
+        let mut example = Example::new();
+        example.round(&[]).requests(20_000, true);
+        example.reports(|report| {
+            (report.groups[0].online, report.incidents) = (false, vec![incident("down", 0)])
+        });
+        assert_eq!(example.requests(30_000, true).violations(&CHECKER), ["down-while-served"]);
+    }
+
+    #[test]
+    fn nothing_is_online_on_a_server_without_power() {
+        let mut example = Example::new();
+        example.round(&[]).event(Event::Power { machine: "kiki".to_owned(), on: false });
+        assert_eq!(example.at(8_000).reports(|_| ()).violations(&CHECKER), [""; 0]);
+        assert_eq!(example.at(15_000).reports(|_| ()).violations(&CHECKER), ["online-without-power"]);
+    }
+
+    #[test]
+    fn the_recorded_outage_is_the_clients() {
+        let recorded = |outage: Millis| {
+            let mut example = Example::new();
+            example.reports(|_| ()).round(&[Impact::Lost("kiki".to_owned())]);
+            example.requests(2_000, true).requests(10_000, false).requests(13_000, true);
+            example.reports(|report| report.incidents = vec![incident("resolved", outage)]);
+            example.event(Event::RoundEnded { recovered: true }).violations(&CHECKER)
+        };
+        assert_eq!(recorded(7_000), [""; 0]);
+        assert_eq!(recorded(97), ["outage-too-short"]);
+        assert_eq!(recorded(30_000), ["outage-too-long"]);
+    }
+}

@@ -1,0 +1,23 @@
+//! Runs real services under Tasuki, overlaps failures with an administrator's work, and judges the outcome from
+//! outside. `CONTRIBUTING.md` explains how to run and extend it.
+//!
+//! A seed gives a [`plan`]. A [`run`] installs one of the [`workloads`] and performs the plan's [`actions`], while
+//! clients and samplers write a [`history`]. The [`checkers`] read that afterwards, and give a [`verdict`].
+
+pub mod actions;
+pub mod checkers;
+mod clients;
+mod cluster;
+mod disk;
+pub mod history;
+pub mod known;
+pub mod layout;
+mod machine;
+pub mod plan;
+mod receiver;
+pub mod run;
+mod samplers;
+pub mod shrink;
+mod timeline;
+pub mod verdict;
+pub mod workloads;

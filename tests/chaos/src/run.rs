@@ -1,0 +1,200 @@
+//! Carries out a plan on fresh machines, under clients and samplers.
+
+use std::{
+    fmt, io,
+    sync::{Condvar, Mutex, PoisonError},
+    thread::{self, Scope},
+    time::{Duration, Instant},
+};
+
+use crate::{
+    actions,
+    checkers::recovers,
+    clients,
+    cluster::Cluster,
+    history::{Event, History},
+    plan::{Plan, Step},
+    receiver,
+    samplers::{presence, reports, usage},
+    workloads,
+};
+
+/// The time that a healed cluster has to recover. After the longest step, a back-off can have reached 40 s.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(75);
+/// After this time, an operator starts a group with `failover = "manual"` that is still down.
+const OPERATOR_DELAY: Duration = Duration::from_secs(12);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A run that has ended, whatever its history shows.
+#[derive(Debug)]
+pub struct Run {
+    pub history: History,
+    /// Each machine's name and its system journal.
+    pub journals: Vec<(String, String)>,
+}
+
+#[derive(Debug)]
+pub enum Error {
+    /// This host lacks something that the workload needs.
+    Impossible(String),
+    /// The workload could not be installed, or an observer failed.
+    Failed(String),
+}
+
+/// Tells the observers that the run is over.
+#[derive(Debug, Default)]
+pub struct Stop {
+    stopped: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl Stop {
+    /// Sleeps, unless the run ends first. Returns whether it has ended.
+    pub fn wait(&self, pause: Duration) -> bool {
+        let stopped = self.stopped.lock().unwrap_or_else(PoisonError::into_inner);
+        *self
+            .changed
+            .wait_timeout_while(stopped, pause, |stopped| !*stopped)
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+    }
+}
+
+/// Stops the observers when it is dropped, also by a panic.
+struct Observing<'a>(&'a Stop);
+
+impl Drop for Observing<'_> {
+    fn drop(&mut self) {
+        *self.0.stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.0.changed.notify_all();
+    }
+}
+
+/// Runs the plan's rounds until the cluster does not recover from one, or `deadline` has passed. `progress` gets a line
+/// for each round.
+pub fn run(plan: &Plan, deadline: Option<Instant>, progress: &(dyn Fn(&str) + Sync)) -> Result<Run, Error> {
+    let workload = workloads::find(&plan.workload).map_err(Error::Failed)?;
+    if let Some(program) = workload.missing_program() {
+        return Err(Error::Impossible(format!("{program} is not installed")));
+    }
+    let cluster = &Cluster::boot(workload, plan).map_err(Error::Impossible)?;
+    let stop = &Stop::default();
+    thread::scope(|scope| {
+        let observing = Observing(stop);
+        // A proxy checks its application from its start on.
+        let mut threads = vec![scope.spawn(|| receiver::run(cluster, stop))];
+        workload.install(cluster, &plan.features).map_err(Error::Failed)?;
+        cluster.history.record(Event::RoundBegan(0));
+        threads.extend(observe(scope, cluster, stop));
+        let driven = scope.spawn(move || drive(cluster, plan, deadline, progress)).join();
+        drop(observing);
+        for ended in threads.into_iter().map(|thread| thread.join()).chain([driven]) {
+            let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            ended.map_err(|error| Error::Failed(error.to_string()))?;
+        }
+        Ok(())
+    })?;
+    let journal = "journalctl --merge --output short-precise --no-hostname";
+    let journals = cluster
+        .machines
+        .iter()
+        .map(|machine| (machine.name().to_owned(), machine.sh(journal, RECOVERY_LIMIT).text));
+    let journals = journals.collect();
+    Ok(Run { history: cluster.history.read().clone(), journals })
+}
+
+fn observe<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    cluster: &'scope Cluster,
+    stop: &'scope Stop,
+) -> Vec<thread::ScopedJoinHandle<'scope, io::Result<()>>> {
+    scope.spawn(|| presence::run(cluster, stop));
+    let reports = cluster.servers().map(|server| scope.spawn(move || reports::run(cluster, server, stop)));
+    let clients = cluster
+        .layout
+        .services
+        .iter()
+        .map(|service| scope.spawn(move || clients::run(cluster, service, stop)));
+    reports.chain(clients).collect()
+}
+
+fn drive(
+    cluster: &Cluster,
+    plan: &Plan,
+    deadline: Option<Instant>,
+    progress: &dyn Fn(&str),
+) -> io::Result<()> {
+    cluster.enter_client_network()?;
+    let mut recovered = finish_round(cluster);
+    for (number, steps) in (1..).zip(&plan.rounds) {
+        if !recovered || deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            break;
+        }
+        let names: Vec<&str> = steps.iter().map(|step| step.action.as_str()).collect();
+        progress(&format!("round {number}: {}", names.join(", ")));
+        cluster.history.record(Event::RoundBegan(number));
+        perform(cluster, steps);
+        recovered = finish_round(cluster);
+    }
+    Ok(())
+}
+
+fn perform(cluster: &Cluster, steps: &[Step]) {
+    thread::scope(|scope| {
+        for (index, step) in steps.iter().enumerate() {
+            scope.spawn(move || {
+                thread::sleep(Duration::from_secs_f64(step.at));
+                actions::perform(cluster, index, step);
+            });
+        }
+    });
+}
+
+/// Waits for the cluster to recover, and then reads its data and measures it. Returns whether it has recovered.
+fn finish_round(cluster: &Cluster) -> bool {
+    cluster.history.record(Event::Healed);
+    let began = Instant::now();
+    let mut manual: Vec<_> =
+        cluster.layout.services.iter().filter(|service| service.manual_failover).collect();
+    let recovered = loop {
+        let problems = recovers::problems(&cluster.history.read(), cluster.history.now());
+        if problems.is_empty() || began.elapsed() > RECOVERY_LIMIT {
+            break problems.is_empty();
+        }
+        let is_down = |group: &str| problems.iter().any(|it| it.kind == "not-served" && it.group == group);
+        if began.elapsed() > OPERATOR_DELAY
+            && let Some(service) = manual.pop_if(|service| is_down(&service.group))
+        {
+            cluster.history.record(Event::StartedByOperator(service.group.clone()));
+            cluster.servers().any(|server| {
+                cluster.sh(server, &format!("tasuki group start {}", service.group)).succeeded()
+            });
+        }
+        thread::sleep(POLL_INTERVAL);
+    };
+    cluster.history.record(Event::RoundEnded { recovered });
+    for service in cluster.layout.services.iter().filter(|service| service.protocol.stores()) {
+        if let Err(error) = clients::read_rows(cluster, service) {
+            cluster
+                .history
+                .record(Event::Unreadable { group: service.group.clone(), error: error.to_string() });
+        }
+    }
+    usage::record(cluster);
+    reports::record_views(cluster);
+    if !recovered {
+        let diagnosis =
+            "tasuki cluster status; tasuki mirror status; tasuki incident list; tasuki history --limit 60";
+        cluster.servers().for_each(|server| drop(cluster.sh(server, diagnosis)));
+    }
+    recovered
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Impossible(why) => write!(f, "skipped, because {why}"),
+            Self::Failed(why) => write!(f, "the run could not be carried out: {why}"),
+        }
+    }
+}

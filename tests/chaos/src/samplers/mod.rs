@@ -1,0 +1,5 @@
+//! Observers that record what is really on the servers, and what Tasuki says about it.
+
+pub mod presence;
+pub mod reports;
+pub mod usage;

@@ -1,0 +1,50 @@
+//! The MariaDB recipe of `docs/coming-from.md`: Debian's systemd unit on a mirrored disk.
+
+use std::net::Ipv4Addr;
+
+use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
+
+use super::{Features, PAIR, Workload, append, form_cluster};
+use crate::{
+    cluster::Cluster,
+    layout::{DiskUse, Layout, Part, Protocol, Service},
+};
+
+pub const WORKLOAD: Workload = Workload {
+    name: "mariadb",
+    hosts: &PAIR_AND_WITNESS,
+    programs: &["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
+    copied: &["/etc/mysql"],
+    features: &[],
+    describe,
+    install,
+};
+
+/// The recipe's two settings, and a redo log that fits on the drive.
+const SETTINGS: &str = "[mariadbd]\nbind-address = 0.0.0.0\nignore_db_dirs = lost+found\n\
+                        skip-name-resolve\ninnodb_log_file_size = 8M";
+/// The single-server installation that the recipe begins with.
+const DATABASE: &str = "mariadb-install-db --user=mysql --skip-test-db
+systemctl start mariadb
+mariadb -e \"CREATE DATABASE shop; CREATE TABLE shop.ledger (number BIGINT PRIMARY KEY);
+    GRANT ALL ON shop.* TO shop IDENTIFIED BY 'secret'\"
+systemctl stop mariadb";
+
+fn describe(layout: &mut Layout, _: &Features<'_>) {
+    layout.disk = Some(DiskUse::Mirror { name: "shop-disk".to_owned(), mount: "/var/lib/mysql".to_owned() });
+    layout.services.push(Service {
+        restart_by_hand: Some("systemctl restart mariadb".to_owned()),
+        ..Service::new("shop", &PAIR, Ipv4Addr::new(10, 1, 0, 89), Protocol::MariaDb)
+            .with(Part::Process("/usr/sbin/mariadbd ".to_owned()))
+            .with(Part::Mount("/var/lib/mysql".to_owned()))
+    });
+}
+
+fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
+    let page = Page::read("coming-from.md");
+    cluster.prepare_servers(&append("/etc/mysql/mariadb.conf.d/90-cluster.cnf", SETTINGS))?;
+    cluster.prepare_servers("install -d -o mysql -g mysql /var/lib/mysql")?;
+    cluster.prepare(cluster.machine("kiki"), DATABASE)?;
+    cluster.prepare(cluster.machine("kiki"), &page.block("## MariaDB", "sh"))?;
+    form_cluster(cluster, features, &page.block("## MariaDB", "toml"))
+}

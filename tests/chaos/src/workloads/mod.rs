@@ -1,0 +1,164 @@
+//! The clusters under test. All but `generated` are typed from the manual's own pages.
+
+mod generated;
+mod mariadb;
+mod postgres_mirror;
+mod postgres_replication;
+mod proxy;
+mod redis;
+
+use std::{net::Ipv4Addr, path::Path};
+
+use tasuki_tests::tutorial::{Host, Page};
+
+use crate::{
+    cluster::Cluster,
+    layout::Layout,
+    receiver::{PORT, WEBHOOK_ADDRESS},
+};
+
+pub static ALL: [Workload; 6] = [
+    proxy::WORKLOAD,
+    postgres_mirror::WORKLOAD,
+    postgres_replication::WORKLOAD,
+    mariadb::WORKLOAD,
+    redis::WORKLOAD,
+    generated::WORKLOAD,
+];
+
+/// The machines begin with `TASUKI_OLDER_PROGRAM`, if that is set, and the action `upgrade` replaces it.
+pub const MIXED_VERSIONS: &str = "mixed-versions";
+/// The webhook's secret URL is in the configuration instead of a file.
+const INLINE_URL: &str = "inline-url";
+const WEBHOOK_TOKEN: &str = "quince-webhook-4711";
+const CONFIG: &str = "/etc/tasuki/cluster.toml";
+/// The virtual IP of the tutorials.
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 88);
+const PAIR: [&str; 2] = ["kiki", "lala"];
+const TRIO: [&str; 3] = ["kiki", "lala", "momo"];
+
+#[derive(Debug)]
+pub struct Workload {
+    pub name: &'static str,
+    /// A machine named `ruru` is the witness.
+    pub hosts: &'static [Host],
+    /// Programs that the host must have.
+    programs: &'static [&'static str],
+    /// Paths of the host that each machine gets a copy of.
+    pub copied: &'static [&'static str],
+    /// Optional parts, of which each seed enables a subset.
+    features: &'static [&'static str],
+    /// Adds the services, disks and secrets for these features.
+    describe: fn(&mut Layout, &Features<'_>),
+    /// Takes fresh machines to a cluster whose services start.
+    install: fn(&Cluster, &Features<'_>) -> Result<(), String>,
+}
+
+/// The enabled features.
+struct Features<'a>(&'a [String]);
+
+impl Features<'_> {
+    fn has(&self, feature: &str) -> bool {
+        self.0.iter().any(|enabled| enabled == feature)
+    }
+}
+
+impl Workload {
+    pub fn all_features(&self) -> impl Iterator<Item = &'static str> {
+        self.features.iter().copied().chain([MIXED_VERSIONS, INLINE_URL])
+    }
+
+    #[must_use]
+    pub fn layout(&self, features: &[String]) -> Layout {
+        let (witness, servers): (Vec<String>, _) =
+            self.hosts.iter().map(|host| host.name.to_owned()).partition(|name| name == "ruru");
+        let (witness, secrets) = (witness.into_iter().next(), vec![WEBHOOK_TOKEN.to_owned()]);
+        let mut layout = Layout { servers, witness, secrets, ..Layout::default() };
+        (self.describe)(&mut layout, &Features(features));
+        layout
+    }
+
+    /// The first program that this host lacks.
+    #[must_use]
+    pub fn missing_program(&self) -> Option<&'static str> {
+        self.programs.iter().chain(&["/usr/sbin/nft"]).copied().find(|path| !Path::new(path).exists())
+    }
+
+    pub(crate) fn install(&self, cluster: &Cluster, features: &[String]) -> Result<(), String> {
+        // The journal then survives a power loss.
+        let journal = "mkdir -p /var/log/journal && systemctl kill --signal=USR1 systemd-journald";
+        cluster.machines.iter().try_for_each(|machine| cluster.prepare(machine, journal))?;
+        (self.install)(cluster, &Features(features))
+    }
+}
+
+pub fn find(name: &str) -> Result<&'static Workload, String> {
+    let names = || ALL.iter().map(|workload| workload.name).collect::<Vec<_>>().join(", ");
+    let found = ALL.iter().find(|workload| workload.name == name);
+    found.ok_or_else(|| format!("there is no workload `{name}`; there are {}", names()))
+}
+
+/// Adds the webhook and the metrics to kiki's configuration, and types section 3 of a tutorial, which starts the
+/// cluster. It leaves out the page's wait for a healthy cluster, which is round 0.
+fn start_cluster(cluster: &Cluster, features: &Features<'_>, page: &Page) -> Result<(), String> {
+    let url = format!("http://{WEBHOOK_ADDRESS}:{PORT}/hook?token={WEBHOOK_TOKEN}");
+    cluster.prepare_servers(&format!("umask 077; echo '{url}' >/etc/tasuki/webhook.url"))?;
+    let key = match features.has(INLINE_URL) {
+        true => format!("url = \"{url}\""),
+        false => "url_file = \"/etc/tasuki/webhook.url\"".to_owned(),
+    };
+    cluster.prepare(
+        cluster.machine("kiki"),
+        &append(CONFIG, &format!("[metrics]\n\n[notify.webhook]\n{key}")),
+    )?;
+    cluster.type_section(page, "## 3. ")
+}
+
+/// Forms a cluster of the workload's machines with these groups, as the tutorial with the same machines does.
+fn form_cluster(cluster: &Cluster, features: &Features<'_>, groups: &str) -> Result<(), String> {
+    let (sample, page) = match cluster.layout.witness {
+        Some(_) => ("proxy", proxy::page()),
+        None => ("postgres-replication", postgres_replication::page()),
+    };
+    // The sample's networks, servers and heartbeats precede its first resource.
+    let head =
+        format!("sed '/^\\[\\[resource\\]\\]/,$d' /usr/share/doc/tasuki/examples/{sample}.toml >{CONFIG}");
+    cluster.prepare(cluster.machine("kiki"), &format!("{head}\n{}", append(CONFIG, groups)))?;
+    start_cluster(cluster, features, &page)
+}
+
+/// A script that appends lines to a file.
+fn append(path: &str, lines: &str) -> String {
+    format!("cat >>{path} <<'END OF FILE'\n\n{lines}\nEND OF FILE\n")
+}
+
+/// A script that puts an empty file system on `/dev/sdb2`, and mounts it now and at every boot. It leaves itself in
+/// `/etc/format-drive`, for a replaced drive. systemd ignores the devices of `/etc/fstab` in a container.
+fn mount_own_disk(mount: &str, owner: &str) -> String {
+    let unit = format!(
+        "[Unit]\nBefore=tasuki.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
+         ExecStart=-/sbin/fsck.ext4 -p /dev/sdb2\nExecStart=/bin/mount /dev/sdb2 {mount}\n\
+         [Install]\nWantedBy=multi-user.target"
+    );
+    let format = format!(
+        "mkfs.ext4 -q -b 4096 -J size=8 /dev/sdb2 && mkdir -p {mount} && systemctl enable --now drive &&
+         rmdir {mount}/lost+found && chown {owner}: {mount} && chmod 700 {mount}"
+    );
+    let files = [append("/etc/systemd/system/drive.service", &unit), append("/etc/format-drive", &format)];
+    format!("{}sh /etc/format-drive", files.concat())
+}
+
+/// Creates the user, the database and the table of a PostgreSQL client, on the server that has the primary.
+fn create_postgres_ledger(cluster: &Cluster) -> Result<(), String> {
+    let script = format!(
+        "until ip address | grep -qw {ADDRESS} && su - postgres -c 'psql -c \"\"'; do sleep 0.2; done
+         su - postgres -c \"psql -v ON_ERROR_STOP=1\" <<END
+CREATE USER shop PASSWORD 'secret';
+CREATE DATABASE shop OWNER shop;
+\\c shop
+SET ROLE shop;
+CREATE TABLE ledger (number bigint PRIMARY KEY);
+END"
+    );
+    cluster.prepare(cluster.machine("kiki"), &script)
+}

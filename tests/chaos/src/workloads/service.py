@@ -1,0 +1,27 @@
+"""service.py NAME PORT [DELAY]: a web service for generated groups, which listens after DELAY seconds.
+
+Files in /run/chaos make it misbehave: with NAME.sick it answers 503, and with NAME.broken it does not start.
+"""
+
+import contextlib
+import os
+import socket
+import sys
+import time
+
+
+def main(name: str, port: str, delay: str = "0") -> None:
+    if os.path.exists(f"/run/chaos/{name}.broken"):
+        sys.exit(f"cannot connect to postgres://app:{os.environ.get('DB_PASSWORD', '')}@db/app")
+    time.sleep(float(delay))
+    listener = socket.create_server(("", int(port)))
+    while True:
+        connection, _ = listener.accept()
+        with connection, contextlib.suppress(OSError):
+            connection.settimeout(0.2)
+            connection.recv(4096)
+            status = b"503 Sick" if os.path.exists(f"/run/chaos/{name}.sick") else b"200 OK"
+            connection.sendall(b"HTTP/1.0 " + status + b"\r\ncontent-length: 0\r\n\r\n")
+
+
+main(*sys.argv[1:])
