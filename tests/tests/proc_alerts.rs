@@ -146,9 +146,7 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     let alerts = json(others[0], &about);
     let alert = alerts.as_array().unwrap().iter().find(|alert| alert["kind"] == "server-lost").unwrap();
     assert_eq!((&alert["code"], &alert["object"]), (&"TSK-1901".into(), &format!("server/{leader}").into()));
-    // A connection to the new leader may break, which leaves the outcome unknown. Acknowledging twice is harmless.
-    let seen = ["alert", "seen", &alert["id"].to_string()];
-    await_true("the acknowledgement", || Ok(others[1].tasuki(&seen)?.status.success())).unwrap();
+    json(others[1], &["alert", "seen", &alert["id"].to_string()]);
     await_true("the other one knows that", || Ok(json(others[0], &about).as_array().unwrap().is_empty()))
         .unwrap();
     assert_eq!((post.with(&text), site.with(&text)), (1, 1));

@@ -34,6 +34,7 @@ use tonic::{
     transport::{Server, server::TcpIncoming},
 };
 
+pub(crate) use self::connection::HANDSHAKE_TIMEOUT;
 use super::listen::connection::ConnectionAcceptor;
 use crate::connection_limits::{ConnectionLimits, ConnectionSlots, pause_after_error};
 

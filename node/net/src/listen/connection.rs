@@ -14,7 +14,7 @@ use super::{offload::OffloadLayer, server};
 use crate::connection_limits::{ConnectionSlots, LimitedConnection};
 
 /// The TLS handshake timeout, which stops a silent client from holding a connection.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state shared by all connections.
 #[derive(Clone)]

@@ -19,6 +19,7 @@ use tokio::{
 use tonic::{Code, Request, Status, transport::Channel};
 
 use super::{Cuts, MESSAGE_LIMIT, PeerSettings};
+use crate::listen::HANDSHAKE_TIMEOUT;
 
 /// Added to the deadline that is sent to the peer, so that the caller's own timeout fires first and gives the
 /// right error.
@@ -100,6 +101,8 @@ struct Health {
     last_probe: Option<Instant>,
     /// It has replied at least once.
     ever_replied: bool,
+    /// When the newest call began, unless it has ended. A call that its caller abandons never ends.
+    open_call: Option<Instant>,
 }
 
 impl Path {
@@ -164,8 +167,28 @@ impl Path {
     }
 
     /// One unary call. It has no timeout of its own; the caller must apply one.
+    ///
+    /// A channel connects only while a call waits for it, so an abandoned call can leave half a handshake behind,
+    /// which the peer closes after [`HANDSHAKE_TIMEOUT`]. The next call resumes it and fails as if it had been
+    /// sent. That would make the outcome of a proposal unknown, so a ping goes first.
     pub async fn call(self: &Arc<Self>, method: PeerMethod, body: Bytes, ttl: Duration) -> Outcome {
         self.wait_if_cut().await;
+        let began = Instant::now();
+        let earlier = self.health().open_call.replace(began);
+        let may_be_stale = earlier.is_some_and(|at| began - at >= HANDSHAKE_TIMEOUT / 2);
+        let outcome = if may_be_stale && method == PeerMethod::Propose {
+            match outcome(self.calls().ping(request(&self.lineage, Bytes::new())).await) {
+                Outcome::Answer(_) => self.send(method, body, ttl.saturating_sub(began.elapsed())).await,
+                Outcome::Broken(why) | Outcome::Lost(why) => Outcome::Broken(why),
+            }
+        } else {
+            self.send(method, body, ttl).await
+        };
+        self.health().open_call.take_if(|at| *at == began);
+        outcome
+    }
+
+    async fn send(self: &Arc<Self>, method: PeerMethod, body: Bytes, ttl: Duration) -> Outcome {
         let mut request = Request::new(request(&self.lineage, body));
         request.set_timeout(ttl + DEADLINE_GRACE);
         let mut client = self.calls();

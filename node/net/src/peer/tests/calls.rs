@@ -16,6 +16,7 @@ use tonic::{
 };
 
 use super::*;
+use crate::listen::HANDSHAKE_TIMEOUT;
 
 #[tokio::test]
 async fn a_server_of_the_cluster_gets_through() {
@@ -302,4 +303,25 @@ async fn a_connection_that_has_stood_for_long_is_left_for_one_that_answers() {
         longest = longest.max(start.elapsed());
     }
     println!("with a handshake {with_a_handshake:?}; no later call took more than {longest:?}");
+}
+
+#[tokio::test]
+async fn a_proposal_is_not_lost_in_the_handshake_of_an_abandoned_call() {
+    let cluster = Cluster::new();
+    let (kiki, addresses) = (cluster.kiki(), ["127.0.0.1", "127.0.0.2"]);
+    let listeners = listen(&addresses).await;
+    let port = listeners[0].local_addr().unwrap().port();
+    let peers =
+        GrpcPeers::new(cluster.lala().clone(), PeerSettings { hedge: TTL, ..settings() }, Cuts::none());
+    // The peer answers the handshake only after the caller has given up, and closes the connection later.
+    let first = peer("kiki", &addresses[..1], port);
+    let call = peers.call(&first, PeerMethod::Vote, Bytes::new(), TTL);
+    tokio::time::timeout(Duration::from_millis(500), call).await.unwrap_err();
+    let echo = Echo::default();
+    let routes = Routes::new(peer_service(echo.clone(), kiki, Cuts::none()));
+    tokio::spawn(serve_tcp(listeners, kiki.clone(), routes, CancellationToken::new()));
+    tokio::time::sleep(HANDSHAKE_TIMEOUT + Duration::from_millis(500)).await;
+
+    peers.call(&peer("kiki", &addresses, port), PeerMethod::Propose, Bytes::new(), TTL).await.unwrap();
+    assert_eq!(echo.calls(), 1);
 }
