@@ -2,9 +2,9 @@
 //! only interruption is one switchover. New registry entries are refused until all members are upgraded, and
 //! a server that is then downgraded reports why it cannot start.
 //!
-//! The older version is this binary held at the first feature level, or the binary in `TASUKI_OLDER_PROGRAM`
-//! (`just upgrade` builds both). Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in
-//! milliseconds.
+//! The older version is this binary held at the first feature level, or the binary in `TASUKI_OLDER_PROGRAM`:
+//! the previous release under `.ci/run whole`, and a build of level 1 under `just upgrade`. Times are printed,
+//! not asserted. `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{
     collections::BTreeSet,
@@ -28,18 +28,29 @@ use tasuki_tests::{
 /// An operator's reason, which only the newer version can store.
 const REASON: &str = "the disks are replaced on Monday";
 
-struct Versions {
-    older: Version,
-    newer: Version,
+/// The feature level that stores reasons.
+const REASON_LEVEL: u32 = 2;
+
+fn this_version() -> Version {
+    Version { program: program().unwrap(), hold: None }
 }
 
-fn versions() -> Versions {
-    let newer = Version { program: program().unwrap(), hold: None };
-    let older = match env::var_os("TASUKI_OLDER_PROGRAM") {
-        Some(program) => Version { program: PathBuf::from(program).canonicalize().unwrap(), hold: None },
-        None => Version { hold: Some(1), ..newer.clone() },
+/// The binary in `TASUKI_OLDER_PROGRAM`, or `None` after reporting a skip.
+fn older_build() -> Option<Version> {
+    let Some(program) = env::var_os("TASUKI_OLDER_PROGRAM") else {
+        println!("skipped, because TASUKI_OLDER_PROGRAM names no older build");
+        return None;
     };
-    Versions { older, newer }
+    Some(Version { program: PathBuf::from(program).canonicalize().unwrap(), hold: None })
+}
+
+/// Waits until the cluster has the feature level that all its members support, and returns it.
+fn settled_level(cluster: &Cluster) -> u32 {
+    let settled = || {
+        let supported = status_of(cluster, 0).servers.iter().map(|member| member.level).min();
+        Ok(supported.filter(|level| levels(cluster) == BTreeSet::from([*level])))
+    };
+    await_some("the members' feature level", settled).unwrap()
 }
 
 /// The registry's feature level, as every server has applied it.
@@ -57,11 +68,18 @@ fn stop(cluster: &Cluster, at: usize) {
     cluster.await_guard_end(at).unwrap();
 }
 
-/// Starts it with the newer version.
+/// Starts it with this version.
 fn start(cluster: &Cluster, at: usize, version: &Version) {
     cluster.run_as(at, version.clone());
     cluster.start_guard(at).unwrap();
     cluster.await_whole().unwrap();
+    assert_runs(cluster, at, version);
+}
+
+/// Builds may report the same version and level, so only the node's executable tells them apart.
+fn assert_runs(cluster: &Cluster, at: usize, version: &Version) {
+    let executable = fs::read_link(format!("/proc/{}/exe", cluster.node(at).unwrap().pid)).unwrap();
+    assert_eq!(executable, version.program.canonicalize().unwrap(), "on {}", NAMES[at]);
 }
 
 /// A reason is refused, with a code and the members that are not upgraded.
@@ -86,13 +104,23 @@ fn reason_in_any_history(cluster: &Cluster) -> bool {
 
 #[test]
 fn members_are_replaced_one_by_one_and_the_service_moves_once() {
+    upgrade_from(&Version { hold: Some(1), ..this_version() });
+}
+
+#[test]
+fn members_of_an_older_build_are_replaced_one_by_one() {
+    let Some(older) = older_build() else { return };
+    upgrade_from(&older);
+}
+
+fn upgrade_from(older: &Version) {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
     }
     // A long `detect`, so that the single move can be asserted on a busy host.
     let detect = env::var("TASUKI_DETECT").map_or(5000, |text| text.parse().unwrap());
-    let Versions { older, newer } = versions();
+    let newer = this_version();
     let mut make = ClusterOptions::with_detect(Duration::from_millis(detect)).unwrap();
     (make.program, make.hold, make.servers) = (older.program.clone(), older.hold, 2);
     make.cluster = Witness::section("voter");
@@ -100,8 +128,16 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     let cluster = Cluster::prepare(make).unwrap().form().unwrap();
     let mut witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
-    assert_eq!(levels(&cluster), BTreeSet::from([1]));
-    reason_is_refused(&cluster, &[]);
+    assert_runs(&cluster, 0, older);
+    let level = settled_level(&cluster);
+    assert!(older.hold.is_none_or(|held| held == level), "held at {:?}, but at level {level}", older.hold);
+    let level_is_kept = |lagging: &[&str]| {
+        assert_eq!(levels(&cluster), BTreeSet::from([level]), "lagging: {lagging:?}");
+        if level < REASON_LEVEL {
+            reason_is_refused(&cluster, lagging);
+        }
+    };
+    level_is_kept(&[]);
 
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let (active, _) = await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap();
@@ -114,13 +150,12 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     stop(&cluster, standby);
     start(&cluster, standby, &newer);
     println!("{} runs the newer version, after {:.1} s", NAMES[standby], began.elapsed().as_secs_f64());
-    assert_eq!(levels(&cluster), BTreeSet::from([1]));
-    await_true("a warning of the level", || {
+    await_true("a warning exactly if the levels differ", || {
         let warned = |at| status_of(&cluster, at).warnings.iter().any(|text| text.contains("TSK-1843"));
-        Ok((0..2).all(warned))
+        Ok((0..2).all(|at| warned(at) == (level < KNOWN.0)))
     })
     .unwrap();
-    reason_is_refused(&cluster, &[NAMES[active]]);
+    level_is_kept(&[NAMES[active]]);
 
     // Then the one that runs the service: its groups move, once.
     let began = Instant::now();
@@ -130,8 +165,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     let moved = there.outcome.clone().unwrap();
     start(&cluster, active, &newer);
     println!("{} runs the newer version, after {:.1} s", NAMES[active], began.elapsed().as_secs_f64());
-    assert_eq!(levels(&cluster), BTreeSet::from([1]), "the witness reads no more yet");
-    reason_is_refused(&cluster, &[tasuki_tests::hosts::witness::WITNESS]);
+    level_is_kept(&[tasuki_tests::hosts::witness::WITNESS]);
 
     // Then the witness; nothing else has to be done.
     witness.kill().unwrap();
@@ -172,12 +206,18 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     await_true("the words on both servers", || Ok(reason_in_any_history(&cluster))).unwrap();
     cluster.await_whole().unwrap();
 
-    downgrade_is_refused(&cluster, standby, &older, &newer);
+    if level < KNOWN.0 {
+        downgrade_is_refused(&cluster, standby, older, &newer);
+    } else {
+        // The level has not risen, so the older version must read all that the newer one wrote.
+        stop(&cluster, standby);
+        start(&cluster, standby, older);
+    }
 }
 
-/// Each version is the primary of the other in turn, and opens the areas that the older one wrote.
+/// Each version is the primary of the other in turn, takes over when the other loses power, and resyncs it.
+/// The newer one opens the areas that the older one wrote.
 #[test]
-#[ignore = "tells most with an earlier build as the older version: just upgrade"]
 fn a_mirrored_disk_stays_replicated_between_the_versions() {
     /// Enough lines to show that the service runs.
     const SOME: usize = 20;
@@ -185,29 +225,48 @@ fn a_mirrored_disk_stays_replicated_between_the_versions() {
         println!("skipped, because {why}");
         return;
     }
-    let Versions { older, newer } = versions();
+    let Some(older) = older_build() else { return };
+    let newer = this_version();
     let options = ClusterOptions::with_detect(Duration::from_secs(5)).unwrap();
     let options = ClusterOptions { program: older.program, hold: older.hold, ..options };
     let program = ledger::program();
     let service = |mount: &Path| Ok(format!("{program} {}", mount.join("ledger").display()));
     let stage = MirroredCluster::form_from(options, 32, "", |_| Ok(()), service).unwrap();
     let cluster = &stage.cluster;
-    let _witness = Witness::join(cluster).unwrap();
+    let mut witness = Witness::join(cluster).unwrap();
     let writer = Writer::start(cluster.lab().clone(), cluster.target());
     let assert_replicated = || {
         let in_sync = stage.await_whole().and_then(|()| stage.await_lines(&writer, SOME));
         in_sync.and_then(|()| stage.check_ledger(&writer)).unwrap_or_else(|error| panic!("{error}"));
     };
     assert_replicated();
-    let first = stage.active().unwrap();
-
-    for server in [1 - first, first] {
+    let upgrade = |server| {
         stop(cluster, server);
         start(cluster, server, &newer);
         assert_replicated();
-        cluster.move_to(server).unwrap();
+    };
+    let lose_the_primary = || {
+        let lost = stage.active().unwrap();
+        cluster.power_off(lost).unwrap();
+        let taken_over = stage.await_lines(&writer, SOME).and_then(|()| stage.check_ledger(&writer));
+        taken_over.unwrap_or_else(|error| panic!("{error}"));
+        cluster.power_on(lost).unwrap();
         assert_replicated();
-    }
+        assert_ne!(stage.active().unwrap(), lost);
+    };
+    let first = stage.active().unwrap();
+
+    upgrade(1 - first);
+    lose_the_primary();
+    lose_the_primary();
+    cluster.move_to(1 - first).unwrap();
+    assert_replicated();
+    upgrade(first);
+    witness.kill().unwrap();
+    witness.run_as(newer.clone());
+    witness.start().unwrap();
+    assert_replicated();
+    lose_the_primary();
 }
 
 /// The older version refuses the newer one's data and reports why; the service keeps running.
