@@ -78,8 +78,9 @@ impl Actor for SyncMonitorActor {
             MonitorMsg::Moving => {}
             MonitorMsg::Beat => {
                 state.context.ports.guard.alive(WatchedComponent::Monitor);
-                state.update_timing(&me, now);
+                // This tick is late or not by the timing under which it was scheduled.
                 state.excuse_pause(now);
+                state.update_timing(&me, now);
                 state.check_sync(now);
                 let (context, answered) = (state.context.clone(), state.last_response.clone());
                 let answer = move || {
