@@ -9,8 +9,15 @@
 //! simulate --mutations --rule R16           mutation test of one rule
 //! ```
 //!
-//! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of `profile`),
-//! `--auto` (for `detect`), `--isolate` and `--seconds` of faults configure a run; `--jobs` sets the parallelism.
+//! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of `profile`) and
+//! `--seconds` of faults configure a run; `--jobs` sets the parallelism. The cluster has the product's defaults, except:
+//!
+//! ```text
+//! --stop    guards kill everything at lease expiry, instead of isolating
+//! --fixed   `detect` is one second, instead of adaptive
+//! --auto    the adaptive `detect` starts at its minimum, also in profiles that would fix it at one second
+//! --delays  one group has a failover delay, and one is exempt (alias: --isolate)
+//! ```
 
 use std::{
     process::{Command, ExitCode, Stdio},
@@ -64,13 +71,41 @@ struct Arguments {
     tie_break: String,
     seconds: u64,
     trace: bool,
-    automatic: bool,
-    isolates: bool,
+    variant: Variant,
     profile: String,
     disabled_rule: Option<String>,
     mutation_test: bool,
     rule: Option<String>,
     kept: Option<String>,
+}
+
+/// The flags that depart from the product's defaults.
+#[derive(Clone, Copy, Default)]
+struct Variant {
+    automatic: bool,
+    fixed: bool,
+    stops: bool,
+    delays: bool,
+}
+
+impl Variant {
+    /// Returns whether `flag` is one of them.
+    fn set(&mut self, flag: &str) -> bool {
+        match flag {
+            "--auto" => self.automatic = true,
+            "--fixed" => self.fixed = true,
+            "--stop" => self.stops = true,
+            "--delays" | "--isolate" => self.delays = true,
+            _ => return false,
+        }
+        true
+    }
+
+    fn flags(self) -> impl Iterator<Item = &'static str> {
+        let Self { automatic, fixed, stops, delays } = self;
+        let all = [("--auto", automatic), ("--fixed", fixed), ("--stop", stops), ("--delays", delays)];
+        all.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag))
+    }
 }
 
 fn main() -> ExitCode {
@@ -100,8 +135,7 @@ fn parse() -> Result<Arguments, String> {
         tie_break: "none".into(),
         seconds: 40,
         trace: false,
-        automatic: false,
-        isolates: false,
+        variant: Variant::default(),
         profile: "mixed".into(),
         disabled_rule: None,
         mutation_test: false,
@@ -112,12 +146,10 @@ fn parse() -> Result<Arguments, String> {
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--trace" => parsed.trace = true,
-            "--auto" => parsed.automatic = true,
-            "--isolate" => parsed.isolates = true,
             "--mutations" => parsed.mutation_test = true,
             _ => {}
         }
-        if ["--trace", "--auto", "--isolate", "--mutations"].contains(&arg.as_str()) {
+        if parsed.variant.set(&arg) || ["--trace", "--mutations"].contains(&arg.as_str()) {
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
@@ -137,6 +169,10 @@ fn parse() -> Result<Arguments, String> {
             "--seconds" => parsed.seconds = number()?,
             _ => return Err(format!("{arg} is not known; see the head of tests/sim/examples/simulate.rs")),
         }
+    }
+    let Variant { automatic, fixed, stops, delays } = parsed.variant;
+    if automatic && fixed || stops && delays {
+        return Err("--auto excludes --fixed, and --stop excludes --delays".into());
     }
     if !tie_breaks().contains_key(parsed.tie_break.as_str()) {
         return Err(format!("--tie-break is one of {:?}", tie_breaks().keys().collect::<Vec<_>>()));
@@ -162,14 +198,17 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     }
     watch_panics();
     std::thread::spawn(move || end_what_hangs(seed));
+    let Variant { automatic, fixed, stops, delays } = arguments.variant;
     let options = Options {
         seed,
         servers: arguments.servers,
         tie_break: tie_breaks().remove(arguments.tie_break.as_str()).unwrap_or_default(),
         profile: arguments.profile.clone(),
         faults: arguments.seconds * 1000,
-        automatic: arguments.automatic,
-        isolates: arguments.isolates,
+        automatic,
+        fixed,
+        stops,
+        delays,
         aloud: arguments.trace,
         planted: arguments.disabled_rule.clone(),
     };
@@ -279,8 +318,8 @@ fn found(arguments: &Arguments, mutation: &Mutation) -> std::io::Result<Option<(
     Ok(None)
 }
 
-/// Runs a list of seeds, one per line: seed, servers, tie-break, profile, optionally `--auto`, and why it is
-/// kept.
+/// Runs a list of seeds, one per line: seed, servers, tie-break, profile, any flags of a [`Variant`], and
+/// why it is kept.
 fn kept(list: &str) -> ExitCode {
     let text = match std::fs::read_to_string(list) {
         Ok(text) => text,
@@ -300,6 +339,8 @@ fn kept(list: &str) -> ExitCode {
             eprintln!("{list}: not understood: {line}");
             return ExitCode::from(2);
         };
+        let mut variant = Variant::default();
+        while fields.next().is_some_and(|field| variant.set(field)) {}
         let how = Arguments {
             seed: None,
             from: 1,
@@ -310,8 +351,7 @@ fn kept(list: &str) -> ExitCode {
             tie_break: tie_break.to_owned(),
             seconds: 40,
             trace: false,
-            automatic: fields.next() == Some("--auto"),
-            isolates: false,
+            variant,
             profile: profile.to_owned(),
             disabled_rule: None,
             mutation_test: false,
@@ -377,8 +417,7 @@ fn child(arguments: &Arguments, seed: u64) -> std::io::Result<std::process::Chil
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["--seed", &seed.to_string(), "--seconds", &arguments.seconds.to_string()]);
     command.args(["--tie-break", &arguments.tie_break, "--profile", &arguments.profile]);
-    command.args(arguments.automatic.then_some("--auto"));
-    command.args(arguments.isolates.then_some("--isolate"));
+    command.args(arguments.variant.flags());
     if let Some(rule) = &arguments.disabled_rule {
         command.args(["--planted", rule]);
     }

@@ -1,6 +1,6 @@
 //! Carries out the guard's real [`Cleanup`] on a simulated machine, with resources that may refuse to stop (R42).
 //!
-//! A resource's name says how it is stopped. [`ADDRESS`] is undone by its agent. [`DAEMON`] is a process with an
+//! The end of a resource's name says how it is stopped. [`ADDRESS`] is undone by its agent. [`DAEMON`] is a process with an
 //! agent whose `stop` exits 1 once the process is dead, as many real ones do. Any other resource is a process.
 
 use std::{
@@ -20,9 +20,9 @@ use super::{
     world::State,
 };
 
-/// The name of a resource that is undone by its agent.
+/// The kind of resource that is undone by its agent.
 pub const ADDRESS: &str = "address";
-/// The name of a resource that is a process and has an agent.
+/// The kind of resource that is a process and has an agent.
 pub const DAEMON: &str = "daemon";
 /// The timeout of an agent call.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,14 +83,20 @@ impl MachineState {
     /// Whether some running resource needs its agent to stop.
     #[must_use]
     pub fn has_agents(&self) -> bool {
-        self.running.keys().any(|(_, resource)| [ADDRESS, DAEMON].contains(&resource.as_str()))
+        self.running.keys().any(|which| [ADDRESS, DAEMON].contains(&kind_of(which)))
     }
+}
+
+/// The last part of a resource's name.
+#[must_use]
+pub fn kind_of(which: &ResourceKey) -> &str {
+    which.1.as_str().rsplit('-').next().unwrap_or_default()
 }
 
 fn work_of(which: &ResourceKey) -> Vec<Work> {
     let agent =
         |holds_address| Work::Agent(AgentStop { needs: BTreeSet::new(), holds_address, timeout: TIMEOUT });
-    match which.1.as_str() {
+    match kind_of(which) {
         ADDRESS => vec![agent(true)],
         DAEMON => vec![Work::Processes, agent(false)],
         _ => vec![Work::Processes],
@@ -177,7 +183,7 @@ impl State {
         match call {
             AgentCall::Monitor if runs(self) => SUCCESS,
             AgentCall::Monitor => NOT_RUNNING,
-            AgentCall::Stop if which.1.as_str() == DAEMON && !runs(self) => ERROR,
+            AgentCall::Stop if kind_of(which) == DAEMON && !runs(self) => ERROR,
             AgentCall::Stop => {
                 self.end_unless_stuck(at, which);
                 if runs(self) { ERROR } else { SUCCESS }

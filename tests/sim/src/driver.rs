@@ -17,6 +17,7 @@ use tasuki_core::{
 
 use super::{
     disk::DiskPace,
+    drill,
     fact::FactKind,
     guard::GuardEffect,
     host::Host,
@@ -299,7 +300,7 @@ impl Driver {
                 incarnation,
                 store: StoreLocation::Memory(machine.disk.clone()),
                 journal: None,
-                text: crate::fake::stored_text(&config),
+                text: Some(String::new()),
                 config,
                 role,
                 // A founder that lost its store does not bootstrap again.
@@ -468,10 +469,11 @@ impl Driver {
 
     fn observe_node(&mut self, at: usize) {
         let Some(host) = &mut self.hosts[at] else { return };
-        if host.states.is_none() {
-            host.states = host.node().map(|node| node.watch());
-        }
         let Some(node) = host.node() else { return };
+        if host.states.is_none() {
+            host.states = Some(node.watch());
+            host.spawn(drill::inject_faults(node.clone(), self.world.clone(), at));
+        }
         let context = node.context();
         let applied = *context.applied.borrow();
         let shown = match &mut host.states {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tasuki_core::{
     config::HeartbeatPath,
-    ids::{GroupName, NetworkName},
+    ids::NetworkName,
     registry::{
         Author, Command,
         state::{AfterStop, ClusterMode},
@@ -16,6 +16,7 @@ use super::{
     machine::Freeze,
     members,
     network::{GOOD, Quality, between},
+    operations,
     out_of_band::Hangs,
     rng::SeededRng,
 };
@@ -26,7 +27,7 @@ const RATE: u64 = 60_000;
 /// A fault's relative weight, and the function that injects it.
 type Kind = (u64, fn(&mut Driver, &mut SeededRng));
 
-const KINDS: [Kind; 20] = [
+const KINDS: [Kind; 21] = [
     (12, crash_node),
     (8, lose_power),
     (10, part),
@@ -41,6 +42,7 @@ const KINDS: [Kind; 20] = [
     (6, slow_disk),
     (2, full_disk),
     (12, operate),
+    (16, operations::any),
     (5, service_dies),
     (4, slow_agent),
     (6, spoil_votes),
@@ -379,8 +381,7 @@ fn change_members(driver: &mut Driver, dice: &mut SeededRng) {
 
 /// Issues a random operator command.
 pub(super) fn operate(driver: &mut Driver, dice: &mut SeededRng) {
-    let groups: Vec<GroupName> = driver.config.groups.keys().cloned().collect();
-    let Some(group) = dice.pick(&groups).cloned() else { return };
+    let Some(group) = operations::pick_group(driver, dice) else { return };
     let at = machine(driver, dice);
     let server = driver.world.state().machines[machine(driver, dice)].name.clone();
     let command = match dice.below(20) {

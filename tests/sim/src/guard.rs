@@ -15,6 +15,9 @@ use super::{
     world::{STEP, State},
 };
 
+/// The factor by which a guard with the injected bug `R10` may exceed its budget.
+const SLOW: u64 = 20;
+
 /// The guard of one simulated machine.
 pub struct SimGuard {
     pub decider: Decider,
@@ -191,7 +194,7 @@ impl State {
         let left = if machine.has_agents() { left / 2 } else { left };
         let idle = machine.running.is_empty();
         let most = if idle { 1 } else { u64::try_from(left.as_millis()).unwrap_or(1).max(1) };
-        let slow = if self.slow_guards { 20 } else { 1 };
+        let slow = if self.slow_guards { SLOW } else { 1 };
         let least = if machine.whole_budget { most } else { 1 };
         let exits_at = now + Duration::from_millis(self.dice.between(least, most) * slow);
         (machine.cleaner.why, machine.cleaner.deadline, machine.cleaner.exits_at) = (why, deadline, exits_at);
@@ -234,8 +237,9 @@ impl State {
             Action::StartNode => {
                 let takes = self.dice.between(5, 80);
                 let takes = self.machines[at].slow_start.take().unwrap_or(takes);
+                let earliest = now.max(self.machines[at].silent_until);
                 if let Some(guard) = &mut self.machines[at].guard {
-                    guard.node_at = Some(now + Duration::from_millis(takes));
+                    guard.node_at = Some(earliest + Duration::from_millis(takes));
                     guard.held_nothing = guard.decider.lease_end().is_none();
                 }
             }
@@ -248,8 +252,11 @@ impl State {
             Action::Isolate { deadline } => {
                 let left = deadline.since(now).saturating_sub(Duration::from_nanos(3 * STEP));
                 let most = u64::try_from(left.as_millis()).unwrap_or(1).max(1);
-                let takes =
-                    if self.machines[at].whole_budget { most } else { self.dice.between(1, most.min(5)) };
+                let takes = match () {
+                    () if self.slow_guards => self.dice.between(1, most) * SLOW,
+                    () if self.machines[at].whole_budget => most,
+                    () => self.dice.between(1, most.min(5)),
+                };
                 let MachineState { guard: Some(guard), isolation, .. } = &mut self.machines[at] else {
                     return;
                 };

@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`run`] | one run: forms a cluster, injects faults, repairs them, checks recovery |
+//! | `configuration` | the cluster of a run, with the product's defaults |
 //! | [`driver`] | the order in which machines take their steps |
 //! | [`world`] | everything outside the nodes |
 //! | [`machine`], [`guard`], [`host`] | a machine, its guard (with the real decider), its node process |
@@ -11,6 +12,7 @@
 //! | [`watchdog`] | guard crashes, and the watchdog that resets the machine |
 //! | [`network`], [`out_of_band`], [`disk`], [`votes`] | networks, out-of-band heartbeats, disks, tie-breaks and fencing |
 //! | [`faults`], [`members`] | random faults and operator actions |
+//! | `operations`, `drill` | maintenance, restarts, renames and drills |
 //! | [`scripts`], [`profile`] | combinations of faults that each target a safety rule |
 //! | [`client`] | registry clients |
 //! | [`mutations`] | mutation tests of the safety rules |
@@ -25,7 +27,9 @@
 
 pub mod cleanup;
 pub mod client;
+mod configuration;
 pub mod disk;
+mod drill;
 pub mod driver;
 pub mod fact;
 pub mod fake;
@@ -38,6 +42,7 @@ pub mod machine;
 pub mod members;
 pub mod mutations;
 pub mod network;
+mod operations;
 pub mod out_of_band;
 pub mod profile;
 pub mod rng;

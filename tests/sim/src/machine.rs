@@ -112,6 +112,8 @@ pub struct MachineState {
     pub whole_budget: bool,
     /// Milliseconds that its next node takes to start.
     pub slow_start: Option<u64>,
+    /// The end of the silence that a drill began in this boot, by its own clock.
+    pub silent_until: Timestamp,
 }
 
 impl MachineState {
@@ -149,6 +151,7 @@ impl MachineState {
             groups_hang: None,
             whole_budget: false,
             slow_start: None,
+            silent_until: Timestamp(0),
         }
     }
 
@@ -169,6 +172,12 @@ impl MachineState {
         self.running.keys().any(|which| !self.is_exempt(which)) || !self.cleaner.cleanup.is_done()
     }
 
+    /// Whether a resource of the group with this original name runs here.
+    #[must_use]
+    pub fn runs(&self, group: &GroupName) -> bool {
+        self.running.keys().any(|(of, _)| of == group)
+    }
+
     /// Whether processes execute here.
     #[must_use]
     pub fn moves(&self) -> bool {
@@ -177,6 +186,13 @@ impl MachineState {
 }
 
 impl State {
+    /// A machine's wall clock.
+    #[must_use]
+    pub fn wall(&self, at: usize) -> WallTime {
+        let millis = 1_700_000_000_000 + i64::try_from(self.now / 1_000_000).unwrap_or(0);
+        WallTime(u64::try_from(millis + self.machines[at].wall).unwrap_or(0))
+    }
+
     /// Powers a machine on; init starts the guard.
     pub fn boot(&mut self, at: usize, timing: &Timing) {
         let machine = &mut self.machines[at];
@@ -221,6 +237,7 @@ impl State {
         machine.guard = None;
         (machine.guard_crashed, machine.remembered, machine.watchdog) = (false, None, None);
         (machine.cleaner, machine.isolation) = (Cleaner::default(), Isolation::default());
+        machine.silent_until = Timestamp(0);
         machine.disk.lose_power(survive);
         self.stop_all(at, &StopCause::Power);
         self.network.forget(at);
@@ -286,9 +303,7 @@ impl Clock for Ports {
     }
 
     fn wall(&self) -> WallTime {
-        let state = self.world.state();
-        let millis = 1_700_000_000_000 + i64::try_from(state.now / 1_000_000).unwrap_or(0);
-        WallTime(u64::try_from(millis + state.machines[self.at].wall).unwrap_or(0))
+        self.world.state().wall(self.at)
     }
 
     fn boot_id(&self) -> BootId {

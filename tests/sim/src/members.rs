@@ -110,10 +110,15 @@ fn asked(driver: &Driver, about: usize) -> Option<usize> {
     (0..driver.hosts.len()).find(|by| *by != about && driver.node(*by).is_some())
 }
 
-/// Submits an operator's command about one server through another, conditional on the configuration in the
-/// newest registry (R12).
+/// Submits an operator's command about one server through another; see [`decide_through`].
 pub fn decide(driver: &mut Driver, about: usize, command: Command) {
-    let Some(by) = asked(driver, about) else { return };
+    if let Some(by) = asked(driver, about) {
+        decide_through(driver, by, command);
+    }
+}
+
+/// Submits an operator's command, conditional on the configuration in the newest registry (R12).
+pub fn decide_through(driver: &mut Driver, by: usize, command: Command) {
     let (Some(node), Some(host)) = (driver.node(by), &driver.hosts[by]) else { return };
     let read = vec![(Key::Configuration, driver.newest.revision_of(&Key::Configuration))];
     let world = driver.world.clone();

@@ -48,7 +48,7 @@ pub const MUTATIONS: [Mutation; 45] = [
     of("R2a-ack", 3, "none", "quorum-checks", 1, Some(4)),
     of("R3", 3, "none", "deposed", 1, Some(12)),
     of("R4", 3, "none", "judged", 1, Some(6)),
-    of("R4-withheld", 3, "none", "judged", 1, None),
+    of("R4-withheld", 3, "none", "judged", 1, Some(4)),
     of("R4-barrier", 3, "none", "judged", 1, None),
     of("R5", 3, "none", "restarts", 1, Some(4)),
     of("R6", 3, "none", "mixed", 1, Some(4)),

@@ -295,6 +295,11 @@ impl NetworkState {
 }
 
 impl State {
+    /// Whether a drill drops the traffic between two machines.
+    pub(super) fn is_silenced(&self, from: usize, to: usize) -> bool {
+        self.machines[from].is_silenced() || self.machines[to].is_silenced()
+    }
+
     /// The arrival time of a message sent now; `None` if the link is cut or the message is too large.
     fn arrival(
         &mut self,
@@ -306,7 +311,11 @@ impl State {
     ) -> Option<u64> {
         let quality = self.network.quality(from, to, over);
         let too_long = quality.most > 0 && length > quality.most;
-        if quality.cut || too_long || (quality.mute || quality.no_datagrams) && !reliable {
+        if quality.cut
+            || self.is_silenced(from, to)
+            || too_long
+            || (quality.mute || quality.no_datagrams) && !reliable
+        {
             return None;
         }
         let mut millis = self.dice.between(quality.delay.0, quality.delay.1);
@@ -324,6 +333,9 @@ impl State {
 
     /// Sends a datagram.
     pub fn send_datagram(&mut self, from: usize, to: usize, over: &NetworkName, body: &[u8]) {
+        if self.is_silenced(from, to) {
+            return;
+        }
         if is_aside(over) {
             return self.send_aside(from, to, over, body);
         }

@@ -59,9 +59,13 @@ pub enum Profile {
     RideThrough,
     /// Groups that are revoked from isolated servers, and exempt ones, among the ordinary faults (R43 to R45).
     Isolation,
+    /// Maintenance, restarts, renames and drills while the group's owner fails, among the ordinary faults.
+    Operations,
+    /// The same operations in a healthy cluster, where each must have exactly its intended effect.
+    Routine,
 }
 
-pub const PROFILES: [(&str, Profile); 26] = [
+pub const PROFILES: [(&str, Profile); 28] = [
     ("mixed", Profile::Mixed),
     ("deposed", Profile::Deposed),
     ("unanswered", Profile::Unanswered),
@@ -88,6 +92,8 @@ pub const PROFILES: [(&str, Profile); 26] = [
     ("agents", Profile::Agents),
     ("ride-through", Profile::RideThrough),
     ("isolation", Profile::Isolation),
+    ("operations", Profile::Operations),
+    ("routine", Profile::Routine),
 ];
 
 impl Profile {
@@ -118,6 +124,20 @@ impl Profile {
                 | Self::Retimed
                 | Self::Leftovers
                 | Self::RideThrough
+                | Self::Routine
         )
+    }
+
+    /// Whether its scripts are timed for a `detect` of one second, and would miss their moment with another.
+    #[must_use]
+    pub fn needs_fixed_detect(self) -> bool {
+        matches!(self, Self::Deposed | Self::Clocks | Self::Judged | Self::Claims | Self::Leftovers)
+    }
+
+    /// Whether its scripts need a guard that kills at lease expiry: a frozen resource is no leftover, and `deposed`
+    /// runs below the level of isolation.
+    #[must_use]
+    pub fn needs_stop(self) -> bool {
+        matches!(self, Self::Deposed | Self::Leftovers)
     }
 }

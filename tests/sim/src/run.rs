@@ -3,34 +3,32 @@
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
-    time::Duration,
 };
 
 use tasuki_actors::handle::RegistryError;
 use tasuki_core::{
-    config::{ClusterConfig, FenceConfig, FenceKind, Role, ServerConfig, TieBreak},
+    config::TieBreak,
     ids::{Epoch, Revision, ServerName},
-    membership::adaptive_detect,
     registry::{
         Author, Command, Key, Level, State as Registry,
         state::{ClusterMode, GroupState, Target},
     },
     time::WallTime,
-    timing::Timing,
 };
 
 use super::{
     client::{self, Kind, Op, Outcome},
+    configuration,
     driver::Driver,
     fact::FactKind,
-    faults, members, out_of_band,
+    faults, members,
     profile::Profile,
     rng::SeededRng,
-    scripts::{detect, isolation, leftovers, one_way, stores, times},
+    scripts::{GATEWAY_DELAY, one_way, stores},
 };
-use crate::{fake, invariants::Violation};
+use crate::invariants::Violation;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// Determines the whole run.
     pub seed: u64,
@@ -42,10 +40,14 @@ pub struct Options {
     pub profile: String,
     /// The duration of fault injection in milliseconds.
     pub faults: u64,
-    /// The cluster adapts `detect` itself and has reached the minimum.
+    /// The adaptive `detect` starts at its minimum, also in the profiles that would fix it at one second.
     pub automatic: bool,
-    /// Guards isolate at lease expiry, and groups have failover delays. The profiles of isolation imply it.
-    pub isolates: bool,
+    /// `detect` is fixed at one second.
+    pub fixed: bool,
+    /// Guards kill everything at lease expiry: they have no freezer, and groups have `on_quorum_loss = "stop"`.
+    pub stops: bool,
+    /// One group has a failover delay, and one is exempt. The profiles of isolation imply it.
+    pub delays: bool,
     /// Prints every line of the trace.
     pub aloud: bool,
     /// A disabled rule: see `tasuki_core::planted` and [`OUTSIDE`].
@@ -92,35 +94,13 @@ pub fn watch_panics() {
 pub fn run(options: &Options) -> Report {
     let mut dice = SeededRng::new(options.seed);
     let servers = options.servers.unwrap_or(if dice.permille(700) { 3 } else { 5 });
-    let mut config = configuration(servers, &options.tie_break);
     let profile = Profile::named(&options.profile, options.seed, servers, &options.tie_break);
-    // The other scripts cut only networks, and rely on that to silence a server.
-    if matches!(profile, None | Some(Profile::Mixed | Profile::Members)) {
-        out_of_band::add(&mut config, options.seed);
-    }
-    // Only clusters that set `detect` themselves use quorum checks.
-    if options.automatic || matches!(profile, Some(Profile::QuorumChecks | Profile::RideThrough)) {
-        config.settings.timing = adaptive_detect::timing(adaptive_detect::LEAST, &config.settings);
-    }
-    match profile {
-        Some(Profile::Retimed) => {
-            config.settings.timing = Timing::from_detect(Duration::from_millis(times::DETECTS[0]));
-        }
-        Some(Profile::DetectChanges) => config.settings.timing = detect::timing(detect::LONG, Duration::ZERO),
-        Some(Profile::Watchdogs) => config.settings.timing = detect::timing(detect::USUAL, detect::WATCHDOG),
-        Some(Profile::Leftovers | Profile::Agents) => {
-            config.settings.timing = detect::timing(detect::USUAL, Duration::ZERO);
-            leftovers::add_agents(&mut config);
-        }
-        _ => {}
-    }
-    let isolates = options.isolates || matches!(profile, Some(Profile::RideThrough | Profile::Isolation));
-    if isolates {
-        isolation::configure(&mut config);
-    }
+    let profile = profile.unwrap_or(Profile::Mixed);
+    let config = configuration::of(options, servers, profile);
+    let stops = configuration::stops(options, profile);
     let mut driver = Driver::new(options.seed, config, options.aloud);
     // From level 12 on, a leader without a quorum declares nobody dead, which would hide a breach of R3.
-    if profile == Some(Profile::Deposed) && !isolates {
+    if profile == Profile::Deposed && stops {
         driver.level = Level::INCARNATIONS;
     }
     for pace in &driver.paces {
@@ -129,11 +109,11 @@ pub fn run(options: &Options) -> Report {
     {
         let mut state = driver.world.state();
         state.votes.fences = options.tie_break == TieBreak::Fence;
-        state.guards_isolate = isolates;
+        state.guards_isolate = !stops;
         state.slow_guards = options.planted.as_deref() == Some("R10");
         state.blind_guards = options.planted.as_deref() == Some("R38");
     }
-    run_scenario(&mut driver, &mut dice, options, profile.unwrap_or(Profile::Mixed));
+    run_scenario(&mut driver, &mut dice, options, profile);
     let state = driver.world.state();
     Report {
         violation: driver.violation.clone(),
@@ -142,54 +122,6 @@ pub fn run(options: &Options) -> Report {
         millis: state.now / 1_000_000,
         revisions: driver.newest.revision.0,
         tail: state.trace.tail(),
-    }
-}
-
-fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
-    let mut config = fake::config(servers, Duration::from_secs(1));
-    config.settings.votes.tie_break = tie_break.clone();
-    match tie_break {
-        TieBreak::None | TieBreak::UnsafePing { .. } => {}
-        TieBreak::VotingFiles => config.settings.votes.files = vec!["/votes/1".into()],
-        TieBreak::Witness { witness } => {
-            config.servers.insert(witness.clone(), witness_config());
-        }
-        TieBreak::Fence => {
-            for (name, server) in &mut config.servers {
-                let device = format!("power-of-{name}");
-                config.settings.fences.insert(device.as_str().into(), device_of());
-                server.fencing = vec![vec![device.as_str().into()]];
-            }
-        }
-    }
-    let web = config.groups.values().next().cloned().unwrap_or_default();
-    let mut back = web.clone();
-    back.servers.reverse();
-    config.groups.insert("data".into(), back);
-    config
-}
-
-/// The witness that stores the tie-break record. It is not a simulated machine.
-fn witness_config() -> ServerConfig {
-    ServerConfig {
-        attributes: Default::default(),
-        number: 100,
-        comment: String::new(),
-        addresses: BTreeMap::from([("public".into(), [127, 9, 2, 100].into())]),
-        role: Role::Register { port: 4 },
-        domain: None,
-        fencing: Vec::new(),
-    }
-}
-
-fn device_of() -> FenceConfig {
-    FenceConfig {
-        comment: String::new(),
-        kind: FenceKind::Script { program: "/bin/true".into() },
-        ports: BTreeMap::new(),
-        timeout: Duration::from_secs(2),
-        retries: 0,
-        delay: Duration::from_millis(500),
     }
 }
 
@@ -258,12 +190,22 @@ fn panicked(driver: &mut Driver) -> bool {
 }
 
 /// Bootstraps the cluster and joins the other servers in order.
-fn form(driver: &mut Driver) -> bool {
+pub(super) fn form(driver: &mut Driver) -> bool {
     let servers = driver.hosts.len();
     driver.world.state().machines[0].joined = true;
     driver.boot(0);
     if !driver.until(FORMING, |driver| driver.newest.lineage.is_some()) {
         return false;
+    }
+    if !driver.until(FORMING, |driver| driver.world.state().starts > 0) {
+        return false;
+    }
+    // A group with another home would wait for it during the whole `startup_wait`.
+    let first = driver.world.state().machines[0].name.clone();
+    for (group, config) in driver.config.groups.clone() {
+        if config.servers.first() != Some(&first) {
+            faults::tell(driver, 0, Command::StartGroup { group, on: Some(first.clone()) });
+        }
     }
     let owned = |driver: &Driver| driver.newest.groups.values().all(|it| it.ownership.value.owner.is_some());
     if !driver.until(FORMING, |driver| owned(driver) && one_way::unserved(driver).is_empty()) {
@@ -318,13 +260,16 @@ fn heal(driver: &mut Driver) {
         (state.votes.delay, state.votes.unclear, state.votes.torn) = (2, 0, 0);
         for machine in &mut state.machines {
             machine.rate = 0;
-            (machine.fail_starts, machine.fail_stops, machine.no_echo) = (0, 0, false);
+            (machine.fail_starts, machine.fail_stops) = (0, 0);
             machine.agent_pace = 40;
             machine.whole_budget = false;
             machine.obstacles.clear();
         }
         state.happened(0, FactKind::Healed);
     }
+    driver.later(GATEWAY_DELAY, |driver| {
+        driver.world.state().machines.iter_mut().for_each(|machine| machine.no_echo = false);
+    });
     for at in 0..driver.hosts.len() {
         driver.thaw(at);
         driver.paces[at].set_sync(0);
@@ -355,6 +300,10 @@ fn restore_cluster(driver: &mut Driver) {
             faults::tell(driver, at, Command::SetMode { mode: ClusterMode::Running });
         }
         for (name, entry) in &registry.groups {
+            // The leader must end one that has a time limit.
+            if registry.maintenance_of(name).is_some_and(|maintenance| maintenance.until.is_none()) {
+                faults::tell(driver, at, Command::EndMaintenance { group: name.clone() });
+            }
             let failed = entry.report.as_ref().is_some_and(|report| report.value.failed.is_some());
             if failed {
                 faults::tell(driver, at, Command::ResetFailures { group: name.clone() });
@@ -368,7 +317,7 @@ fn restore_cluster(driver: &mut Driver) {
 }
 
 /// Describes something that should be running and is not.
-fn unsettled(driver: &mut Driver) -> Option<String> {
+pub(super) fn unsettled(driver: &mut Driver) -> Option<String> {
     let registry = driver.newest.clone();
     if registry.revision.0 == 0 {
         return Some("there is no registry".into());
@@ -377,6 +326,9 @@ fn unsettled(driver: &mut Driver) -> Option<String> {
         let name = driver.world.state().machines[at].name.clone();
         if !registry.presence(&name).is_some_and(|presence| presence.up) {
             return Some(format!("{name} is not up"));
+        }
+        if driver.world.state().machines[at].is_silenced() {
+            return Some(format!("a drill keeps {name} silent"));
         }
         let Some(node) = driver.node(at) else { return Some(format!("{name} has no node")) };
         if node.state().revision != registry.revision {
@@ -394,8 +346,11 @@ fn unsettled(driver: &mut Driver) -> Option<String> {
         if !online {
             return Some(format!("{group} is not online on {owner}"));
         }
+        if registry.in_maintenance(group) || registry.member_restart(group).is_some() {
+            return Some(format!("the maintenance or restart of {group} has not ended"));
+        }
         for machine in &state.machines {
-            let runs = machine.running.keys().any(|(of, _)| of == group);
+            let runs = machine.runs(registry.original_name(group));
             if runs != (machine.name == *owner) {
                 let (where_, verb) = (&machine.name, if runs { "runs" } else { "does not run" });
                 return Some(format!("{group} is owned by {owner}, and {verb} on {where_}"));

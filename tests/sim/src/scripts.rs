@@ -8,6 +8,7 @@ pub(super) mod isolation;
 mod leases;
 pub(super) mod leftovers;
 pub(super) mod one_way;
+mod operations;
 mod partial_hangs;
 mod quorum_checks;
 pub(super) mod stores;
@@ -70,6 +71,8 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Isolation => {
             &[isolation::revoked, isolation::unpinned, isolation::slow_successor, isolation::any_fault]
         }
+        Profile::Operations => &[operations::while_owner_fails],
+        Profile::Routine => &[operations::in_place, operations::in_place, operations::drill_passes],
         Profile::QuorumChecks => &[quorum_checks::leader_cut_off, quorum_checks::leader_replaced],
         Profile::DetectChanges => &[detect::while_cut_off, detect::while_cut_off, detect::among_faults],
         Profile::Watchdogs => &[detect::while_guard_fails, detect::while_guard_fails, detect::among_faults],
@@ -452,6 +455,10 @@ fn cold_start(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     off + downtime + dice.between(2500, 4500)
 }
 
+/// Milliseconds from the repair of a link until the gateway answers: a switch learns the cluster's own addresses first.
+/// A server that reached the gateway before its peer would win the unsafe ping tie-break too.
+pub(super) const GATEWAY_DELAY: u64 = 1500;
+
 /// Only faults that the unsafe ping tie-break can distinguish: a machine dies, or its own link is unplugged,
 /// which also cuts it off from the gateway.
 fn pull(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
@@ -471,8 +478,7 @@ fn pull(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     driver.world.state().machines[at].no_echo = true;
     let pairs = alone(at, driver);
     wires(driver, pairs, millis, |quality| quality.cut = true);
-    // The gateway becomes reachable last: a switch learns the cluster's own addresses first.
-    driver.later(millis + 1500, move |driver| driver.world.state().machines[at].no_echo = false);
+    driver.later(millis + GATEWAY_DELAY, move |driver| driver.world.state().machines[at].no_echo = false);
     millis + 4500 + dice.between(0, 1500)
 }
 

@@ -132,6 +132,15 @@ impl Ports {
         self.world.state().votes.unreachable.get(&self.at).copied().unwrap_or(false)
     }
 
+    /// A drill's cut reaches a witness, but not voting files.
+    fn check_not_silenced(&self, place: &RegisterLocation) -> Result<(), RegisterError> {
+        let is_witness = matches!(place, RegisterLocation::Witness(_));
+        if is_witness && self.world.state().machines[self.at].is_silenced() {
+            return Err(RegisterError::Unreachable("cut off by a drill".into()));
+        }
+        Ok(())
+    }
+
     /// One direction of the round trip.
     async fn reach(&self) -> Result<(), RegisterError> {
         let takes = {
@@ -161,16 +170,18 @@ impl Ports {
 
 #[async_trait]
 impl TieBreakRegister for Ports {
-    async fn read(&self, _: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+        self.check_not_silenced(place)?;
         self.ask(DeviceOperation::Read).await
     }
 
     async fn swap(
         &self,
-        _: &RegisterLocation,
+        place: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
+        self.check_not_silenced(place)?;
         let (from, to) = (from.cloned(), to.clone());
         let swap = self.ask(|tell| DeviceOperation::Swap { from, to, tell }).await?;
         let indeterminate = {

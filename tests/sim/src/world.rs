@@ -58,7 +58,7 @@ impl World {
             votes: VotesState::default(),
             slow_guards: false,
             blind_guards: false,
-            guards_isolate: false,
+            guards_isolate: true,
             starts: 0,
             facts: Vec::new(),
         })))

@@ -59,18 +59,20 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 /// The kinds of run that [`new_seeds_pass_too`] takes in turn.
-const SHAPES: [&[&str]; 11] = [
+const SHAPES: [&[&str]; 13] = [
     &["--servers", "5"],
     &["--servers", "2", "--tie-break", "files"],
     &["--servers", "3"],
     &["--servers", "3", "--profile", "detect-changes"],
     &["--servers", "3", "--profile", "watchdogs"],
     &["--servers", "3", "--profile", "quorum-checks"],
-    &["--servers", "3", "--profile", "agents"],
+    &["--servers", "3", "--profile", "agents", "--stop"],
     &["--servers", "3", "--profile", "any"],
     &["--servers", "3", "--profile", "isolation"],
-    &["--servers", "5", "--isolate"],
-    &["--servers", "2", "--tie-break", "files", "--isolate"],
+    &["--servers", "5", "--delays"],
+    &["--servers", "2", "--tie-break", "files", "--delays"],
+    &["--servers", "3", "--profile", "operations"],
+    &["--servers", "3", "--profile", "routine"],
 ];
 
 #[test]

@@ -56,7 +56,7 @@ pub fn name(server: usize) -> ServerName {
 }
 
 /// The founder's stored file. Without one, `on_quorum_loss = "stop"` would count as the default of an old release.
-pub(crate) fn stored_text(config: &ClusterConfig) -> Option<String> {
+fn stored_text(config: &ClusterConfig) -> Option<String> {
     config.groups.values().any(|group| group.on_quorum_loss == QuorumLoss::Stop).then(String::new)
 }
 

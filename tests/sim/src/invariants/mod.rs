@@ -8,6 +8,7 @@ mod holder_progress;
 mod lease;
 mod leftovers;
 mod linearizable;
+mod maintenance;
 mod no_panic;
 mod one_leader;
 mod one_owner;
@@ -74,6 +75,7 @@ impl Invariants {
             Box::new(one_leader::OneLeader::default()),
             Box::new(one_sole::OneSole::default()),
             Box::new(stop_reason::StopReason::default()),
+            Box::new(maintenance::Maintenance::default()),
             Box::new(linearizable::Linearizable::default()),
             Box::new(settled::Settled),
             Box::new(holder_progress::HolderProgress::new(timing)),

@@ -33,13 +33,17 @@ impl Invariant for StopReason {
             }
             FactKind::Stopped { which: (group, resource), cause: StopCause::Asked(Some(epoch)) } => {
                 let Some(state) = self.shown.get(&fact.machine) else { return Ok(()) };
-                let Some(entry) = state.groups.get(group) else { return Ok(()) };
+                let Some(entry) = state.group_created_as(group) else { return Ok(()) };
                 let ownership = &entry.ownership.value;
                 let me = &world.machines[fact.machine].name;
                 let still = ownership.epoch == *epoch && ownership.owner.as_ref() == Some(me);
                 let failed = entry.report.as_ref().is_some_and(|report| report.value.failed.is_some())
                     || entry.failures.value != Default::default();
-                if still && ownership.release.is_none() && entry.target.value == Target::Online && !failed {
+                let restart = state.member_restart(state.current_name(group));
+                let is_asked = ownership.release.is_some()
+                    || entry.target.value != Target::Online
+                    || restart.is_some_and(|restart| restart.value.resource == *resource);
+                if still && !is_asked && !failed {
                     return Err(format!("{me} stopped {group}/{resource}, and nobody wanted it"));
                 }
             }

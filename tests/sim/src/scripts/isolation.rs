@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use tasuki_core::{
-    config::{ClusterConfig, QuorumLoss},
-    ids::GroupName,
-    registry::Command,
-};
+use tasuki_core::{config::ClusterConfig, ids::GroupName, registry::Command};
 
 use super::{
     super::{
+        configuration,
         driver::Driver,
         fact::FactKind,
+        fake,
         faults::{self, log_fault, name, tell, wires},
         machine::Freeze,
+        members,
         rng::SeededRng,
     },
     alone, heal, leader, leases,
@@ -29,16 +28,17 @@ const DELAY: Duration = Duration::from_secs(3);
 const RESUMES: u64 = 1000;
 const POLL_MS: u64 = 20;
 
-/// Lets every group ride through, and adds an exempt one. Only `data` waits for its server.
+/// Lets `data` wait for its server, as a group with a disk does, and adds an exempt group.
 pub fn configure(config: &mut ClusterConfig) {
     for (name, group) in &mut config.groups {
-        group.on_quorum_loss = QuorumLoss::Isolate;
         group.failover_delay = Some(DELAY).filter(|_| name.as_str() == "data");
     }
-    let mut pinned = config.groups[&GroupName::from("web")].clone();
-    pinned.servers.truncate(1);
-    pinned.failover_delay = None;
-    config.groups.insert(PINNED.into(), pinned);
+    config.groups.extend([configuration::group(PINNED, vec![fake::name(0)])]);
+}
+
+/// The current name of a group.
+fn named(driver: &Driver, original: &str) -> GroupName {
+    driver.newest.current_name(&original.into()).clone()
 }
 
 /// Checks that everything runs soon after a disturbance of `millis`, and that nothing was started for it.
@@ -157,7 +157,7 @@ pub fn revoked(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         tell(
             driver,
             leads,
-            Command::MoveGroup { group: group.into(), to: Some(server.clone()), force: true },
+            Command::MoveGroup { group: named(driver, group), to: Some(server.clone()), force: true },
         );
     }
     let (cut, late) = (dice.between(1300, 2800), dice.between(0, 900));
@@ -184,10 +184,10 @@ pub fn unpinned(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     // It is exempt again from its next start.
     driver.later(cut + 1500, move |driver| permit(driver, by, 1));
     driver.later(cut + 1600, move |driver| {
-        tell(driver, by, Command::StopGroup { group: PINNED.into(), force: true })
+        tell(driver, by, Command::StopGroup { group: named(driver, PINNED), force: true })
     });
     driver.later(cut + 2200, move |driver| {
-        tell(driver, by, Command::StartGroup { group: PINNED.into(), on: None })
+        tell(driver, by, Command::StartGroup { group: named(driver, PINNED), on: None })
     });
     cut + 3000
 }
@@ -196,10 +196,10 @@ fn permit(driver: &mut Driver, by: usize, servers: usize) {
     let Some(mut config) = driver.newest.config() else { return };
     let all = config.servers_by_number().into_iter().filter(|(_, server)| server.role.runs_groups());
     let permitted = all.map(|(name, _)| name.clone()).take(servers).collect();
-    if let Some(group) = config.groups.get_mut(&GroupName::from(PINNED)) {
+    if let Some(group) = config.groups.get_mut(&named(driver, PINNED)) {
         group.servers = permitted;
     }
-    tell(driver, by, Command::SetConfig { config });
+    members::decide_through(driver, by, Command::SetConfig { config });
 }
 
 pub fn any_fault(driver: &mut Driver, dice: &mut SeededRng) -> u64 {

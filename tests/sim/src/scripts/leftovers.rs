@@ -6,7 +6,8 @@ use tasuki_core::config::ClusterConfig;
 
 use super::{
     super::{
-        cleanup::{ADDRESS, DAEMON, Obstacle},
+        cleanup::{ADDRESS, DAEMON, Obstacle, kind_of},
+        configuration::program,
         driver::Driver,
         fact::{FactKind, ResourceKey},
         faults::{self, log_fault, name, wires},
@@ -17,15 +18,14 @@ use super::{
     stores::is_whole,
     when,
 };
-use crate::fake;
 
 /// Milliseconds from the end of a cut until a server with a leftover has rejoined.
 const REJOINS: u64 = 6_000;
 
 /// Gives every group two resources with agents. Both groups prefer the same server, so that one guard stops both.
 pub fn add_agents(config: &mut ClusterConfig) {
-    for group in config.groups.values_mut() {
-        group.resources.extend([ADDRESS, DAEMON].map(|name| (name.into(), fake::program())));
+    for (name, group) in &mut config.groups {
+        group.resources.extend([ADDRESS, DAEMON].map(|kind| program(name, kind)));
         group.servers.sort();
     }
 }
@@ -34,7 +34,7 @@ pub fn add_agents(config: &mut ClusterConfig) {
 pub fn obstruct(driver: &mut Driver, dice: &mut SeededRng, at: usize, lasts: u64) -> Option<ResourceKey> {
     let running: Vec<ResourceKey> = driver.world.state().machines[at].running.keys().cloned().collect();
     let which = dice.pick(&running)?.clone();
-    let obstacle = match which.1.as_str() {
+    let obstacle = match kind_of(&which) {
         ADDRESS if dice.permille(500) => Obstacle::StopFails,
         ADDRESS => Obstacle::StopHangs,
         _ => Obstacle::Unkillable,

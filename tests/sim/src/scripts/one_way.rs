@@ -75,14 +75,16 @@ fn set(
     }
 }
 
-/// The groups that should run and do not.
+/// The groups that should run and do not, by their original names.
 pub fn unserved(driver: &Driver) -> BTreeSet<GroupName> {
     let state = driver.world.state();
-    let runs = |group: &GroupName| {
-        state.machines.iter().any(|machine| machine.running.keys().any(|(of, _)| of == group))
-    };
+    let runs = |group: &GroupName| state.machines.iter().any(|machine| machine.runs(group));
     let wanted = driver.newest.groups.iter().filter(|(_, entry)| entry.target.value == Target::Online);
-    wanted.map(|(group, _)| group).filter(|group| !runs(group)).cloned().collect()
+    wanted
+        .map(|(group, _)| driver.newest.original_name(group))
+        .filter(|group| !runs(group))
+        .cloned()
+        .collect()
 }
 
 /// The groups in `down` have been down for `polls` consecutive polls.

@@ -52,3 +52,39 @@ pub fn black_hole(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     concern(driver, leads, at);
     millis + dice.between(500, 1500)
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::{sync::atomic::Ordering, time::Duration};
+
+    use super::*;
+    use crate::{
+        configuration,
+        profile::Profile,
+        run::{Options, form},
+        scripts::detect::timing,
+    };
+
+    /// The monitor's last interval under the old timing is longer than half of the new lease.
+    #[test]
+    fn r8_a_lower_detect_does_not_pass_for_a_pause_that_excuses_a_hang() {
+        let mut config = configuration::of(&Options::default(), 3, Profile::Behind);
+        config.settings.timing = timing(2000, Duration::ZERO);
+        let mut driver = Driver::new(1, config.clone(), false);
+        assert!(form(&mut driver));
+        driver.until(1000, |_| false);
+        let context = driver.node(1).unwrap().context().clone();
+        assert!(context.isolation.borrow().enabled);
+        let is_healthy = |_: &mut Driver| context.healthy.load(Ordering::Relaxed);
+        driver.hang_groups(1);
+        assert!(driver.until(4000, |driver| !is_healthy(driver)));
+
+        config.settings.timing = timing(500, Duration::ZERO);
+        tell(&mut driver, 0, Command::SetConfig { config: config.clone() });
+        assert!(!driver.until(1000, is_healthy), "the hung server asks for its lease again");
+        assert_eq!(context.timing(), config.settings.timing);
+        assert_eq!(driver.violation, None);
+    }
+}
