@@ -1,4 +1,4 @@
-//! Statistics and formatting for measured durations.
+//! Statistics and formatting for measured durations, and seeded random numbers.
 
 use std::{fmt, time::Duration};
 
@@ -50,6 +50,18 @@ pub fn ms(time: Duration) -> String {
         ms if ms < 10.0 => format!("{ms:.2}"),
         ms if ms < 100.0 => format!("{ms:.1}"),
         ms => format!("{ms:.0}"),
+    }
+}
+
+/// Draws the same numbers for the same seed.
+#[derive(Clone, Debug)]
+pub struct Dice(pub u64);
+
+impl Dice {
+    pub fn below(&mut self, limit: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) % limit
     }
 }
 

@@ -60,7 +60,17 @@ impl Kit {
 
     /// Like [`Kit::new`], in a separate directory and with extra kernel modules.
     pub fn with(base_dir: &Path, name: &str, modules: &[&str]) -> Result<Self, String> {
-        let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !is_there(name)).collect();
+        Self::of_release(base_dir, name, "", modules)
+    }
+
+    /// Like [`Kit::new`], with a kernel that has ublk, which Debian 12's own lacks.
+    pub fn with_ublk(base_dir: &Path) -> Result<Self, String> {
+        Self::of_release(base_dir, "vm-ublk", "bookworm-backports", &["ublk_drv"])
+    }
+
+    /// An empty `release` is the host's release of Debian.
+    fn of_release(base_dir: &Path, name: &str, release: &str, modules: &[&str]) -> Result<Self, String> {
+        let missing: Vec<&str> = NEEDED.into_iter().filter(|name| find_program(name).is_none()).collect();
         if !missing.is_empty() {
             return Err(format!("{} missing", missing.join(", ")));
         }
@@ -68,12 +78,12 @@ impl Kit {
             std::env::var_os("TASUKI_VM_DIR").map_or_else(|| base_dir.to_owned(), PathBuf::from).join(name);
         fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
         let kit = Self { dir };
-        kit.build(modules)?;
+        kit.build(release, modules)?;
         Ok(kit)
     }
 
     /// Builds under a lock, because test binaries run concurrently.
-    fn build(&self, modules: &[&str]) -> Result<(), String> {
+    fn build(&self, release: &str, modules: &[&str]) -> Result<(), String> {
         let error = |error: io::Error| error.to_string();
         let mut file = fs::File::create(self.dir.join("lock")).map_err(error)?;
         let end = Instant::now() + BUILDING;
@@ -91,7 +101,7 @@ impl Kit {
             return Ok(());
         }
         let mut build = Command::new("sh");
-        build.arg(scripts().join("build.sh")).arg(&self.dir).arg("").args(modules);
+        build.arg(scripts().join("build.sh")).arg(&self.dir).arg(release).args(modules);
         let built = build.output().map_err(error)?;
         if built.status.success() {
             return Ok(());
@@ -205,10 +215,12 @@ fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("vm")
 }
 
-fn is_there(program: &str) -> bool {
+/// The path of a program in `PATH` or in the administrator's directories.
+#[must_use]
+pub fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-    std::env::split_paths(&path).chain(more).any(|dir| dir.join(program).exists())
+    std::env::split_paths(&path).chain(more).map(|dir| dir.join(program)).find(|file| file.exists())
 }
 
 // Former names.

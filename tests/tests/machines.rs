@@ -11,4 +11,5 @@ mod vm_mirror;
 mod vm_pair;
 mod vm_paths;
 mod vm_power;
+mod vm_ublk;
 mod vm_watchdog;

@@ -17,12 +17,15 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use tasuki_tests::hosts::{
-    GROUP, NAMES,
-    mirrored::{DISK, MirroredCluster},
-    pgbench::{Bench, succeeded},
-    postgres::{PostgresService, await_ready},
-    witness::Witness,
+use tasuki_tests::{
+    hosts::{
+        GROUP, NAMES,
+        mirrored::{DISK, MirroredCluster},
+        pgbench::{Bench, succeeded},
+        postgres::{PostgresService, await_ready},
+        witness::Witness,
+    },
+    numbers::Dice,
 };
 
 /// Enough commits to show that the database works.
@@ -65,17 +68,6 @@ fn file_system(stage: &MirroredCluster, server: usize, before: usize) -> String 
         assert!(usual.iter().any(|words| part.contains(words)), "{part:?} of {line}");
     }
     report.to_owned()
-}
-
-/// Draws the same numbers for the same seed.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) % limit
-    }
 }
 
 fn number(variable: &str, default: u64) -> u64 {

@@ -101,6 +101,12 @@ impl RunningVm {
         }
     }
 
+    /// The console lines so far.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        self.console.lines().0.clone()
+    }
+
     /// Sends a command to the machine.
     pub fn order(&mut self, command: &str) -> io::Result<()> {
         writeln!(self.stdin, "{command}")?;
