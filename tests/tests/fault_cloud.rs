@@ -13,9 +13,12 @@ use tasuki_tests::{
         balancer::{self, Balancer, HEALTH, ROUTED},
     },
     network::{Lab, Network},
+    process::succeeded,
 };
 
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
+/// The cause that the guard logs when it isolates or stops the resources.
+const LEASE_EXPIRED: &str = "the lease expired before it was renewed";
 const TCP_HEALTH: u16 = 62001;
 const MEMBERS: &str = r#"
 [[group.resource]]
@@ -83,8 +86,7 @@ fn the_health_port_and_the_routed_address_follow_the_lease() {
         println!("skipped, because {why}");
         return;
     }
-    // A node must restart within its lease, which takes over 2 s on a busy host.
-    let cluster = balancer::prepare(Duration::from_secs(8), MEMBERS).unwrap();
+    let cluster = balancer::prepare(Duration::from_secs(3), MEMBERS).unwrap();
     let lab = cluster.lab().clone();
     let agents = lab.folder().join("agents");
     let cloud = agents.join("test");
@@ -111,7 +113,15 @@ fn the_health_port_and_the_routed_address_follow_the_lease() {
     assert!(routed.wait_for(LIMIT, |answer| answer.server == "kiki").is_some());
     drop(routed);
 
-    // The ports outlive the node.
+    // The ports outlive the node, but not the lease, which a restart can outlast on a busy host. The announced pause
+    // then keeps the group here.
+    let pause = |options: &[&str]| {
+        succeeded(&cluster.tasuki(0, &[&["server", "pause", SERVERS[0]], options].concat()).unwrap()).unwrap()
+    };
+    cluster.await_isolation_level().unwrap();
+    pause(&["--for", "5m"]);
+    let expiries = || fs::read_to_string(cluster.log(0)).unwrap().matches(LEASE_EXPIRED).count();
+    let expired_earlier = expiries();
     let responders = || {
         let mut pids: Vec<_> =
             lab.processes(0, &["__health-port"]).unwrap().iter().map(|one| one.pid).collect();
@@ -125,8 +135,13 @@ fn the_health_port_and_the_routed_address_follow_the_lease() {
     let earlier = calls();
     until(&cluster, "check by the next node", || calls() > earlier + 1);
     cluster.await_whole().unwrap();
+    await_owner(&cluster, 0);
     assert_eq!(before.len(), 2);
-    assert_eq!(responders(), before);
+    if responders() != before {
+        until(&cluster, "lease expiry that explains the new responders", || expiries() > expired_earlier);
+        println!("the restart outlasted the lease");
+    }
+    pause(&["--end"]);
 
     // A late call of another server takes the address away.
     fs::write(cloud.join("target"), "mimi\n").unwrap();
