@@ -1,7 +1,8 @@
 //! Partitions lab clusters in every pattern: with and without the leader, one-way and non-transitive. Asserts
 //! that no group has two owners, that the side with a quorum is undisturbed, that a side without one stops,
 //! that one faulty server is excluded without affecting the rest, and that the cluster recovers unaided.
-//! Times are printed, not asserted.
+//! Times are printed, not asserted. A survivor may ride through, or a second leader follow, only if the host was
+//! measured to stall just before.
 //!
 //! Runs a subset by default, all patterns with `--ignored` (`just partitions`), or the comma-separated diagrams
 //! in `TASUKI_PARTITIONS`. `TASUKI_DETECT` sets `detect` in milliseconds.

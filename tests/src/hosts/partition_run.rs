@@ -1,8 +1,10 @@
 //! Measures one partition pattern: when groups stop on the losing side and start on the winning side, which
 //! server leads, and whether uninvolved servers are affected.
 
+mod stalls;
+
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     sync::{
         Arc, Mutex, PoisonError,
@@ -11,11 +13,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tasuki_core::timing::Timing;
+
+use self::stalls::{HostStalls, StallProbe};
 use super::{
     Cluster, NAMES, await_some, await_true, floating, missing_servers, online,
     partition_patterns::{Outcome, PartitionPattern},
 };
-use crate::network::presence::{Activity, Presence, PresenceProbe, TrackedGroup, activity, control_group};
+use crate::network::presence::{
+    Activity, Presence, PresenceProbe, TrackedGroup, activity, control_group, resource_cgroup,
+};
 
 /// The interval at which servers are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
@@ -36,11 +43,11 @@ pub struct PartitionResult {
     pub gap: Option<f64>,
     /// How long two servers were proven to run parts of the same group.
     pub overlap: Duration,
-    /// The servers on which a resource stopped.
+    /// The servers on which a resource stopped, except those that only rode through a stall of the host.
     pub interrupted: BTreeSet<usize>,
     /// The servers that were affected and should not have been.
     pub shaken: BTreeSet<usize>,
-    /// Leader changes between the partition and full recovery.
+    /// Leader changes between the partition and full recovery, except further ones after a stall of the host.
     pub leader_changes: usize,
     /// Raft terms in that period.
     pub terms: u64,
@@ -69,6 +76,7 @@ impl Cluster {
         let order = self.leader_first()?;
         let probe = PresenceProbe::start(self.lab(), self.sought(), SAMPLE_INTERVAL);
         let leaders = Leaders::watch(self);
+        let (stalls, services) = (StallProbe::start(self.lab().folder())?, self.service_pids());
         std::thread::sleep(CALM);
         self.lab().part(&pattern.placed(&order))?;
         let cut = Instant::now();
@@ -105,7 +113,7 @@ impl Cluster {
                 })?;
             }
         }
-        let mending = Instant::now();
+        let (mending, survivors) = (Instant::now(), self.service_pids());
         self.lab().part(&[])?;
         self.await_whole()?;
         // A former owner that thaws instead of being killed shows as an overlap.
@@ -115,7 +123,59 @@ impl Cluster {
         let healed = mending.elapsed();
         std::thread::sleep(CALM);
         let (presence, leaders) = (probe.finish(), leaders.finish());
-        Ok(self.evaluate(pattern, &order, &presence, &leaders, (cut, mending), healed))
+        let stalls = stalls.finish()?;
+        let mut result = self.evaluate(pattern, &order, &presence, &leaders, (cut, mending), healed);
+        if pattern.outcome != Outcome::Nobody {
+            result.interrupted.retain(|&home| {
+                let survived = services[home].is_some() && services[home] == survivors[home];
+                !(survived && self.rode_through_stall(home, &presence, &stalls, mending))
+            });
+            result.shaken.retain(|home| result.interrupted.contains(home));
+        }
+        if result.leader_changes > 1 {
+            // A leader that gets no processor falls silent, and is rightly replaced.
+            let changes = leaders.windows(2).filter(|pair| pair[0].server != pair[1].server);
+            let unexplained =
+                changes.filter(|pair| !self.has_stalled(&stalls, pair[1].seen, "the leader changed"));
+            result.leader_changes = unexplained.count().max(1);
+        }
+        Ok(result)
+    }
+
+    /// The pids of each server's own service, running or frozen.
+    fn service_pids(&self) -> Vec<Option<String>> {
+        let pids = |(home, tracked): (usize, TrackedGroup)| {
+            let cgroup = resource_cgroup(self.lab(), home, &tracked.group, &tracked.resource)?;
+            std::fs::read_to_string(cgroup.join("cgroup.procs")).ok().filter(|pids| !pids.is_empty())
+        };
+        self.sought().into_iter().enumerate().map(pids).collect()
+    }
+
+    /// Whether a server kept its group, and the host explains why its lease expired. Failure detection leaves a
+    /// survivor over a quarter of the lease for the tie-break and the election, whose steps each wait for a processor
+    /// or a sync. A survivor that takes longer is isolated until it has a lease again (R43).
+    fn rode_through_stall(
+        &self,
+        home: usize,
+        presence: &Presence,
+        stalls: &HostStalls,
+        mending: Instant,
+    ) -> bool {
+        let mut runs = presence.runs(&Self::group_of(home));
+        runs.retain(|run| run.from < mending);
+        if runs.iter().any(|run| run.server != NAMES[home]) {
+            return false;
+        }
+        let Some(isolated) = runs.iter().map(|run| run.to).min() else { return false };
+        self.has_stalled(stalls, isolated, &format!("{} rode through", NAMES[home]))
+    }
+
+    /// Whether the host stalled for a quarter of the lease before an event. Prints the measurement.
+    fn has_stalled(&self, stalls: &HostStalls, at: Instant, event: &str) -> bool {
+        let lease = Timing::from_detect(self.make().detect).lease;
+        let stalled = stalls.within(&(at - lease..at));
+        println!("{event}; the host had stalled for {} of {} ms", stalled.as_millis(), lease.as_millis());
+        stalled >= lease / 4
     }
 
     /// The servers in the order of a pattern's positions.
@@ -164,7 +224,7 @@ impl Cluster {
         pattern: &PartitionPattern,
         order: &[usize],
         presence: &Presence,
-        leaders: &[(u64, String)],
+        leaders: &[Leadership],
         (cut, mending): (Instant, Instant),
         healed: Duration,
     ) -> PartitionResult {
@@ -198,9 +258,9 @@ impl Cluster {
             overlap: presence.overlap(),
             interrupted,
             shaken,
-            leader_changes: leaders.windows(2).filter(|pair| pair[0].1 != pair[1].1).count(),
+            leader_changes: leaders.windows(2).filter(|pair| pair[0].server != pair[1].server).count(),
             terms: match (leaders.first(), leaders.last()) {
-                (Some((first, _)), Some((last, _))) => last - first,
+                (Some(first), Some(last)) => last.term - first.term,
                 _ => 0,
             },
             healed,
@@ -278,17 +338,24 @@ fn signed_ms(from: Instant, to: Instant) -> f64 {
     }
 }
 
+struct Leadership {
+    term: u64,
+    server: String,
+    /// When a node first reported it.
+    seen: Instant,
+}
+
 /// Polls every node for the leader and term.
 struct Leaders {
     stop: Arc<AtomicBool>,
-    seen: Arc<Mutex<BTreeSet<(u64, String)>>>,
+    seen: Arc<Mutex<BTreeMap<(u64, String), Instant>>>,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
 impl Leaders {
     fn watch(cluster: &Cluster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let seen = Arc::new(Mutex::new(BTreeSet::new()));
+        let seen = Arc::new(Mutex::new(BTreeMap::new()));
         let watch = |server: usize| {
             let (stop, seen) = (Arc::clone(&stop), Arc::clone(&seen));
             let (calls, data) = (cluster.calls().clone(), cluster.data(server));
@@ -300,7 +367,7 @@ impl Leaders {
                         && !status.leader.is_empty()
                     {
                         let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
-                        seen.insert((status.term, status.leader));
+                        seen.entry((status.term, status.leader)).or_insert_with(Instant::now);
                     }
                     std::thread::sleep(ASK);
                 }
@@ -311,7 +378,7 @@ impl Leaders {
     }
 
     /// The leaders, by term.
-    fn finish(self) -> Vec<(u64, String)> {
+    fn finish(self) -> Vec<Leadership> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
             if let Err(panic) = thread.join() {
@@ -319,7 +386,9 @@ impl Leaders {
             }
         }
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.iter().cloned().collect()
+        seen.iter()
+            .map(|((term, server), seen)| Leadership { term: *term, server: server.clone(), seen: *seen })
+            .collect()
     }
 }
 
