@@ -133,7 +133,7 @@ pub(super) fn join_names(servers: &BTreeSet<ServerName>) -> String {
 type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const ELIGIBILITY_CONSTRAINTS: [Constraint; 13] = [
+const ELIGIBILITY_CONSTRAINTS: [Constraint; 14] = [
     joined,
     up,
     not_leaving,
@@ -145,6 +145,7 @@ const ELIGIBILITY_CONSTRAINTS: [Constraint; 13] = [
     exclusive,
     not_held_by_others,
     good_copies,
+    instance_is_managed,
     can_be_promoted,
     meets_requirements,
 ];
@@ -328,6 +329,26 @@ fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// An instance in maintenance may have been stopped by hand, so its last report and score prove nothing, and neither
+/// `promote` nor `demote` may touch it. A role that it already has stays.
+fn instance_is_managed(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    let (state, name) = (board.snapshot.state, board.snapshot.servers[server].name);
+    if board.snapshot.units[unit].owner == Some(server) {
+        return Ok(());
+    }
+    let unmanaged = state
+        .maintenance
+        .keys()
+        .filter_map(|group| state.groups.get(group)?.config.as_ref()?.value.instance.as_ref());
+    let mut here = unmanaged.filter(|instance| instance.bound.as_ref() == Some(name));
+    match here.find(|instance| board.promoted_resources(unit).any(|of| of == instance.resource.as_str())) {
+        Some(instance) => {
+            Err(Rejection::NotUpThere { named: DependencyTarget::Resource(instance.resource.clone()) })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Only the agents know which instance has data that is safe to promote.
