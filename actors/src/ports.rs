@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
-    config::{AtLeaseEnd, FenceConfig, ResourceKind, profile::Profile},
+    config::{AtLeaseEnd, FenceConfig, GroupConfig, ResourceKind, profile::Profile},
     group::isolation::{IsolationPolicy, IsolationStatus},
     ids::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, NetworkName, ResourceName, ServerName,
@@ -297,6 +297,13 @@ pub trait ResourceAgent: Send + Sync + 'static {
     /// The resources that lease expiry may have left frozen or running, with their epochs.
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
         Ok(Vec::new())
+    }
+    /// Records the settings with which a group's resources run in this epoch, for a later node of this boot. `None`
+    /// removes the record.
+    fn record_running_config(&self, _group: &GroupName, _epoch: Epoch, _config: Option<&GroupConfig>) {}
+    /// The settings that were recorded last, if that was in this epoch.
+    fn running_config(&self, _group: &GroupName, _epoch: Epoch) -> Option<GroupConfig> {
+        None
     }
     /// Stops a resource left at lease expiry, if it belongs to this epoch.
     async fn end_left(

@@ -319,3 +319,31 @@ fn a_listener_that_runs_learns_of_another_port() {
     let (pushed, output) = push(format!("{rest}\n{}", listener(1524, "")));
     assert!(!pushed && output.contains("TSK-1345") && output.contains("`{{host}}`"), "{output}");
 }
+
+#[test]
+fn an_address_that_was_pushed_during_a_maintenance_applies_after_a_restart_of_the_node() {
+    if !possible() {
+        return;
+    }
+    let cluster = Cluster::start(default()).unwrap();
+    cluster.await_newest_level().unwrap();
+    let (owner, _) = cluster.active_and_leader().unwrap();
+    let (old, new) = (cluster.address(), IpAddr::from(floating_v4(7)));
+    let succeeds = |args: &[&str]| Ok(cluster.tasuki((owner + 1) % 3, args)?.status.success());
+    assert!(succeeds(&["group", "maintenance", GROUP]).unwrap());
+    let quoted = |address: IpAddr| format!("\"{address}\"");
+    cluster.push(owner, &cluster.config().replace(&quoted(old), &quoted(new))).unwrap();
+
+    let node = cluster.node(owner).unwrap();
+    node.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
+    await_true("a new node", || Ok(node.has_ended() && cluster.calls().status(&cluster.data(owner)).is_ok()))
+        .unwrap();
+    assert!(!has(&cluster, owner, new), "the push waits for the end of the maintenance");
+    await_true("its end", || succeeds(&["--idempotent", "group", "maintenance", GROUP, "--end"])).unwrap();
+    let only_new = || {
+        let holders = |address| (0..3).filter(|server| has(&cluster, *server, address)).count();
+        Ok((holders(old), holders(new)) == (0, 1))
+    };
+    await_true("the new address alone", only_new)
+        .unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(20)));
+}

@@ -22,6 +22,7 @@ pub mod ocf_catalog;
 mod preflight;
 mod promoted;
 mod route;
+mod running_configs;
 mod script;
 mod systemd;
 mod tool;
@@ -62,7 +63,7 @@ pub use self::health_port::{HEALTH_PORT_COMMAND, serve_health_port};
 use self::{
     disk::SharedDisks, exec::Programs, floating_ip::Addresses, health_port::HealthPorts, instance::Instances,
     leftovers::Blocked, network::Networks, ocf::Agents, promoted::Promotions, route::Routes,
-    script::ActionScripts, systemd::Services, unmanaged::Unmanaged,
+    running_configs::RunningConfigs, script::ActionScripts, systemd::Services, unmanaged::Unmanaged,
 };
 use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
@@ -141,6 +142,7 @@ pub struct SystemAgent {
     instances: Instances,
     unmanaged: Unmanaged,
     blocked: Blocked,
+    running_configs: RunningConfigs,
     /// The resources that outlive a node without a lease (R44), by the policy of the previous one.
     exempt: BTreeMap<Name, Epoch>,
     /// Warnings from starts and stops, until they are collected.
@@ -172,6 +174,7 @@ impl SystemAgent {
             instances: Instances::new(&layout, programs.launcher()),
             unmanaged: Unmanaged::new(&layout, programs.launcher()),
             blocked: Blocked::new(&layout, &boot),
+            running_configs: RunningConfigs::new(&layout, boot),
             programs,
             warnings: Mutex::default(),
         }
@@ -242,6 +245,14 @@ impl ResourceAgent for SystemAgent {
         let stopped = self.agent_for(request)?.stop(request, &mut remarks).await;
         self.record_warnings(request, remarks);
         stopped
+    }
+
+    fn record_running_config(&self, group: &GroupName, epoch: Epoch, config: Option<&GroupConfig>) {
+        self.running_configs.record(group, epoch, config);
+    }
+
+    fn running_config(&self, group: &GroupName, epoch: Epoch) -> Option<GroupConfig> {
+        self.running_configs.read(group, epoch)
     }
 
     fn remarks(&self, group: &GroupName, resource: &ResourceName) -> Vec<String> {

@@ -75,6 +75,8 @@ pub struct Lifecycle {
     config: GroupConfig,
     /// The configuration in the registry.
     wanted: GroupConfig,
+    /// A configuration that arrived before [`Event::Begin`], and applies to the resources that are adopted then.
+    pending: Option<Box<GroupConfig>>,
     server: ServerName,
     order: GroupOrder,
     phase: Phase,
@@ -113,6 +115,7 @@ impl Lifecycle {
         Self {
             order: GroupOrder::of(&config),
             wanted: config.clone(),
+            pending: None,
             server: server.clone(),
             config,
             phase: Phase::Waiting,
@@ -239,6 +242,13 @@ impl Lifecycle {
                 for name in down.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
                     self.close_health_ports(&name);
                 }
+                if let Some(config) = self.pending.take() {
+                    self.reconfigure(*config, now, &mut actions);
+                }
+            }
+            Event::Configured(config) if self.phase == Phase::Waiting => {
+                self.pending = Some(config);
+                return Vec::new();
             }
             Event::Configured(config) if self.phase == Phase::Up => {
                 if !self.reconfigure(*config, now, &mut actions) {

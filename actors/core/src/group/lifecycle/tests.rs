@@ -510,3 +510,14 @@ mod monitor_failures;
 mod restart;
 mod resumed;
 mod thresholds;
+
+#[test]
+fn a_configuration_that_precedes_the_beginning_applies_to_what_was_adopted() {
+    let mut group = group();
+    let mut pushed = group.config().clone();
+    pushed.resources.retain(|name, _| name.as_str() == "ip");
+    assert_eq!(group.on(Event::Configured(Box::new(pushed)), Timestamp(0)), []);
+    // `db` still runs and must stop. `watch` does not run, and must not start.
+    let actions = group.on(Event::Begin { running: ["ip".into(), "db".into()].into() }, Timestamp(0));
+    assert_eq!(actions, [Action::Stop("db".into()), Action::Report]);
+}

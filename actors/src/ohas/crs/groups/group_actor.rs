@@ -30,7 +30,7 @@ use tasuki_core::{
     planted::{self, Planted},
     reason::Reason,
     registry::{
-        Author, Command, Item, Key,
+        Author, Command, Item, Key, State as Registry,
         state::{Failures, ResourceState, StartEvent},
     },
 };
@@ -133,6 +133,8 @@ pub struct State {
     counters: Item<Failures>,
     /// Revision of the group configuration in use.
     config_revision: Revision,
+    /// The lifecycle's configuration as last recorded for a later node.
+    recorded: Option<GroupConfig>,
     _follow: [TaskGuard; 2],
     /// Dropped last, which lets the actor of the next epoch start.
     group_slot: GroupSlot,
@@ -154,6 +156,13 @@ impl Actor for GroupActor {
         // A group removed from the configuration is stopped using the configuration in memory. An actor that
         // starts after the removal knows only what is running, and cleans that up before the release.
         let config = entry.config.as_ref().map_or_else(empty_config, |config| config.value.clone());
+        // Running resources are probed and stopped with the settings that they were started with. Later pushes apply
+        // when the group begins.
+        let recorded = context.ports.agent.running_config(&group, epoch);
+        let older = recorded.clone().filter(|recorded| entry.config.is_some() && *recorded != config);
+        let configured =
+            entry.config.as_ref().filter(|_| older.is_none()).map_or(Revision(0), |config| config.modified);
+        let config = older.unwrap_or(config);
         let ownership = &entry.ownership.value;
         let event = ownership.assigned.as_ref().map_or(StartEvent::Start, |assigned| assigned.event);
         let now = context.ports.clock.now();
@@ -168,7 +177,6 @@ impl Actor for GroupActor {
             now,
         );
         let counters = entry.failures.clone();
-        let configured = entry.config.as_ref().map_or(Revision(0), |config| config.modified);
         let replaces = registry.revision_of(&Key::Report(name.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
         // A missing prerequisite reported by an earlier incarnation may be back by now.
@@ -214,6 +222,7 @@ impl Actor for GroupActor {
             suspended_exits: Vec::new(),
             counters,
             config_revision: configured,
+            recorded,
             _follow: follow,
             group_slot,
         };
@@ -313,17 +322,8 @@ impl State {
             return; // the reconciler stops this actor
         }
         self.follow_maintenance(&registry);
-        // A group removed from the configuration is released, and stopped with its last configuration.
-        if let Some(config) = &entry.config
-            && config.modified != self.config_revision
-            && self.begun
-            && self.releasing.is_none()
-            && !self.is_suspended()
-            && !registry.is_elsewhere(&name, &config.value, self.context.me())
-        {
-            self.config_revision = config.modified;
-            self.group_slot.add_resources(config.value.resources.keys());
-            self.on_event(Event::Configured(Box::new(config.value.clone())));
+        if self.begun {
+            self.follow_config(&registry);
         }
         if let Some(release) = &ownership.release
             && self.releasing.is_none()
@@ -347,6 +347,20 @@ impl State {
         self.follow_restart(&registry);
     }
 
+    /// Applies a pushed configuration. A group that was removed is released, and stopped with its last one.
+    fn follow_config(&mut self, registry: &Registry) {
+        if let Some(config) = registry.group_created_as(&self.group).and_then(|entry| entry.config.as_ref())
+            && config.modified != self.config_revision
+            && self.releasing.is_none()
+            && !self.is_suspended()
+            && !registry.is_elsewhere(registry.current_name(&self.group), &config.value, self.context.me())
+        {
+            self.config_revision = config.modified;
+            self.group_slot.add_resources(config.value.resources.keys());
+            self.on_event(Event::Configured(Box::new(config.value.clone())));
+        }
+    }
+
     /// R6: running resources are adopted, and nothing starts until this node holds a lease.
     fn begin(&mut self) {
         let complete = self.lifecycle.resources().all(|(name, ..)| self.probe_results.contains_key(name));
@@ -360,6 +374,7 @@ impl State {
         if would_start && self.reporting.last.is_some() && self.is_suspended() {
             return;
         }
+        self.follow_config(&self.context.state());
         self.begun = true;
         // A resource whose check had not yet succeeded when the previous node ended keeps its start timeout:
         // the start is repeated and finds it running.
@@ -382,7 +397,13 @@ impl State {
 
     fn on_event(&mut self, event: Event) {
         let now = self.context.ports.clock.now();
-        for action in self.lifecycle.on(event, now) {
+        let actions = self.lifecycle.on(event, now);
+        // Before any start, so that nothing runs with settings that a later node would not know.
+        if self.begun && self.recorded.as_ref() != Some(self.lifecycle.config()) {
+            self.recorded = Some(self.lifecycle.config().clone());
+            self.context.ports.agent.record_running_config(&self.group, self.epoch, self.recorded.as_ref());
+        }
+        for action in actions {
             self.perform(action);
         }
         let up = |state| match state {
@@ -451,6 +472,7 @@ impl State {
             }
             Action::Lacks(..) => self.report_missing_prerequisite(),
             Action::Released => {
+                self.context.ports.agent.record_running_config(&self.group, self.epoch, None);
                 self.release = Release::Due;
                 self.release_if_due();
             }
