@@ -228,6 +228,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     node.set_jobs(Arc::new(jobs));
     agent.connect(&node);
     agent.disks().connect(identity.server().clone(), node.mirrors());
+    let cleaning = agent.clone();
+    handles.work.spawn(async move { cleaning.disks().detach_dead_mounts().await });
     in_runtime(&handles.work, || volumes.follow(&node));
     identity.follow(node.watch());
     let server = identity.server().clone();

@@ -14,7 +14,6 @@ mod fault_guard;
 mod fault_hosts;
 mod fault_latency;
 mod fault_load;
-mod fault_mirror;
 mod fault_mirror_bad_input;
 mod fault_mirror_commands;
 mod fault_mirror_drbd;

@@ -368,6 +368,20 @@ impl MirrorDisks {
         Ok(found)
     }
 
+    /// Detaches the mounts whose devices ended with an earlier mirror process. Nothing else would, if their groups
+    /// have moved to another server. Call it after [`connect`](Self::connect).
+    pub async fn detach_dead_mounts(&self) {
+        for (group, resource) in self.running().unwrap_or_default() {
+            let detached = self.await_adoption(&group, &resource).await.and_then(|()| {
+                let is_alive = self.disks()?.device(&VolumeName::new(resource.as_str())).is_some();
+                if is_alive { Ok(()) } else { self.detach_dead_mount(&group, &resource) }
+            });
+            if let Err(error) = detached {
+                tracing::warn!(%group, %resource, %error, "cannot detach the mount of a device that has ended");
+            }
+        }
+    }
+
     /// Detaches a mount whose device ended with the process that served it, and so accepts no writes.
     fn detach_dead_mount(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let _one = self.lock_mounts();
