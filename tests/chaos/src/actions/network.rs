@@ -67,16 +67,18 @@ fn one_way(step: &Context<'_>) {
 }
 
 fn block_port(step: &Context<'_>) {
-    let ports = match step.how {
-        "calls" => "tcp dport 29001",
-        "heartbeats" => "udp dport 29002",
-        // The replication of a mirrored disk, of PostgreSQL and of Redis.
-        _ => "tcp dport { 29051, 5432, 6379 }",
-    };
     let replicates = matches!(step.cluster.layout.disk, Some(DiskUse::Instance { .. }));
     step.on_machine(if step.how == "data" && !replicates { Impact::Weakened } else { Impact::Isolated });
-    let others = step.cluster.machines.iter().filter(|other| other.name() != step.machine.name());
-    filter(step, &[(step.machine, format!("{} {ports} drop", from(others)))]);
+    let others = from(step.cluster.machines.iter().filter(|other| other.name() != step.machine.name()));
+    let rules = match step.how {
+        "calls" => format!("{others} tcp dport 29001 drop"),
+        "heartbeats" => format!("{others} udp dport 29002 drop"),
+        // The replication of a mirrored disk, of PostgreSQL and of Redis, whichever side has connected.
+        _ => ["dport", "sport"]
+            .map(|side| format!("{others} tcp {side} {{ 29051, 5432, 6379 }} drop"))
+            .join("; "),
+    };
+    filter(step, &[(step.machine, rules)]);
 }
 
 /// Established connections go on, so a forgotten port shows only at the next failure.

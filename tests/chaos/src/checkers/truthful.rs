@@ -8,7 +8,8 @@ use crate::{
     layout::{Service, TAKEOVER},
 };
 
-pub const CHECKER: Checker = Checker { name: "truthful", check, exceptions: &[PLANNED, UNCHECKED] };
+pub const CHECKER: Checker =
+    Checker { name: "truthful", check, exceptions: &[PLANNED, UNCHECKED, SAVED_TIME] };
 
 pub(super) const PLANNED: Exception = Exception {
     page: "incidents.md",
@@ -17,6 +18,12 @@ pub(super) const PLANNED: Exception = Exception {
 };
 const UNCHECKED: Exception =
     Exception { page: "resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
+
+const SAVED_TIME: Exception = Exception {
+    page: "incidents.md",
+    sentence: "Every server also saves the time every 10 s, in `journal/leases.json`, so an outage of all servers is \
+               recorded too, up to 10 s too long.",
+};
 
 /// For a client's timeout, an election and a busy host.
 const SLACK: Millis = 4_000;
@@ -173,8 +180,11 @@ fn wrong_length(
         group,
         text,
     );
-    (recorded.abs_diff(seen) > tolerance)
-        .then(|| finding.allow(UNCHECKED, hangs && service.notices_hang.is_none()))
+    let rebooted = round.entries.iter().any(|entry| matches!(entry.event, Event::Power { .. }));
+    let finding = finding
+        .allow(UNCHECKED, hangs && service.notices_hang.is_none())
+        .allow(SAVED_TIME, rebooted && (seen..seen + tolerance + 10_000).contains(&recorded));
+    (recorded.abs_diff(seen) > tolerance).then_some(finding)
 }
 
 #[cfg(test)]

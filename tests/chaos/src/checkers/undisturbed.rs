@@ -112,11 +112,12 @@ fn is_justified(
 fn slow_switchover(history: &History, round: Round<'_>, service: &Service) -> Option<Finding> {
     let (span, group) = (round.span(), &service.group);
     let only_moves = round.impacts(span.end).all(|(_, impact)| matches!(impact, Impact::Moves(_)));
-    let mut outages = history.outages(group).into_iter().filter(|outage| span.contains(&outage.start));
+    let mut outages =
+        history.outages(group).into_iter().filter(|outage| span.start < outage.end && outage.end <= span.end);
     let long =
         outages.find(|outage| outage.end - outage.start > LONGEST_SWITCHOVER).filter(|_| only_moves)?;
     let text = format!("{group} was down for {} although nothing had failed", seconds(long.end - long.start));
-    Some(Finding::new("long-planned-outage", long.start, group, text))
+    Some(Finding::new("long-planned-outage", long.start.max(span.start), group, text))
 }
 
 #[cfg(test)]
