@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tasuki_core::types::block_device;
+
 /// Why a device or file is not free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupant {
@@ -162,17 +164,7 @@ fn in_fstab(fstab: &str, which: impl Fn(&str) -> bool) -> Option<Occupant> {
 
 /// The device that a name in `/etc/fstab` means.
 fn resolve_fstab_device(name: &str) -> Option<PathBuf> {
-    let dir = |kind: &str| match kind {
-        "UUID" => Some("by-uuid"),
-        "LABEL" => Some("by-label"),
-        "PARTUUID" => Some("by-partuuid"),
-        "PARTLABEL" => Some("by-partlabel"),
-        _ => None,
-    };
-    match name.split_once('=') {
-        Some((kind, value)) => Some(Path::new("/dev/disk").join(dir(kind)?).join(value.trim_matches('"'))),
-        None => Some(PathBuf::from(name)),
-    }
+    block_device(name).or_else(|| name.starts_with('/').then(|| name.into()))
 }
 
 fn loop_device_of(file: &Path) -> Option<PathBuf> {

@@ -2,14 +2,14 @@
 //! would destroy it, so a takeover waits until a fencing device confirms that the old owner cannot write
 //! (R37).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, Preset, attribute},
 };
 use crate::{
-    config::{FenceKind, HeartbeatPath, TypedConfig},
+    config::{FenceKind, HeartbeatPath, TypedConfig, Value},
     ids::{FenceName, ServerName},
 };
 
@@ -59,8 +59,13 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
+/// The block device of a `disk`; `None` for other types.
+pub(super) fn device(typed: &TypedConfig) -> Option<PathBuf> {
+    typed.path("device").filter(|_| typed.name.as_str() == TYPE.name).map(Path::to_owned)
+}
+
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    check_fencing(given, "device", |typed| typed.path("device"))
+    check_fencing(given, "device", device)
         .into_iter()
         .chain(check_conflicts(given))
         .chain(check_quorum_loss(given))
@@ -79,20 +84,30 @@ fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
 }
 
 /// Requires fencing for every server of the group, so that none can still write to the disk when another
-/// mounts it. `device` extracts the disk's path.
+/// mounts it. `device` extracts the disk's path from one server's values, if that server mounts one.
 pub(super) fn check_fencing(
     given: &ValidationContext<'_>,
     attribute: &'static str,
-    device: fn(&TypedConfig) -> Option<&Path>,
+    device: fn(&TypedConfig) -> Option<PathBuf>,
 ) -> Option<Fault> {
     let servers = &given.group.servers;
-    let alone = |server: &&ServerName| {
-        servers.len() < 2 || is_protected(given, server, device(&given.typed.on(server)))
-    };
-    let open = servers.iter().filter(|server| !alone(server));
-    let open: Vec<&str> = open.map(ServerName::as_str).collect();
+    let devices = servers.iter().filter_map(|server| Some((server, device(&given.typed.on(server))?)));
+    let open: Vec<_> = devices
+        .filter(|(server, device)| servers.len() > 1 && !is_protected(given, server, device))
+        .collect();
+    let (_, device) = open.first()?;
+    // A reservation needs the path, which differs from the tag or option that an agent is given.
+    let is_as_written = given
+        .typed
+        .per_server
+        .values()
+        .chain([&given.typed.values])
+        .flatten()
+        .any(|(_, value)| matches!(value, Value::String(text) if Path::new(text) == device));
+    let device = if is_as_written { "this device".to_owned() } else { format!("`{}`", device.display()) };
+    let open: Vec<&str> = open.iter().map(|(server, _)| server.as_str()).collect();
     let name = given.name;
-    (!open.is_empty()).then(|| Fault {
+    Some(Fault {
         attribute,
         message: format!(
             "disk {name} could be mounted on two servers at once, which destroys its file system"
@@ -104,8 +119,9 @@ pub(super) fn check_fencing(
         expected:
             "for each of its servers a `fence` that turns it off or resets it, or a reservation of this disk"
                 .to_owned(),
-        remedy: "add a [[fence]] with kind = \"reservation\" and this device, or one that turns servers off"
-            .to_owned(),
+        remedy: format!(
+            "add a [[fence]] with kind = \"reservation\" and {device}, or one that turns servers off"
+        ),
     })
 }
 
@@ -150,11 +166,11 @@ fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
 }
 
 /// Whether every fencing level of the server cuts off its writes to the disk.
-fn is_protected(given: &ValidationContext<'_>, server: &ServerName, device: Option<&Path>) -> bool {
+fn is_protected(given: &ValidationContext<'_>, server: &ServerName, device: &Path) -> bool {
     let Some(config) = given.config.servers.get(server) else { return true }; // reported as unknown
     let ends = |fence: &FenceName| match given.config.settings.fences.get(fence).map(|fence| &fence.kind) {
         Some(FenceKind::Agent { .. } | FenceKind::Script { .. } | FenceKind::Watchdog) => true,
-        Some(FenceKind::Reservation { devices }) => devices.iter().any(|one| Some(one.as_path()) == device),
+        Some(FenceKind::Reservation { devices }) => devices.iter().any(|one| one == device),
         None => false,
     };
     !config.fencing.is_empty() && config.fencing.iter().all(|level| level.iter().any(ends))
@@ -260,6 +276,52 @@ mod tests {
         let mut frozen = config(&[&["off"]], &[]);
         frozen.groups.values_mut().for_each(|group| group.on_quorum_loss = crate::config::QuorumLoss::Freeze);
         assert_eq!(found(&frozen), ["mount: `on_quorum_loss` of its group, which leaves programs using it"]);
+    }
+
+    /// The remedies for a `Filesystem` agent with this `device`, and another on lala.
+    fn agent_remedies(config: &ClusterConfig, device: &str, on_lala: Option<&str>) -> Vec<String> {
+        let values = |device: &str| {
+            BTreeMap::from([("parameters.device".to_owned(), Value::String(device.to_owned()))])
+        };
+        let per_server = on_lala.map(|device| ("lala".into(), values(device))).into_iter().collect();
+        let typed =
+            TypedConfig { name: "ocf:heartbeat:Filesystem".into(), values: values(device), per_server };
+        let given = ValidationContext {
+            config,
+            group: &config.groups[&"db".into()],
+            name: &"fs".into(),
+            typed: &typed,
+        };
+        (crate::types::ocf::TYPE.check)(&given).into_iter().map(|fault| fault.remedy).collect()
+    }
+
+    #[test]
+    fn r37_an_agent_needs_fencing_however_it_names_its_disk() {
+        let link = "/dev/disk/by-label/db";
+        let remedy = |device| {
+            [format!(
+                "add a [[fence]] with kind = \"reservation\" and {device}, or one that turns servers off"
+            )]
+        };
+        let (unfenced, reserved) = (config(&[], &[]), config(&[&["pr"]], &[link]));
+        assert_eq!(agent_remedies(&unfenced, link, None), remedy("this device"));
+        for device in ["LABEL=db", "-L db", "--label=\"db\""] {
+            assert_eq!(
+                agent_remedies(&unfenced, device, None),
+                remedy("`/dev/disk/by-label/db`"),
+                "{device}"
+            );
+            assert_eq!(agent_remedies(&reserved, device, None), [""; 0], "{device}");
+            assert_eq!(agent_remedies(&config(&[&["off"]], &[]), device, None), [""; 0], "{device}");
+        }
+        assert_eq!(agent_remedies(&reserved, "UUID=db", None), remedy("`/dev/disk/by-uuid/db`"));
+        assert_eq!(agent_remedies(&unfenced, "nas:/db", None), [""; 0]);
+    }
+
+    #[test]
+    fn r37_a_disk_that_only_an_override_names_needs_fencing_too() {
+        assert_eq!(agent_remedies(&config(&[], &[]), "nas:/db", Some("/dev/sdb")).len(), 1);
+        assert_eq!(agent_remedies(&config(&[&["pr"]], &["/dev/sdb"]), "/dev/sdb", Some("nas:/db")), [""; 0]);
     }
 
     #[test]

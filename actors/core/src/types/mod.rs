@@ -38,6 +38,7 @@ mod kind;
 mod listener;
 mod lsb;
 mod mirror_disk;
+mod mount_source;
 mod moved_address;
 mod network;
 mod ocf;
@@ -60,6 +61,7 @@ pub use self::{
     },
     lsb::{LSB, init_script},
     mirror_disk::MIRROR_DISK,
+    mount_source::block_device,
     network::NETWORK,
     ocf::{OCF, OcfAgent, OcfCode, PARAMETER, REASON, changed_parameters, parameters},
     program::Call,

@@ -5,14 +5,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
+    path::PathBuf,
     time::Duration,
 };
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, attribute},
-    disk, isolation,
+    block_device, disk, isolation,
     moved_address::{MOVES_ADDRESS, local_stop},
     program::Call,
 };
@@ -86,8 +86,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
 };
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    let device = device(given.typed).and_then(|_| disk::check_fencing(given, "parameters", device));
-    device.into_iter().chain(check_quorum_loss(given)).collect()
+    disk::check_fencing(given, "parameters", device).into_iter().chain(check_quorum_loss(given)).collect()
 }
 
 /// An agent cannot be left frozen or running once the guard has killed the node.
@@ -176,9 +175,9 @@ impl<'a> OcfAgent<'a> {
 }
 
 /// The block device that a `Filesystem` agent mounts. It is treated as shared, like a `disk`.
-fn device(typed: &TypedConfig) -> Option<&Path> {
+pub(super) fn device(typed: &TypedConfig) -> Option<PathBuf> {
     let mounts = OcfAgent::of(typed.name.as_str()).is_some_and(|agent| agent.name == "Filesystem");
-    typed.path("parameters.device").filter(|path| mounts && path.starts_with("/dev"))
+    mounts.then(|| block_device(typed.text("parameters.device"))).flatten()
 }
 
 /// The configured parameters, as the agent receives them.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tasuki_core::types::block_device;
 use toml::Value;
 
 use super::{
@@ -157,13 +158,13 @@ impl Plan<'_, '_> {
                 agents::report_native(self.cib, primitive, model);
             } else {
                 sections.push(self.resource("[[group.resource]]", item, routed, names, model));
-                let device = primitive.parameter("device").filter(|device| device.starts_with("/dev/"));
+                let device = primitive.parameter("device").and_then(block_device);
                 if let Some(device) =
                     device.filter(|_| primitive.is_ocf(&["Filesystem"]) && servers.len() > 1)
                 {
                     mounts.push(SharedMount {
                         at: self.at(item),
-                        device: device.to_owned(),
+                        device: device.display().to_string(),
                         servers: servers.clone(),
                     });
                 }
