@@ -44,6 +44,7 @@ impl State {
         if registry.level() < Level::ISOLATION {
             return controller.decide(present, least, now);
         }
+        controller.enable_ride_through();
         let fit = self.grantor.fit(now, self.timing.lease);
         let servers = registry.servers.iter().filter(|(_, server)| server.config.value.role.runs_groups());
         let unfit: Vec<_> = servers.map(|(name, _)| name).filter(|name| !fit.contains(name)).collect();

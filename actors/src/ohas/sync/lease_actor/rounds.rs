@@ -6,12 +6,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 use ractor::ActorRef;
 use tasuki_core::{
     ids::Term,
-    membership::{
-        adaptive_detect::DetectController,
-        lease::{
-            BEATS_A_ROUND, GrantorEvent,
-            quorum_check::{QuorumCheckAction, QuorumCheckEvent},
-        },
+    membership::lease::{
+        BEATS_A_ROUND, GrantorEvent,
+        quorum_check::{QuorumCheckAction, QuorumCheckEvent},
     },
     registry::Level,
     time::Timestamp,
@@ -130,7 +127,7 @@ impl State {
         if self.grantor.term() != Some(term) {
             self.on_registry_changed(me); // R2: the table begins with the bounds that earlier leaders left
             self.drive_grantor(me, GrantorEvent::Elected(term));
-            self.detect_controller = DetectController::new(self.context.ports.clock.now());
+            self.detect_controller.restart(self.context.ports.clock.now());
             self.query_previous_leases(me, term);
             self.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
             // Start the next round at once: nothing is granted before it, and all leases are running out.
