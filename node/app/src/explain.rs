@@ -202,6 +202,7 @@ fn placement_reasons(
     if let Some((resource, what)) = status::unmet_requirement(state, name, entry) {
         reasons.push(format!("{resource} waits: {what}; it moves once another server is known to have it"));
     }
+    reasons.extend(state.wait_for_others(name).map(|waits| format!("it {waits}")));
     if state.in_maintenance(name) {
         reasons.push("it is in maintenance: it is not checked, recovered, started or moved".to_owned());
     }

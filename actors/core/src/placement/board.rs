@@ -2,7 +2,7 @@
 //! and the resulting load of each server.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     collections::{BTreeMap, BTreeSet},
 };
 
@@ -13,6 +13,7 @@ use crate::{
     reason::Reason,
     registry::{
         State,
+        former::FormerResources,
         state::{StartEvent, Target, Vacate},
     },
 };
@@ -23,6 +24,7 @@ const SEARCH_STEPS_PER_ROUND: u32 = 200_000;
 #[derive(Debug)]
 pub(super) struct Board<'a> {
     pub(super) snapshot: Snapshot<'a>,
+    pub(super) former: OnceCell<FormerResources<'a>>,
     /// Whether each server's lease is being renewed.
     lease_renewed: Vec<bool>,
     /// Whether each server is under flap damping.
@@ -72,6 +74,7 @@ impl<'a> Board<'a> {
             exclusive_units: Vec::new(),
             search_budget: Cell::new(SEARCH_STEPS_PER_ROUND),
             avoiders: BTreeMap::new(),
+            former: OnceCell::new(),
             snapshot,
         };
         for unit in 0..board.snapshot.units.len() {

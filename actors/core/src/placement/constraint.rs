@@ -14,9 +14,10 @@ use crate::{
     ids::{GroupName, PoolName, ServerName, VolumeName},
     mirror::mutant::{self, MirrorMutant},
     registry::{
+        former::{FormerResources, Persistence},
         mirror::volumes_of,
         state::{ServerMode, StartEvent},
-        waiting::{ExclusiveHoldings, ExclusiveItem},
+        waiting::ExclusiveItem,
     },
 };
 
@@ -38,7 +39,8 @@ pub enum Rejection {
     NoLease,
     /// It could not stop a resource of the group when its lease expired (R42).
     Leftover,
-    /// The group needed no lease on a server that is down now, and may still be running there (R44).
+    /// The group needed no lease on a server that is down now, and may still be running there. Or one of its
+    /// resources may still be running in the group that had it before a push (R44).
     MayStillRun { on: ServerName },
     /// It is in another server pool.
     OtherPool { pool: PoolName },
@@ -85,10 +87,7 @@ impl fmt::Display for Rejection {
             Self::NoLease => f.write_str("its lease is not being renewed"),
             Self::Leftover => f.write_str("it has not stopped all of the group's resources yet (TSK-1506)"),
             Self::MayStillRun { on } => {
-                write!(
-                    f,
-                    "the group may still be running on {on}, which must return, be fenced or be removed"
-                )
+                write!(f, "a resource of the group may still be running on {on}")
             }
             Self::OtherPool { pool } => {
                 write!(f, "it is in server pool {pool}, which is not one of the group's pools")
@@ -304,14 +303,20 @@ fn in_pool(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Reje
     Err(Rejection::OtherPool { pool: pool.into() })
 }
 
-/// Waits for any group that still holds this unit's address, mount or volume under an earlier configuration.
+/// Waits for any group that still holds this unit's address, mount or volume under an earlier configuration, or that
+/// may still run one of its resources (R44).
 fn not_held_by_others(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
-    let held = &board.snapshot.state.held;
-    let Some(config) = board.snapshot.units[unit].config.filter(|_| !held.is_empty()) else { return Ok(()) };
-    let wants = ExclusiveHoldings::of(config, board.snapshot.servers[server].name);
-    let others = held.iter().filter(|(name, _)| *name != board.snapshot.units[unit].name);
-    let mut clashes = others.filter_map(|(by, held)| Some((by.clone(), held.clash(&wants)?)));
-    clashes.next().map_or(Ok(()), |(by, thing)| Err(Rejection::StillHeld { by, thing }))
+    let (state, group) = (board.snapshot.state, board.snapshot.units[unit].name);
+    let Some(config) = board.snapshot.units[unit].config else { return Ok(()) };
+    let server = board.snapshot.servers[server].name;
+    if let Some((by, thing)) = state.held_by_other(group, config, server) {
+        return Err(Rejection::StillHeld { by: by.clone(), thing });
+    }
+    let former = board.former.get_or_init(|| FormerResources::of(state));
+    former.blocking(group, config, server).map_or(Ok(()), |former| match former.persistence {
+        Persistence::Leftover { .. } if former.server == server => Err(Rejection::Leftover),
+        _ => Err(Rejection::MayStillRun { on: former.server.clone() }),
+    })
 }
 
 /// Requires an up-to-date replica of each of the unit's mirrored volumes. A volume that has no state in the

@@ -395,4 +395,5 @@ fn r12_a_decision_is_refused_when_what_it_read_has_moved() {
     assert_eq!(story.owner(), None);
 }
 
+mod former;
 mod waiting;

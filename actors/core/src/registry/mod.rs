@@ -15,6 +15,7 @@ pub mod desired_state;
 pub mod drift;
 pub mod fencing;
 pub mod forced_recovery;
+pub(crate) mod former;
 pub mod item;
 pub mod key;
 pub mod keys;

@@ -13,7 +13,12 @@ use serde::{Deserialize, Serialize};
 use crate::{
     config::GroupConfig,
     ids::{Epoch, GroupName, ResourceName, ServerName, VolumeName},
-    registry::{State, mirror::volumes_of, state::ResourceState},
+    registry::{
+        State,
+        former::{FormerResources, current_report, how_to_free, is_cut_off},
+        mirror::volumes_of,
+        state::Target,
+    },
 };
 
 /// An external prerequisite of a group, such as a link or an interface, that is missing on its owner. The
@@ -104,22 +109,54 @@ impl ExclusiveHoldings {
 }
 
 impl State {
-    /// Whether another group still holds something that this configuration needs: a resource that was moved
-    /// out of that group, or an exclusive item.
+    /// Whether another group still holds something that this configuration needs: a resource that may still run
+    /// there under any name, or an exclusive item.
     #[must_use]
     pub fn is_elsewhere(&self, group: &GroupName, config: &GroupConfig, server: &ServerName) -> bool {
-        let wants = ExclusiveHoldings::of(config, server);
-        let clashes = self.held.iter().any(|(other, held)| other != group && held.clash(&wants).is_some());
-        let others = self.groups.iter().filter(|(other, _)| *other != group);
-        let mut owned = others.filter(|(_, entry)| entry.ownership.value.owner.is_some());
-        clashes
-            || owned.any(|(_, entry)| {
-                let is_its_own =
-                    |name| entry.config.as_ref().is_some_and(|c| c.value.resources.contains_key(name));
-                let reported = entry.report.iter().flat_map(|report| &report.value.resources);
-                let mut running = reported.filter(|(_, resource)| resource.state != ResourceState::Offline);
-                running.any(|(name, _)| config.resources.contains_key(name) && !is_its_own(name))
+        self.held_by_other(group, config, server).is_some()
+            || FormerResources::relevant_to(self, group, config).blocking(group, config, server).is_some()
+    }
+
+    /// The status of a group that cannot start, or cannot start a new resource, because of
+    /// [another group](Self::is_elsewhere). It includes the remedy, if an operator has to act.
+    #[must_use]
+    pub fn wait_for_others(&self, group: &GroupName) -> Option<String> {
+        let entry = self.groups.get(group).filter(|entry| entry.target.value == Target::Online)?;
+        let config = &entry.config.as_ref()?.value;
+        let servers: Vec<&ServerName> = match &entry.ownership.value.owner {
+            Some(owner) => {
+                let reported = &current_report(entry)?.value.resources;
+                let has_new = config.resources.keys().any(|name| !reported.contains_key(name));
+                Vec::from_iter(has_new.then_some(owner))
+            }
+            None => config.servers.iter().filter(|it| self.presence(it).is_some_and(|it| it.up)).collect(),
+        };
+        let (first, others) = servers.split_first()?;
+        let former = FormerResources::relevant_to(self, group, config);
+        let reason = |server: &ServerName| {
+            former.blocking(group, config, server).map(ToString::to_string).or_else(|| {
+                let (by, item) = self.held_by_other(group, config, server)?;
+                let on = &self.held.get(by)?.server;
+                Some(match is_cut_off(self, on) {
+                    true => format!("{by} may still have {item} on {on}; {}", how_to_free(on)),
+                    false => format!("{by} has not released {item} yet"),
+                })
             })
+        };
+        let reason = reason(first).filter(|_| others.iter().all(|server| reason(server).is_some()))?;
+        Some(format!("waits: {reason}"))
+    }
+
+    /// Another group that holds an exclusive item of this configuration under an earlier one.
+    pub(crate) fn held_by_other(
+        &self,
+        group: &GroupName,
+        config: &GroupConfig,
+        server: &ServerName,
+    ) -> Option<(&GroupName, ExclusiveItem)> {
+        let wants = (!self.held.is_empty()).then(|| ExclusiveHoldings::of(config, server))?;
+        let mut others = self.held.iter().filter(|(other, _)| *other != group);
+        others.find_map(|(other, held)| Some((other, held.clash(&wants)?)))
     }
 }
 

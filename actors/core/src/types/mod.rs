@@ -33,6 +33,7 @@ mod common;
 mod disk;
 mod floating_ip;
 mod health_port;
+mod identity;
 mod isolation;
 mod kind;
 mod listener;
@@ -50,7 +51,6 @@ mod systemd;
 pub mod unit;
 mod vip;
 
-pub(crate) use self::promoted::with_agent;
 pub use self::{
     attribute::{AttributeKind, BuiltIn, Preset},
     common::{CLUSTER, EXEC, LOCAL, RESTART_ATTEMPTS, ROOT},
@@ -71,6 +71,7 @@ pub use self::{
     systemd::{OWN_UNIT, SYSTEMD},
     vip::{SCAN_VIP, VIP, address_faults},
 };
+pub(crate) use self::{identity::ResourceIdentity, promoted::with_agent};
 use crate::{
     config::{ClusterConfig, GroupConfig, TypedConfig},
     ids::ResourceName,

@@ -106,7 +106,8 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
         Some(operator_note) => format!("{reason}: {operator_note}"),
         None => reason,
     });
-    let blocker = waits.or_else(|| crate::rules::start_blocker(state, entry));
+    let blocker =
+        waits.or_else(|| state.wait_for_others(name)).or_else(|| crate::rules::start_blocker(state, entry));
     GroupStatus { reason: blocker.or(replication).or(reason), ..plain }
 }
 

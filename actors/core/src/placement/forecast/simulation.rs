@@ -363,7 +363,7 @@ impl<'a> Simulation<'a> {
             let stuck = failed.is_some_and(|failed| failed.kind != FailureKind::Found);
             let ends = !stuck && config.is_some_and(|config| self.has_link_down(config, &server));
             if settled && !released && !ends {
-                return;
+                return self.stop_removed_resources(group);
             }
             // If the group is online, a resource with an inconclusive check counts as running.
             let all = report.is_some_and(|report| report.state == GroupState::Online);
@@ -390,6 +390,21 @@ impl<'a> Simulation<'a> {
         if !released {
             self.fail_on_down_links(group);
         }
+    }
+
+    /// Another group may be waiting for the resources that a push has taken from this running one.
+    fn stop_removed_resources(&mut self, group: &GroupName) {
+        let Some(entry) = self.state.groups.get(group) else { return };
+        let (Some(config), Some(report)) = (&entry.config, &entry.report) else { return };
+        let is_kept = |name: &ResourceName| config.value.resources.contains_key(name);
+        if report.value.resources.keys().all(is_kept) || self.state.is_unmanaged(group) {
+            return;
+        }
+        let mut report = report.value.clone();
+        report.resources.retain(|name, _| is_kept(name));
+        let author = Author::Server(report.server.clone());
+        // The owner and epoch are those of the registry, so this is not refused.
+        let _ = self.apply(author, None, Vec::new(), Command::Report { group: group.clone(), report });
     }
 
     /// Whether dependants have to stop first.

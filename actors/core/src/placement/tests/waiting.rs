@@ -80,7 +80,7 @@ fn unrelated_groups_are_not_waited_for() {
     let mut story = with_address();
     push(&mut story, |config| {
         let mut web = config.groups.remove(&"web".into()).unwrap();
-        web.resources.insert("ip".into(), address(8));
+        web.resources = [("other-ip".into(), address(8))].into();
         config.groups.insert("www".into(), web);
     });
     assert_eq!(story.decide(), "kiki owns www, epoch 1 (the group starts with the cluster)");
