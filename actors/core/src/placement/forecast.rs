@@ -18,10 +18,13 @@ use crate::{
     time::WallTime,
 };
 
+mod hazard;
+pub mod impact;
 mod outage;
 mod simulation;
 mod step;
 
+pub use hazard::Hazard;
 pub use outage::Interruption;
 pub use step::{Step, StepKind};
 

@@ -220,6 +220,8 @@ impl World {
                 config.servers.get_mut(&server.into()).unwrap().attributes.insert(name.into(), value.into());
                 self.must(Command::SetConfig { config });
             }
+            ["suspend", "cluster"] => self.operator(Command::SetMode { mode: ClusterMode::Suspended }),
+            ["assess", ref command @ ..] => self.log.extend(super::impact::assessed(&self.state, command)),
             ["explain", unit] => self.explain(&unit.into()),
             ["stopped", unit] => {
                 let unit = GroupName::from(unit);

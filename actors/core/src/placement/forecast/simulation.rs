@@ -71,10 +71,21 @@ struct Owner {
     releasing: bool,
 }
 
+/// A finished simulation.
+pub(super) struct SimulationEnd {
+    pub(super) forecast: Forecast,
+    pub(super) state: State,
+    /// The groups that serve at the end, and where.
+    pub(super) online: BTreeMap<GroupName, ServerName>,
+}
+
 pub(super) struct Simulation<'a> {
     snapshot: &'a ClusterSnapshot,
     author: Author,
-    state: State,
+    pub(super) state: State,
+    voters: BTreeSet<ServerName>,
+    /// Whether a shutdown can cost the quorum. In a forecast of failures, that would hide their own effects.
+    counts_shutdowns: bool,
     lease_renewed: BTreeSet<ServerName>,
     silent: BTreeSet<ServerName>,
     /// Groups that keep running after the quorum is lost (R44).
@@ -108,6 +119,8 @@ impl<'a> Simulation<'a> {
             snapshot,
             author: Author::Operator(by.to_owned()),
             base: state.history.back().map(|change| change.at).max(last).unwrap_or_default().max(snapshot.at),
+            voters: snapshot.voting(),
+            counts_shutdowns: false,
             lease_renewed: snapshot.fit.clone(),
             silent: BTreeSet::new(),
             running_on: BTreeSet::new(),
@@ -125,10 +138,19 @@ impl<'a> Simulation<'a> {
         }
     }
 
+    pub(super) fn of_request(snapshot: &'a ClusterSnapshot) -> Self {
+        Self { counts_shutdowns: true, ..Self::new(snapshot, "") }
+    }
+
     pub(super) fn run(mut self, what_if: &[Change]) -> Result<Forecast, ForecastError> {
         for change in what_if {
             self.apply_change(change)?;
         }
+        Ok(self.settle().forecast)
+    }
+
+    /// Simulates the consequences of the changes so far.
+    pub(super) fn settle(mut self) -> SimulationEnd {
         let mut configs = self.state.groups.values().filter_map(|entry| entry.config.as_ref());
         self.has_stop_dependencies = configs.any(|config| !config.value.stop.is_empty());
         let ended = match self.check_quorum() {
@@ -138,13 +160,13 @@ impl<'a> Simulation<'a> {
             }
             None => self.run_rounds(),
         };
-        Ok(self.finish(ended))
+        self.finish(ended)
     }
 
     // --- quorum -----------------------------------------------------------------------------------
 
     fn check_quorum(&self) -> Option<ForecastOutcome> {
-        let voting = self.snapshot.voting();
+        let voting = &self.voters;
         let is_alive = |server: &&ServerName| {
             // The registry does not track witnesses: assume that one is up unless the forecast loses it.
             let entry = self.state.servers.get(*server);
@@ -160,6 +182,15 @@ impl<'a> Simulation<'a> {
             && !self.snapshot.no_tie_break;
         let needed = if voters == 2 && tie_break { 1 } else { voters / 2 + 1 };
         (left < needed).then_some(ForecastOutcome::NoQuorum { voters, left, needed })
+    }
+
+    /// Servers that all stop together keep their votes until the last has finished, and need no quorum afterwards.
+    fn has_staying_server(&self) -> bool {
+        self.state.servers.keys().any(|name| {
+            self.state.presence(name).is_some_and(|p| p.up && p.mode == ServerMode::Active)
+                && self.state.stops_with_cluster(name).is_none()
+                && !self.silent.contains(name)
+        })
     }
 
     fn self_fence_all(&mut self) {
@@ -191,7 +222,20 @@ impl<'a> Simulation<'a> {
                 return none;
             }
             self.reconcile_owners();
-            if decided || self.stop_drained_server() || self.advance_clock() {
+            if decided {
+                continue;
+            }
+            if self.stop_drained_server() {
+                if self.counts_shutdowns
+                    && self.has_staying_server()
+                    && let Some(none) = self.check_quorum()
+                {
+                    self.self_fence_all();
+                    return none;
+                }
+                continue;
+            }
+            if self.advance_clock() {
                 continue;
             }
             return match refusal {
@@ -272,6 +316,10 @@ impl<'a> Simulation<'a> {
         let command = Command::ServerStopped { server: server.clone(), incarnation: presence.incarnation };
         let done = self.apply(Author::Server(server.clone()), Some(Reason::SaidSo), Vec::new(), command);
         self.lease_renewed.remove(&server);
+        // R22: one of two voters gives up its vote before it stops.
+        if self.voters.len() == 2 {
+            self.voters.remove(&server);
+        }
         self.record_step(StepKind::Stopped { server }, None);
         done.is_ok()
     }
@@ -585,24 +633,28 @@ impl<'a> Simulation<'a> {
         self.steps.push(Step { after_ms: self.now, what, reason });
     }
 
-    fn finish(mut self, ended: ForecastOutcome) -> Forecast {
+    fn finish(mut self, ended: ForecastOutcome) -> SimulationEnd {
         for step in crate::placement::rules::blocked_starts(&self.state, &self.silent) {
             self.record_step(step, None);
         }
         let Self { state, outages, silent, running_on, steps, .. } = self;
+        let online: BTreeMap<GroupName, ServerName> = state
+            .groups
+            .iter()
+            .filter(|(name, _)| phase(name, &state, &silent) == Some(Phase::Up) || running_on.contains(*name))
+            .filter_map(|(name, entry)| Some((name.clone(), entry.ownership.value.owner.clone()?)))
+            .collect();
         let wanted_and_not_up = state
             .groups
             .iter()
             .filter(|(_, entry)| entry.target.value == Target::Online && entry.config.is_some())
-            .filter(|(name, _)| {
-                phase(name, &state, &silent) != Some(Phase::Up) && !running_on.contains(*name)
-            });
+            .filter(|(name, _)| !online.contains_key(*name));
         let down = wanted_and_not_up.map(|(name, _)| name.clone()).collect();
         let interruptions = outages
             .into_iter()
             .filter_map(|(name, outage)| outage.close(&name, state.groups.get(&name)))
             .collect();
-        Forecast { steps, interruptions, down, ended }
+        SimulationEnd { forecast: Forecast { steps, interruptions, down, ended }, state, online }
     }
 }
 

@@ -42,6 +42,16 @@ impl Simulation<'_> {
         }
     }
 
+    /// Applies an operator's command as it is. A fencing succeeds at once.
+    pub(in crate::placement::forecast) fn submit(&mut self, command: Command) -> Result<(), Refusal> {
+        if let Command::RequestFence { server, .. } = &command {
+            // A server that is down already has nothing more to lose.
+            let _ = self.lose_server(server);
+            return Ok(());
+        }
+        self.apply(self.author.clone(), None, Vec::new(), command)
+    }
+
     pub(super) fn lose_server(&mut self, server: &ServerName) -> Result<(), ForecastError> {
         let refused = |refusal| ForecastError::Refused { change: format!("losing server {server}"), refusal };
         let entry = self.state.servers.get(server);

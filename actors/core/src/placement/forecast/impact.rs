@@ -1,0 +1,310 @@
+//! Judges an operator's request before it is proposed: would it lose the quorum, stop a group that it does not name,
+//! or miss its aim?
+//!
+//! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
+//! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
+//! result in every version, and placement may change between versions.
+
+use std::collections::BTreeSet;
+
+use super::{
+    ClusterSnapshot, ForecastOutcome, Hazard,
+    simulation::{Simulation, SimulationEnd},
+};
+use crate::{
+    config::{GroupConfig, instances::resource_of},
+    ids::{GroupName, ServerName},
+    placement::{board::Board, constraint::Rejection},
+    registry::{Command, Refusal, State},
+};
+
+/// The judgement of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Assessment {
+    /// The commands to propose. A move without a destination has got one if the registry's choice would fail.
+    pub commands: Vec<Command>,
+    /// Empty also if the registry refuses the request with a reason of its own, or the forecast does not finish.
+    pub hazards: Vec<Hazard>,
+}
+
+/// Whether a command can change where groups run, other than by stopping the whole cluster.
+#[must_use]
+pub fn is_assessed(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::StartGroup { .. }
+            | Command::StopGroup { .. }
+            | Command::MoveGroup { .. }
+            | Command::Restart { member: None, .. }
+            | Command::ServerLeave { .. }
+            | Command::ServerStandby { .. }
+            | Command::ServerResume { .. }
+            | Command::RequestFence { .. }
+            | Command::SetConfig { .. }
+            | Command::PushConfig { .. }
+    )
+}
+
+/// Judges the commands of one request, applied in order.
+#[must_use]
+pub fn assess(snapshot: &ClusterSnapshot, commands: Vec<Command>) -> Assessment {
+    let Some(trial) = Trial::run(snapshot, &commands) else {
+        return Assessment { commands, hazards: Vec::new() };
+    };
+    let (commands, trial) = match &commands[..] {
+        [Command::MoveGroup { group, to: None, force }] if !trial.missed_aims().is_empty() => {
+            other_destination(snapshot, group, *force).unwrap_or((commands, trial))
+        }
+        _ => (commands, trial),
+    };
+    let mut hazards = trial.hazards();
+    if hazards.iter().all(|hazard| trial.is_refused_by_registry(hazard)) {
+        hazards.clear();
+    }
+    Assessment { commands, hazards }
+}
+
+/// The first server in a group's list that it would reach, preferably without stopping another group.
+fn other_destination<'a>(
+    snapshot: &'a ClusterSnapshot,
+    group: &GroupName,
+    force: bool,
+) -> Option<(Vec<Command>, Trial<'a>)> {
+    let mut harmful = None;
+    for to in &config_of(&snapshot.state, group)?.servers {
+        let commands = vec![Command::MoveGroup { group: group.clone(), to: Some(to.clone()), force }];
+        match Trial::run(snapshot, &commands).filter(|trial| trial.missed_aims().is_empty()) {
+            Some(trial) if trial.hazards().is_empty() => return Some((commands, trial)),
+            Some(trial) => harmful = harmful.or(Some((commands, trial))),
+            None => {}
+        }
+    }
+    harmful
+}
+
+/// The state that a command asks for.
+enum Aim {
+    Started { group: GroupName, on: Option<ServerName> },
+    Moved { group: GroupName, to: ServerName },
+    Restarted(GroupName),
+    Stopped(GroupName),
+    ShutDown(ServerName),
+}
+
+impl Aim {
+    /// `applied` is the registry after the command, which holds the default destination of a move.
+    fn of(command: &Command, applied: &State) -> Option<Self> {
+        Some(match command {
+            Command::StartGroup { group, on } => Self::Started { group: group.clone(), on: on.clone() },
+            Command::MoveGroup { group, .. } => {
+                let release = applied.groups.get(group)?.ownership.value.release.as_ref()?;
+                Self::Moved { group: group.clone(), to: release.to.clone()? }
+            }
+            Command::Restart { group, member: None, .. } => Self::Restarted(group.clone()),
+            Command::StopGroup { group, .. } => Self::Stopped(group.clone()),
+            Command::ServerLeave { server, .. } => Self::ShutDown(server.clone()),
+            _ => return None,
+        })
+    }
+
+    fn group(&self) -> Option<&GroupName> {
+        match self {
+            Self::Started { group, .. }
+            | Self::Moved { group, .. }
+            | Self::Restarted(group)
+            | Self::Stopped(group) => Some(group),
+            Self::ShutDown(_) => None,
+        }
+    }
+}
+
+/// A request and its simulated outcome.
+struct Trial<'a> {
+    snapshot: &'a ClusterSnapshot,
+    aims: Vec<Aim>,
+    /// The servers that the request takes out of service.
+    vacated: BTreeSet<ServerName>,
+    /// The dependants for which the registry itself demands `force`.
+    dependants: BTreeSet<GroupName>,
+    end: SimulationEnd,
+}
+
+impl<'a> Trial<'a> {
+    /// `None` if the registry would refuse a command even with `force`.
+    fn run(snapshot: &'a ClusterSnapshot, commands: &[Command]) -> Option<Self> {
+        let mut simulation = Simulation::of_request(snapshot);
+        let (mut aims, mut vacated, mut dependants) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for command in commands {
+            match simulation.submit(command.clone()) {
+                Err(Refusal::StopsOthers { dependents, .. }) => {
+                    dependants.extend(dependents);
+                    simulation.submit(forced(command.clone())).ok()?;
+                }
+                reply => reply.ok()?,
+            }
+            aims.extend(Aim::of(command, &simulation.state));
+            if let Command::ServerLeave { server, .. }
+            | Command::ServerStandby { server, .. }
+            | Command::RequestFence { server, .. } = command
+            {
+                vacated.insert(server.clone());
+            }
+        }
+        Some(Self { snapshot, aims, vacated, dependants, end: simulation.settle() })
+    }
+
+    fn is_refused_by_registry(&self, hazard: &Hazard) -> bool {
+        matches!(hazard, Hazard::Stops { group, .. } | Hazard::Restarts { group, .. } if self.dependants.contains(group))
+    }
+
+    fn hazards(&self) -> Vec<Hazard> {
+        let mut hazards = match self.end.forecast.ended {
+            ForecastOutcome::Unfinished { .. } => return Vec::new(),
+            ForecastOutcome::NoQuorum { voters, left, needed } => {
+                vec![Hazard::LosesQuorum { voters, left, needed }]
+            }
+            _ => self.missed_aims(),
+        };
+        let mut side_effects = self.side_effects();
+        if hazards.is_empty() && side_effects.is_empty() {
+            return hazards;
+        }
+        let baseline = Simulation::of_request(self.snapshot).settle();
+        if matches!(baseline.forecast.ended, ForecastOutcome::NoQuorum { .. }) {
+            return Vec::new();
+        }
+        let interrupted: BTreeSet<&GroupName> =
+            baseline.forecast.interruptions.iter().map(|one| &one.group).collect();
+        side_effects.retain(|hazard| match hazard {
+            Hazard::Stops { group, .. } => baseline.online.contains_key(group),
+            Hazard::Restarts { group, .. } => !interrupted.contains(group),
+            _ => true,
+        });
+        hazards.append(&mut side_effects);
+        hazards
+    }
+
+    /// The groups that stop or restart although the request does not name them.
+    fn side_effects(&self) -> Vec<Hazard> {
+        let (before, after) = (&self.snapshot.state, &self.end.state);
+        let named: BTreeSet<&GroupName> = self.aims.iter().filter_map(Aim::group).collect();
+        let stops = before.groups.iter().filter_map(|(group, entry)| {
+            let server = entry.ownership.value.owner.as_ref()?;
+            // A configuration names a group by omitting it.
+            let is_expected = self.end.online.contains_key(group)
+                || named.contains(group)
+                || config_of(after, group).is_none()
+                || self.stops_with_server(group, server);
+            (!is_expected).then(|| Hazard::Stops { group: group.clone(), server: server.clone() })
+        });
+        // A restart includes the dependants of its group.
+        let is_restart = self.aims.iter().any(|aim| matches!(aim, Aim::Restarted(_)));
+        let restarts = self.end.forecast.interruptions.iter().filter(|one| !is_restart && one.from == one.to);
+        let restarts = restarts.filter_map(|one| {
+            let (group, server) = (&one.group, one.to.clone()?);
+            let is_expected = named.contains(group) || config_of(before, group) != config_of(after, group);
+            (!is_expected).then(|| Hazard::Restarts { group: group.clone(), server })
+        });
+        stops.chain(restarts).collect()
+    }
+
+    /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.
+    fn stops_with_server(&self, group: &GroupName, server: &ServerName) -> bool {
+        let instance = config_of(&self.snapshot.state, group).and_then(|config| config.instance.as_ref());
+        instance.filter(|_| self.vacated.contains(server)).is_some_and(|instance| {
+            let is_sibling = |other: &GroupName| resource_of(other).as_ref() == Some(&instance.resource);
+            instance.local || self.end.online.keys().any(is_sibling)
+        })
+    }
+
+    fn missed_aims(&self) -> Vec<Hazard> {
+        let state = &self.end.state;
+        let mut hazards = Vec::new();
+        for aim in &self.aims {
+            match aim {
+                Aim::Started { group, .. } if self.starts_later(group) => {}
+                Aim::Started { group, on } => hazards.extend(self.misplacement(group, on.as_ref())),
+                Aim::Moved { group, to } => hazards.extend(self.misplacement(group, Some(to))),
+                Aim::Restarted(group) => hazards.extend(self.misplacement(group, None)),
+                Aim::Stopped(group) => hazards.extend(
+                    owner_of(state, group)
+                        .map(|server| Hazard::DoesNotStop { group: group.clone(), server: server.clone() }),
+                ),
+                Aim::ShutDown(server) if state.owned_by(server).next().is_some() => {
+                    hazards.push(Hazard::ShutdownWaits { server: server.clone() });
+                }
+                Aim::ShutDown(_) => {}
+            }
+        }
+        hazards
+    }
+
+    /// How and why a group is not online in the end, on `wanted` if that is given.
+    fn misplacement(&self, group: &GroupName, wanted: Option<&ServerName>) -> Vec<Hazard> {
+        let name = group.clone();
+        let hazard = match (owner_of(&self.snapshot.state, group), self.end.online.get(group)) {
+            (_, Some(server)) if wanted.is_none_or(|wanted| wanted == server) => return Vec::new(),
+            (Some(from), Some(to)) if from == to => Hazard::Restarts { group: name, server: to.clone() },
+            (_, Some(to)) => Hazard::StartsElsewhere { group: name, server: to.clone() },
+            (Some(from), None) => Hazard::Stops { group: name, server: from.clone() },
+            (None, None) => Hazard::DoesNotStart { group: name },
+        };
+        let board = Board::new(&self.end.state, None);
+        let causes = rejections(&board, group).into_iter();
+        let causes = causes.filter(|(server, _)| wanted.is_none_or(|wanted| wanted == server));
+        let causes =
+            causes.map(|(server, rejection)| Hazard::Rejected { group: group.clone(), server, rejection });
+        std::iter::once(hazard).chain(causes).collect()
+    }
+
+    /// Whether a start waits for something that the simulation lacks: the return of the server that an instance is
+    /// bound to, or an agent's report, which follows the start of its resource.
+    fn starts_later(&self, group: &GroupName) -> bool {
+        let state = &self.end.state;
+        if self.end.online.contains_key(group) {
+            return false;
+        }
+        let bound = config_of(state, group).and_then(|config| config.instance.as_ref()?.bound.as_ref());
+        if bound.is_some_and(|server| !state.presence(server).is_some_and(|presence| presence.up)) {
+            return true;
+        }
+        // The group that waits for the report may be a dependency.
+        let board = Board::new(state, None);
+        self.end.forecast.down.iter().flat_map(|down| rejections(&board, down)).any(|(_, rejection)| {
+            matches!(rejection, Rejection::NotFit { .. } | Rejection::RuleUnmet { unreported: true, .. })
+        })
+    }
+}
+
+/// The servers in a group's list that cannot take it, each with the reason.
+fn rejections(board: &Board<'_>, group: &GroupName) -> Vec<(ServerName, Rejection)> {
+    let (Some(unit), Some(config)) = (board.snapshot.unit(group), config_of(board.snapshot.state, group))
+    else {
+        return Vec::new();
+    };
+    let rejection = |name: &ServerName| {
+        let server = board.snapshot.server(name)?;
+        let verdict = board.check_eligible(unit, server).and_then(|()| board.dependencies_hold(unit, server));
+        Some((name.clone(), verdict.err()?))
+    };
+    config.servers.iter().filter_map(rejection).collect()
+}
+
+fn forced(mut command: Command) -> Command {
+    if let Command::StopGroup { force, .. }
+    | Command::MoveGroup { force, .. }
+    | Command::Restart { force, .. } = &mut command
+    {
+        *force = true;
+    }
+    command
+}
+
+fn config_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a GroupConfig> {
+    Some(&state.groups.get(group)?.config.as_ref()?.value)
+}
+
+fn owner_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a ServerName> {
+    state.groups.get(group)?.ownership.value.owner.as_ref()
+}
