@@ -7,7 +7,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use tasuki::{config_builder, mirror_process, wiring, witness};
 use tasuki_agents::{HEALTH_PORT_COMMAND, serve_health_port};
 use tasuki_app::shim;
@@ -41,9 +41,11 @@ fn main() -> ExitCode {
         Some(MIRROR_COMMAND) => return mirror_process::run(arguments, log_to_stderr),
         _ => {}
     }
-    let CommandLine { options, word } = CommandLine::parse_from(cli_args());
+    let matches = CommandLine::command().get_matches_from(cli_args());
+    let CommandLine { options, word } = CommandLine::from_arg_matches(&matches)
+        .unwrap_or_else(|error| error.format(&mut CommandLine::command()).exit());
     match word {
-        TopCommand::Noun(noun) => tasuki_cli::run(options, noun, config_builder::run),
+        TopCommand::Noun(noun) => tasuki_cli::run_parsed(options, noun, &matches, config_builder::run),
         TopCommand::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
         TopCommand::Node(arguments) => {
             let _until_all_is_written = log_to_stderr();

@@ -13,6 +13,7 @@ mod cli_compat_crs;
 mod cli_config;
 mod cli_help;
 mod cli_idempotent;
+mod cli_impact;
 mod cli_import;
 mod cli_maintenance;
 mod cli_monitor;

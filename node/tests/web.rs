@@ -1,6 +1,7 @@
 //! HTTP tests of the web manager against a fake registry.
 
 mod console;
+mod hazards;
 mod sessions;
 
 use std::sync::Arc;

@@ -197,6 +197,7 @@ impl App {
         }
         idempotent::record(identical.is_none());
         if dry_run {
+            warnings.extend(self.hazard_warning(state, command));
             return Ok(Push { revision: None, servers: checked, warnings, consequences });
         }
         let revision = match identical {

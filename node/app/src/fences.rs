@@ -120,14 +120,13 @@ impl App {
         if fencing_view(&state, server).levels.is_empty() {
             return Err(no_device(server));
         }
-        if !acknowledged {
-            return Err(confirmation_required(format!(
-                "fencing {server} abruptly stops everything that runs there"
-            )));
-        }
         let because = format!("{} asked for it", by.name);
         let incarnation = presence.incarnation;
         let command = Command::RequestFence { server: server.clone(), incarnation, because };
+        if !acknowledged {
+            let question = format!("fencing {server} abruptly stops everything that runs there");
+            return Err(confirmation_required(self.with_hazards(question, command)));
+        }
         Ok(self.propose(by, command).await?.revision)
     }
 

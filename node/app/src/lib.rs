@@ -34,6 +34,7 @@ mod grpc_status;
 pub mod health;
 pub mod history;
 pub mod idempotent;
+pub mod impact;
 pub mod incidents;
 pub mod joins;
 pub mod keys;
@@ -240,6 +241,7 @@ impl App {
         reason: Option<Reason>,
         read: Vec<(Key, Revision)>,
     ) -> Result<Accepted, AppError> {
+        let command = self.vet_one(command).await?;
         self.propose_as(Author::Operator(by.name.clone()), command, reason, read).await
     }
 

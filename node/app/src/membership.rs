@@ -19,6 +19,7 @@ use super::{
     clusters::IssuedToken,
     config::{Push, parse, problem, text},
     error::{Exit, Kind},
+    fences::confirmation_required,
 };
 
 /// Why a server cannot be removed or replaced now.
@@ -124,13 +125,10 @@ impl App {
         acknowledged: bool,
     ) -> Result<Removal, AppError> {
         by.must_be(Role::Admin)?;
+        let leave = Command::ServerLeave { server: server.clone(), after: AfterStop::Nothing };
         if !acknowledged {
-            return Err(AppError::Coded {
-                code: "TSK-1660".to_owned(),
-                message: format!("server remove permanently removes {server} from the cluster"),
-                remedy: "add --yes to confirm".to_owned(),
-                exit: Exit::Usage,
-            });
+            let question = format!("server remove permanently removes {server} from the cluster");
+            return Err(confirmation_required(self.with_hazards(question, leave)));
         }
         if let Some(push) =
             self.already_configured(false, |config| !config.servers.contains_key(server)).await?
@@ -161,7 +159,6 @@ impl App {
             if presence.mode != ServerMode::Active {
                 return Ok(Removal::Stopping(Accepted { revision: state.revision, raft_id: None }));
             }
-            let leave = Command::ServerLeave { server: server.clone(), after: AfterStop::Nothing };
             return Ok(Removal::Stopping(self.propose(by, leave).await?));
         }
         let config = tasuki_config::edit_server_remove(&present, server)

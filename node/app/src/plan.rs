@@ -14,6 +14,7 @@ use tasuki_core::{
     placement::{
         forecast::{
             self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption, StepKind,
+            impact::assess,
         },
         matrix::{self, Loss},
         survivors::{IsolatedGroups, spared},
@@ -111,6 +112,21 @@ pub struct MatrixRow {
 }
 
 impl PlanScenario {
+    /// The operator's commands in the scenario, without `force`.
+    #[must_use]
+    pub fn commands(&self, state: &State) -> Vec<Command> {
+        let commands = self.changes(state).into_iter().filter_map(|change| match change {
+            Change::Configure { config } => Some(Command::SetConfig { config: *config }),
+            Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
+            Change::Resume { server } => Some(Command::ServerResume { server }),
+            Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
+            Change::Start { group, on } => Some(Command::StartGroup { group, on }),
+            Change::Stop { group } => Some(Command::StopGroup { group, force: false }),
+            _ => None,
+        });
+        commands.collect()
+    }
+
     fn changes(&self, state: &State) -> Vec<Change> {
         let mut changes = Vec::new();
         changes.extend(self.config.iter().map(|config| {
@@ -143,6 +159,8 @@ impl PlanScenario {
 /// # Errors
 /// When the scenario is impossible.
 pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> Result<Plan, AppError> {
+    let resolved = with_destination(snapshot, scenario);
+    let scenario = resolved.as_ref().unwrap_or(scenario);
     let Forecast { steps, interruptions, down, ended } =
         forecast::forecast(snapshot, &scenario.changes(&snapshot.state), by).map_err(forecast_error)?;
     // A server that is lost without losing power is cut off by the scenario's links.
@@ -169,17 +187,22 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
 
-/// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
-/// their text, so the commands are tried on a copy of the state, without the scenario's other events.
-fn needs_force(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> bool {
-    let mut commands = scenario.changes(&snapshot.state).into_iter().filter_map(|change| match change {
-        Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
-        Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
-        Change::Stop { group } => Some(Command::StopGroup { group, force: false }),
+/// Gives a scenario that is only a move the destination that the request would get.
+fn with_destination(snapshot: &ClusterSnapshot, scenario: &PlanScenario) -> Option<PlanScenario> {
+    let [Change::Move { to: None, .. }] = scenario.changes(&snapshot.state)[..] else { return None };
+    match assess(snapshot, scenario.commands(&snapshot.state)).commands.pop()? {
+        Command::MoveGroup { group, to, .. } => {
+            Some(PlanScenario { moved: vec![(group, to)], ..PlanScenario::default() })
+        }
         _ => None,
-    });
+    }
+}
+
+/// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
+/// their text, so the commands are tried on a copy of the state, without the scenario's failures.
+fn needs_force(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -> bool {
     let mut state = snapshot.state.clone();
-    commands.any(|command| {
+    scenario.commands(&snapshot.state).into_iter().any(|command| {
         let proposal = Proposal {
             id: None,
             author: Author::Operator(by.to_owned()),

@@ -134,11 +134,13 @@ impl App {
         chosen: Vec<ChosenInstance>,
         command: impl Fn(&ChosenInstance) -> Command,
     ) -> Result<Vec<AffectedInstance>, AppError> {
-        let commands: Vec<Command> = chosen.iter().map(&command).collect();
+        let commands: Vec<Command> = chosen.iter().map(command).collect();
+        let commands = self.vet(commands).await?;
         dry_run_commands(by, state, &commands)?;
         let mut acted = Vec::new();
-        for one in chosen {
-            let accepted = match self.propose(by, command(&one)).await {
+        for (one, command) in chosen.into_iter().zip(commands) {
+            let author = Author::Operator(by.name.clone());
+            let accepted = match self.propose_as(author, command, None, Vec::new()).await {
                 Ok(accepted) => accepted,
                 Err(error) if acted.is_empty() => return Err(error),
                 Err(error) => {

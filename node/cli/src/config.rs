@@ -12,6 +12,7 @@ use tasuki_app::{
     config::{Push, PushResult, problem},
     consequences::Consequence,
     error::Problem,
+    impact,
 };
 use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
 use tasuki_rpc::client::Client;
@@ -50,8 +51,8 @@ pub enum ConfigVerb {
         /// Validate on every server, but change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask before stopping resources (the prompt appears only on a terminal)
-        #[arg(long)]
+        /// Do not ask before stopping resources, and proceed even if this stops a group that the file keeps
+        #[arg(long, visible_alias = "force")]
         yes: bool,
         /// Refuse the push if it would stop, restart or move anything that runs
         #[arg(long)]
@@ -221,7 +222,8 @@ pub(super) fn render_push(push: &Push, color: bool) -> String {
         })
         .collect();
     // The parser's warnings were shown when the file was loaded.
-    let warnings: Vec<Problem> = push.warnings.iter().filter(|one| is_about_agent(one)).cloned().collect();
+    let warnings: Vec<Problem> =
+        push.warnings.iter().filter(|one| is_about_agent(one) || one.code == impact::CODE).cloned().collect();
     let mut text = problems_text(&warnings);
     text.push_str(&table(&["SERVER", "RESULT", "DETAIL"], &rows, color));
     if !push.consequences.is_empty() {

@@ -19,6 +19,9 @@ pub enum GroupVerb {
         /// Server to start it on (default: the best one)
         #[arg(long, value_name = "SERVER")]
         on: Option<String>,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
@@ -61,7 +64,7 @@ pub enum GroupVerb {
         /// Server to move it to (default: the next allowed one)
         #[arg(long, value_name = "SERVER")]
         to: Option<String>,
-        /// Proceed even if this stops dependent groups or resources
+        /// Proceed even if this stops dependent groups or resources, or would not end on that server
         #[arg(long)]
         force: bool,
         /// Reason to record in the history
@@ -108,20 +111,29 @@ pub enum GroupVerb {
 pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     let (accepted, group, goal, waiting) = match verb {
-        GroupVerb::Start { group, on, because, wait } => {
+        GroupVerb::Start { group, on, force, because, wait } => {
             let (group, on) = (GroupName::new(group), on.map(ServerName::new));
-            let started = client.group_start(group.clone(), on.clone(), because.unwrap_or_default()).await?;
+            let started = client
+                .checked_unless(force)
+                .group_start(group.clone(), on.clone(), because.unwrap_or_default())
+                .await?;
             (started, group, Goal::Online { on, not_on: None }, wait)
         }
         GroupVerb::Stop { group, force, because, wait } => {
             let group = GroupName::new(group);
-            let stopped = client.group_stop(group.clone(), force, because.unwrap_or_default()).await?;
+            let stopped = client
+                .checked_unless(force)
+                .group_stop(group.clone(), force, because.unwrap_or_default())
+                .await?;
             (stopped, group, Goal::Offline, wait)
         }
         GroupVerb::Restart { group, force, because, wait } => {
             let group = GroupName::new(group);
             let on = client.group_status(group.clone()).await?.server;
-            let restarted = client.group_restart(group.clone(), force, because.unwrap_or_default()).await?;
+            let restarted = client
+                .checked_unless(force)
+                .group_restart(group.clone(), force, because.unwrap_or_default())
+                .await?;
             (restarted, group, Goal::Online { on, not_on: None }, wait)
         }
         GroupVerb::Maintenance { group, lasts, end, because } => {
@@ -141,7 +153,8 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
             let not_on =
                 client.group_status(group.clone()).await?.server.filter(|now| on.as_ref() != Some(now));
             let because = because.unwrap_or_default();
-            let moved = client.group_move(group.clone(), on.clone(), force, because).await?;
+            let moved =
+                client.checked_unless(force).group_move(group.clone(), on.clone(), force, because).await?;
             (moved, group, Goal::Online { on, not_on }, wait)
         }
         GroupVerb::Rename { group, new_name } => {

@@ -66,6 +66,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use clap::ArgMatches;
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tasuki_app::{AppError, error::Exit};
@@ -148,6 +149,17 @@ impl Context {
 /// Runs a command and returns the exit code.
 #[must_use]
 pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> ExitCode {
+    run_parsed(options, noun, &ArgMatches::default(), builder)
+}
+
+/// Like [`run`], with the flags in `matches` that `noun` has no field for.
+#[must_use]
+pub fn run_parsed(
+    options: Options,
+    noun: AdminCommand,
+    matches: &ArgMatches,
+    builder: ConfigBuilder,
+) -> ExitCode {
     let out = Output::of(&options);
     let context = Context { builder, options, out, response_flags: Arc::default() };
     // One thread is enough: a command waits for one thing at a time.
@@ -163,7 +175,7 @@ pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> Exit
             | AdminCommand::Explain { .. }
     );
     let done = runtime.block_on(async {
-        let done = perform(&context, noun).await;
+        let done = perform(&context, noun, matches).await;
         certificate::renew_if_due(&context).await;
         done
     });
@@ -183,14 +195,14 @@ pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> Exit
     }
 }
 
-async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppError> {
+async fn perform(context: &Context, noun: AdminCommand, matches: &ArgMatches) -> Result<ExitCode, AppError> {
     match noun {
         AdminCommand::Cluster(verb) => return cluster::perform(context, verb).await,
         AdminCommand::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
         AdminCommand::Group(verb) => return group::perform(context, verb).await,
         AdminCommand::Resource(verb) => return resource::perform(context, verb).await,
         AdminCommand::Type(verb) => type_::perform(context, verb).await?,
-        AdminCommand::Pool(verb) => pool::perform(context, verb).await?,
+        AdminCommand::Pool(verb) => pool::perform(context, verb, pool::is_forced(matches)).await?,
         AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
         AdminCommand::Mirror(verb) if context.options.idempotent => {
             return idempotent::mirror(context, verb).await;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, Args, Subcommand};
 use tasuki_app::{AppError, pools::PoolView};
 use tasuki_core::ids::PoolName;
 
@@ -17,6 +17,7 @@ use super::{
 #[derive(Debug, Subcommand)]
 pub enum PoolVerb {
     /// Add a server pool to the configuration
+    #[command(arg = force_flag())]
     Add {
         /// Name of the pool
         name: String,
@@ -31,6 +32,7 @@ pub enum PoolVerb {
         edit: EditOptions,
     },
     /// Change a server pool; settings that are not given stay unchanged
+    #[command(arg = force_flag())]
     Modify {
         /// The pool
         name: String,
@@ -42,6 +44,7 @@ pub enum PoolVerb {
         edit: EditOptions,
     },
     /// Delete a server pool; its servers are reassigned
+    #[command(arg = force_flag())]
     Delete {
         /// The pool
         name: String,
@@ -55,6 +58,18 @@ pub enum PoolVerb {
         /// Only this pool
         name: Option<String>,
     },
+}
+
+/// `--force` is no field of [`PoolVerb`], because other programs construct its variants.
+fn force_flag() -> Arg {
+    let help = "Proceed even if the forecast shows an outage, or that the request would fail";
+    Arg::new("force").long("force").action(ArgAction::SetTrue).help(help)
+}
+
+/// `matches` is the whole command line of a `tasuki pool` command.
+pub(super) fn is_forced(matches: &ArgMatches) -> bool {
+    let verb = matches.subcommand().and_then(|(_, noun)| noun.subcommand());
+    verb.is_some_and(|(_, verb)| matches!(verb.try_get_one("force"), Ok(Some(true))))
 }
 
 /// The settings of a pool.
@@ -96,8 +111,8 @@ impl PoolArgs {
     }
 }
 
-pub(super) async fn perform(context: &Context, verb: PoolVerb) -> Result<(), AppError> {
-    let client = context.connect().await?;
+pub(super) async fn perform(context: &Context, verb: PoolVerb, force: bool) -> Result<(), AppError> {
+    let client = context.connect().await?.checked_unless(force);
     let push = match verb {
         PoolVerb::Add { name, pool, file, edit } => {
             client

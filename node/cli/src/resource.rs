@@ -54,6 +54,9 @@ pub enum ResourceVerb {
         /// Also read keys from this TOML file (those of a [[resource]] section)
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// Dry-run option.
         #[command(flatten)]
         edit: EditOptions,
@@ -65,6 +68,9 @@ pub enum ResourceVerb {
         /// The attributes to change.
         #[command(flatten)]
         attributes: RequiredAttributes,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// Dry-run option.
         #[command(flatten)]
         edit: EditOptions,
@@ -73,6 +79,9 @@ pub enum ResourceVerb {
     Delete {
         /// The resource
         name: String,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// Dry-run option.
         #[command(flatten)]
         edit: EditOptions,
@@ -84,6 +93,9 @@ pub enum ResourceVerb {
         /// Only the instance on this server
         #[arg(long, value_name = "SERVER")]
         on: Option<String>,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// How long to wait for it.
         #[command(flatten)]
         wait: WaitOptions,
@@ -126,7 +138,7 @@ pub enum ResourceVerb {
         /// Server to move it to (default: the next allowed one)
         #[arg(long, value_name = "SERVER")]
         to: Option<String>,
-        /// Proceed even if this stops dependent groups or resources
+        /// Proceed even if this stops dependent groups or resources, or would not end on that server
         #[arg(long)]
         force: bool,
         /// How long to wait for it.
@@ -185,37 +197,50 @@ pub enum StatusFormat {
 pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     let push = match verb {
-        ResourceVerb::Add { name, type_name, attributes, file, edit } => {
+        ResourceVerb::Add { name, type_name, attributes, file, force, edit } => {
             let (of, text) = (type_name.unwrap_or_default(), read_optional_file(file.as_deref())?);
-            client.resource_add(name, of, attributes.attributes, text, edit.dry_run).await?
+            client
+                .checked_unless(force)
+                .resource_add(name, of, attributes.attributes, text, edit.dry_run)
+                .await?
         }
-        ResourceVerb::Modify { name, attributes, edit } => {
-            client.resource_modify(ResourceName::new(name), attributes.attributes, edit.dry_run).await?
+        ResourceVerb::Modify { name, attributes, force, edit } => {
+            client
+                .checked_unless(force)
+                .resource_modify(ResourceName::new(name), attributes.attributes, edit.dry_run)
+                .await?
         }
-        ResourceVerb::Delete { name, edit } => {
-            client.resource_delete(ResourceName::new(name), edit.dry_run).await?
+        ResourceVerb::Delete { name, force, edit } => {
+            client.checked_unless(force).resource_delete(ResourceName::new(name), edit.dry_run).await?
         }
         ResourceVerb::Enable { name } => client.resource_enable(ResourceName::new(name)).await?,
         ResourceVerb::Disable { name } => client.resource_disable(ResourceName::new(name)).await?,
-        ResourceVerb::Start { name, on, wait } => {
+        ResourceVerb::Start { name, on, force, wait } => {
             let (name, on) = (ResourceName::new(name), on.map(ServerName::new));
-            return start(context, &client, name, on, wait).await;
+            return start(context, &client.checked_unless(force), name, on, wait).await;
         }
         ResourceVerb::Stop { name, on, force, wait } => {
             let name = ResourceName::new(name);
-            let acted = client.resource_stop(name.clone(), on.map(ServerName::new), force).await?;
+            let acted = client
+                .checked_unless(force)
+                .resource_stop(name.clone(), on.map(ServerName::new), force)
+                .await?;
             return wait_and_show(context, &client, name, acted, |_| Goal::Offline, wait).await;
         }
         ResourceVerb::Restart { name, on, force, wait } => {
             let name = ResourceName::new(name);
-            let acted = client.resource_restart(name.clone(), on.map(ServerName::new), force).await?;
+            let acted = client
+                .checked_unless(force)
+                .resource_restart(name.clone(), on.map(ServerName::new), force)
+                .await?;
             let goal = |acted: &AffectedInstance| Goal::Online { on: acted.from.clone(), not_on: None };
             return wait_and_show(context, &client, name, acted, goal, wait).await;
         }
         ResourceVerb::Relocate { name, from, to, force, wait } => {
             let (name, from, to) =
                 (ResourceName::new(name), from.map(ServerName::new), to.map(ServerName::new));
-            let acted = client.resource_relocate(name.clone(), from, to.clone(), force).await?;
+            let acted =
+                client.checked_unless(force).resource_relocate(name.clone(), from, to.clone(), force).await?;
             let goal = |acted: &AffectedInstance| Goal::Online { on: to.clone(), not_on: acted.from.clone() };
             return wait_and_show(context, &client, name, acted, goal, wait).await;
         }

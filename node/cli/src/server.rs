@@ -30,6 +30,9 @@ pub enum ServerVerb {
         /// What to do with the machine afterwards
         #[command(flatten)]
         after: PowerOptions,
+        /// Proceed even if this loses the quorum, or stops a group that cannot move
+        #[arg(long)]
+        force: bool,
         /// How long to wait
         #[command(flatten)]
         wait: WaitOptions,
@@ -55,6 +58,9 @@ pub enum ServerVerb {
     Resume {
         /// The server
         server: String,
+        /// Proceed even if the forecast shows an outage, or that the request would fail
+        #[arg(long)]
+        force: bool,
         /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
@@ -149,19 +155,20 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
                     + &tasuki_render::attributes::attributes(servers, context.out.color)
             })?;
         }
-        ServerVerb::Shutdown { server, after, wait } => {
+        ServerVerb::Shutdown { server, after, force, wait } => {
             let server = ServerName::new(server);
             let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
-            let accepted = client.server_shutdown(server, after.into()).await?;
+            let accepted = client.checked_unless(force).server_shutdown(server, after.into()).await?;
             return before.wait_and_report(context, accepted, wait).await;
         }
         ServerVerb::Standby { server, lasts, force, because, wait } => {
             let emptied = standby::ServerDrain::simulate(context, ServerName::new(server), force).await?;
             return emptied.enter_standby(context, lasts, because.unwrap_or_default(), wait).await;
         }
-        ServerVerb::Resume { server, because } => {
+        ServerVerb::Resume { server, force, because } => {
             let name = ServerName::new(server.as_str());
-            let accepted = client.server_resume(name, because.unwrap_or_default()).await?;
+            let accepted =
+                client.checked_unless(force).server_resume(name, because.unwrap_or_default()).await?;
             show_accepted(context, accepted, &format!("{server} is no longer on standby"))?;
         }
         ServerVerb::Pause { server, lasts, end, because } => {

@@ -68,7 +68,8 @@ impl ServerDrain {
                 )
             });
         }
-        let accepted = client.server_standby(server.clone(), lasts, *force, because).await?;
+        let accepted =
+            client.checked_unless(*force).server_standby(server.clone(), lasts, *force, because).await?;
         let revision = accepted.revision;
         if waiting.no_wait {
             let value = json!({ "revision": revision });

@@ -1,10 +1,10 @@
 //! Renders a forecast as a table and a list of steps, for confirmation pages and `/whatif`.
 
 use maud::{Markup, html};
-use tasuki_app::plan::Plan;
+use tasuki_app::{impact::MAX_SHOWN, plan::Plan};
 use tasuki_core::{
     ids::ServerName,
-    placement::forecast::{Interruption, StepKind},
+    placement::forecast::{Hazard, Interruption, StepKind},
 };
 use tasuki_render::stored_text;
 
@@ -12,6 +12,23 @@ use super::{
     language::{self, msg, t},
     page::{Badge, group_link, table_head},
 };
+
+/// The name of the checkbox that accepts a request's hazards.
+pub const FORCE_FIELD: &str = "force";
+
+/// The part of a form that lists the hazards, if there are any, and asks to accept them. `is_required` does not suit
+/// a form with several buttons.
+pub fn hazards(hazards: &[Hazard], is_required: bool) -> Markup {
+    html! {
+        @if !hazards.is_empty() {
+            ul.wrong {
+                @for hazard in hazards.iter().take(MAX_SHOWN) { li { (Badge::Bad.says(language::generated(hazard))) } }
+                @if hazards.len() > MAX_SHOWN { li { "…" } }
+            }
+            p { label { input type="checkbox" name=(FORCE_FIELD) value="yes" required[is_required]; " " (t!("Proceed anyway")) } }
+        }
+    }
+}
 
 pub fn steps(plan: &Plan) -> Markup {
     html! {

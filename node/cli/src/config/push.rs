@@ -12,6 +12,7 @@ use tasuki_app::{
     config::{Push, differences},
     difference::unified,
     error::{Exit, Problem},
+    impact,
     plan::PlanScenario,
     secrets,
 };
@@ -36,7 +37,7 @@ const MAX_NAMES: usize = 20;
 /// What a push does about resources that it would stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stops {
-    /// Prompts, if there is a terminal.
+    /// Prompts, if there is a terminal. Without one, only the resources that the file omits may stop.
     Ask,
     Allow,
     Refuse,
@@ -92,7 +93,7 @@ pub(super) async fn send(
     }
     let (mut text, name) = (loaded.to_push(), file.display().to_string());
     // With thousands of groups this exceeds the usual request timeout.
-    let client = context.connect().await?.patient().await?;
+    let mut client = context.connect().await?.patient().await?.checked_unless(stops != Stops::Ask);
     // The revision line makes the node refuse the file if it would undo a push that follows the check below.
     if stops == Stops::Refuse
         && let Some(now) = Origin::of(&client.config_show().await?.text)
@@ -104,6 +105,7 @@ pub(super) async fn send(
         let asked = client.config_push(text.clone(), name.clone(), true);
         let planned = wait::with_elapsed_time(context, "validating on every server", asked).await?;
         if stops == Stops::Ask {
+            client = client.checked_unless(confirm_hazards(context, &planned)?);
             confirm_stops(context, &planned)?;
         } else if context.changed() {
             refuse_interruptions(&client, &planned, &loaded.config, &name).await?;
@@ -123,6 +125,17 @@ pub(super) async fn send(
         update_revision_line(context, file, revision);
     }
     Ok(pushed)
+}
+
+/// Whether the dry run found hazards, which the operator has accepted.
+fn confirm_hazards(context: &Context, planned: &Push) -> Result<bool, AppError> {
+    let Some(hazards) = planned.warnings.iter().find(|one| one.code == impact::CODE) else {
+        return Ok(false);
+    };
+    if context.confirm(&format!("{}. Push anyway?", hazards.message))? {
+        return Ok(true);
+    }
+    Err(impact::refusal(&hazards.message))
 }
 
 fn confirm_stops(context: &Context, planned: &Push) -> Result<(), AppError> {

@@ -47,6 +47,7 @@ impl NodeEndpoint {
             endpoint: Some(self.clone()),
             response_flags: None,
             idempotent: false,
+            checks_impact: false,
         })
     }
 

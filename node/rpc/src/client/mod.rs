@@ -27,7 +27,7 @@ pub use self::{
 };
 use crate::server::{
     caller::on_behalf,
-    calls::{CHANGED, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD},
+    calls::{CHANGED, CHECK_IMPACT, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD},
     convert::{Malformed, OnWire},
 };
 
@@ -40,6 +40,7 @@ pub struct Client {
     /// If set, stale responses are accepted, and response flags are recorded here.
     response_flags: Option<Arc<ResponseFlags>>,
     idempotent: bool,
+    checks_impact: bool,
 }
 
 /// Flags that the node sets in response metadata.
@@ -72,7 +73,7 @@ impl Client {
     /// Uses an existing connection.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
-        Self { channel, endpoint: None, response_flags: None, idempotent: false }
+        Self { channel, endpoint: None, response_flags: None, idempotent: false, checks_impact: false }
     }
 
     /// Reconnects to the same node without a request timeout.
@@ -94,6 +95,13 @@ impl Client {
     #[must_use]
     pub fn idempotent(self, idempotent: bool) -> Self {
         Self { idempotent, ..self }
+    }
+
+    /// A client whose requests are refused if their forecast shows an outage or a missed aim, unless `force` is set.
+    /// A node of an earlier version does not check.
+    #[must_use]
+    pub fn checked_unless(&self, force: bool) -> Self {
+        Self { checks_impact: !force, ..self.clone() }
     }
 
     /// Makes a unary call, and converts the response to a domain type.
@@ -127,6 +135,9 @@ impl Client {
         }
         if self.idempotent {
             request.metadata_mut().insert(IDEMPOTENT, MetadataValue::from_static("1"));
+        }
+        if self.checks_impact {
+            request.metadata_mut().insert(CHECK_IMPACT, MetadataValue::from_static("1"));
         }
         Box::pin(async move {
             let again = Request::from_parts(

@@ -20,7 +20,9 @@ use futures::{
     stream::{self, BoxStream},
 };
 use prost::Message as _;
-use tasuki_app::{App, AppError, Caller, Role, idempotent::tracked, stale_reads::answered, wall_now};
+use tasuki_app::{
+    App, AppError, Caller, Role, idempotent::tracked, impact::checked, stale_reads::answered, wall_now,
+};
 use tasuki_core::ids::{Fingerprint, Lineage};
 use tasuki_identity::key_of;
 use tasuki_proto::{Call, Watch, codec::BytesCodec};
@@ -242,6 +244,8 @@ pub const MAY_BE_OLD: &str = "tasuki-may-be-old";
 pub const RENEW: &str = "tasuki-renew";
 /// A request header: succeed without a change if the requested state already holds.
 pub const IDEMPOTENT: &str = "tasuki-idempotent";
+/// A request header: refuse the request if its forecast shows an outage or a missed aim.
+pub const CHECK_IMPACT: &str = "tasuki-check-impact";
 /// A response header: `1` if the request changed something, `0` if not. Absent if it only reads.
 pub const CHANGED: &str = "tasuki-changed";
 
@@ -326,7 +330,8 @@ impl ApiService {
                     let takes_old = has_header(&request, TAKES_OLD);
                     let idempotent = has_header(&request, IDEMPOTENT);
                     let renew = is_renewal_due(&head, &app);
-                    let answer = act(app.clone(), asked(request));
+                    let checks_impact = has_header(&request, CHECK_IMPACT);
+                    let answer = checked(checks_impact, act(app.clone(), asked(request)));
                     async move {
                         let ((answer, changed), old) = answered(takes_old, tracked(idempotent, answer)).await;
                         let mut response = Response::new(answer?);

@@ -8,7 +8,7 @@ use tasuki_app::{
     App, AppError, Caller, Role,
     plan::{self, PlanScenario},
 };
-use tasuki_core::ids::GroupName;
+use tasuki_core::{ids::GroupName, registry::Command};
 use tasuki_render::spans::span;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
@@ -119,7 +119,10 @@ impl WebAction for GroupAction {
         let preview = match &self.operation {
             GroupOperation::Restart => {
                 let plan = plan::restart(seen.app.plan_picture(seen.by).await?, group, &seen.by.name)?;
-                return Ok(ActionPreview::of_plan(seen, &plan, &PlanScenario::default()).await);
+                let restart = Command::Restart { group: group.clone(), member: None, force: false };
+                let hazards = seen.app.hazards(seen.by, vec![restart]).await?;
+                let preview = ActionPreview::of_plan(seen, &plan, &PlanScenario::default()).await;
+                return Ok(ActionPreview { hazards, ..preview });
             }
             GroupOperation::BeginMaintenance(lasts) => {
                 self.maintenance_preview(lasts.as_ref().map_or("", |(text, _)| text))

@@ -381,6 +381,7 @@ impl WebAction for MirrorAction {
             .map(|copy| (&copy.server, copy.here.as_ref().map(|here| here.disk), copy.link));
         let fingerprint = format!("{open:?} {:?} {:?}", disk.good, copies.collect::<Vec<_>>());
         Ok(ActionPreview {
+            hazards: Vec::new(),
             content: render_effects(&effects, &less_safe),
             fingerprint,
             force: false,

@@ -23,15 +23,15 @@ mod shutdown;
 use async_trait::async_trait;
 use maud::{Markup, html};
 use tasuki_app::{
-    App, AppError, Caller,
+    App, AppError, Caller, impact,
     mirrors::CONFIRM,
     plan::{Plan, PlanScenario},
 };
-use tasuki_core::ids::Revision;
+use tasuki_core::{ids::Revision, placement::forecast::Hazard};
 
 pub use self::mirror::open_on;
 use super::{
-    forecast::{outcome, steps},
+    forecast::{FORCE_FIELD, hazards, outcome, steps},
     language::{t, t_html},
     page::{Badge, Page, PageContext, Part},
     picture,
@@ -53,6 +53,10 @@ trait WebAction: Send + Sync {
     fn keeps_reason(&self) -> bool {
         true
     }
+    /// Whether the equivalent command accepts its hazards with `--force`.
+    fn has_force_flag(&self) -> bool {
+        true
+    }
     /// The dry run.
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError>;
     async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError>;
@@ -68,6 +72,8 @@ struct ActionPreview {
     fingerprint: String,
     /// The action also stops dependents, so it needs `--force`.
     force: bool,
+    /// The operator must accept these with a checkbox.
+    hazards: Vec<Hazard>,
     /// The action may lose data, so the operator must type a confirmation.
     may_lose_data: bool,
 }
@@ -158,6 +164,9 @@ pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome,
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
         return Ok(Outcome::Changed(page(seen, &*action, &preview, Some(before.unwrap_or_default())).await));
     }
+    if !fields.contains_key(FORCE_FIELD) {
+        impact::refuse(&preview.hazards)?;
+    }
     let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
     let options = ConfirmOptions { force: preview.force, reason: text("because"), confirm: text("confirm") };
     action.perform(seen.app, seen.by, options).await?;
@@ -175,12 +184,13 @@ impl ActionPreview {
             content: html! { (outcome(plan)) (steps(plan)) },
             fingerprint: format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending),
             force: plan.needs_force,
-            may_lose_data: false,
+            ..Self::default()
         }
     }
 
     fn digest(&self) -> String {
-        let digest = ring::digest::digest(&ring::digest::SHA256, self.fingerprint.as_bytes());
+        let effect = self.hazards.iter().fold(self.fingerprint.clone(), |all, one| format!("{all} {one}"));
+        let digest = ring::digest::digest(&ring::digest::SHA256, effect.as_bytes());
         digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     }
 }
@@ -196,6 +206,7 @@ async fn page(
         Some(pictures) => pictures.clone(),
         None => picture::current(seen).await,
     };
+    let needs_force = preview.force || !preview.hazards.is_empty() && web_action.has_force_flag();
     let content = html! {
         @if let Some(before) = before {
             p.changed role="alert" {
@@ -207,12 +218,13 @@ async fn page(
         (preview.content)
         p {
             (t!("Equivalent command:")) " "
-            code { "tasuki " (web_action.command()) @if preview.force { " --force" } }
+            code { "tasuki " (web_action.command()) @if needs_force { " --force" } }
         }
         form.confirm method="post" action="/do" {
             @for (name, value) in web_action.fields() { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="revision" value=(revision);
             input type="hidden" name="plan" value=(preview.digest());
+            (hazards(&preview.hazards, true))
             @if preview.may_lose_data {
                 label for="confirm" { (t_html!("Data may be lost. To confirm, type: {words}", words = html! { strong { (CONFIRM) } })) }
                 input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";

@@ -209,7 +209,8 @@ impl WebAction for PlacementAction {
         seen.by.must_be(Role::Operator)?;
         let scenario = self.scenario(seen.app)?;
         let plan = seen.app.plan_forecast(seen.by, &scenario).await?;
-        Ok(ActionPreview::of_plan(seen, &plan, &scenario).await)
+        let hazards = seen.app.hazards(seen.by, scenario.commands(&seen.app.applied())).await?;
+        Ok(ActionPreview { hazards, ..ActionPreview::of_plan(seen, &plan, &scenario).await })
     }
 
     async fn perform(

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use maud::html;
-use tasuki_app::{App, AppError, Caller, Role};
+use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
 use tasuki_core::ids::Revision;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction};
@@ -49,6 +49,10 @@ impl WebAction for RollbackAction {
         false
     }
 
+    fn has_force_flag(&self) -> bool {
+        false
+    }
+
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Admin)?;
         let planned = seen.app.config_rollback(seen.by, self.to, false).await?;
@@ -68,11 +72,13 @@ impl WebAction for RollbackAction {
             (answers(&planned.push))
         };
         let state = seen.app.applied();
-        let pictures = match state.version(self.to) {
-            Some(version) => Some(crate::picture::of_push(seen, plan, &version.config).await),
-            None => None,
-        };
-        Ok(ActionPreview { content, pictures, fingerprint, ..ActionPreview::default() })
+        let (mut pictures, mut hazards) = (None, Vec::new());
+        if let Some(version) = state.version(self.to) {
+            pictures = Some(crate::picture::of_push(seen, plan, &version.config).await);
+            let scenario = PlanScenario { config: Some(version.config.clone()), ..PlanScenario::default() };
+            hazards = seen.app.hazards(seen.by, scenario.commands(&state)).await?;
+        }
+        Ok(ActionPreview { content, pictures, fingerprint, hazards, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {

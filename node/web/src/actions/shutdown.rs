@@ -3,7 +3,10 @@
 use async_trait::async_trait;
 use maud::html;
 use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
-use tasuki_core::{ids::ServerName, registry::state::AfterStop};
+use tasuki_core::{
+    ids::ServerName,
+    registry::{Command, state::AfterStop},
+};
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{forecast::outcome, language::t, page::PageContext};
@@ -97,7 +100,9 @@ impl WebAction for ShutdownAction {
             format!("{} {left} {voters} {needed} {ends:?} {:?} {}", self.command(), plan.down, plan.ending);
         let content = html! { (outcome(&plan)) (render_effects(&effects, &less_safe)) };
         let pictures = Some(crate::picture::before_and_after(seen, &plan, &scenario).await);
-        Ok(ActionPreview { content, pictures, fingerprint, ..ActionPreview::default() })
+        let leave = Command::ServerLeave { server: server.clone(), after: self.after };
+        let hazards = seen.app.hazards(seen.by, vec![leave]).await?;
+        Ok(ActionPreview { content, pictures, fingerprint, hazards, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {

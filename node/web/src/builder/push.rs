@@ -7,10 +7,11 @@ use tasuki_app::{
     App, AppError, Caller, Role,
     config::{Push, PushResult},
     difference::unified,
+    impact,
     plan::{Plan, PlanScenario},
 };
 use tasuki_config::{Loaded, form::FormDocument};
-use tasuki_core::types::PARAMETER;
+use tasuki_core::{placement::forecast::Hazard, types::PARAMETER};
 
 use super::{
     agents::Agents,
@@ -42,6 +43,7 @@ impl Web {
         typed: FormPairs,
         host: &str,
     ) -> Response<Body> {
+        let force = typed.iter().any(|(name, _)| name == forecast::FORCE_FIELD);
         let mut draft = Draft::read(typed, false);
         if draft.wish == ButtonAction::Take {
             return as_download(&draft.text);
@@ -49,7 +51,7 @@ impl Web {
         let making = async {
             let mut notice = html! {};
             if draft.wish == ButtonAction::Finish {
-                (draft, notice) = push_draft(self.app(), by, draft).await;
+                (draft, notice) = push_draft(self.app(), by, draft, force).await;
             }
             let seen = PageContext::now(self.app(), by).await?;
             let made = page(&seen, draft, notice).await;
@@ -104,6 +106,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
 struct PushDryRun {
     push: Push,
     plan: Plan,
+    hazards: Vec<Hazard>,
     /// Equal for dry runs with the same effect.
     digest: String,
 }
@@ -113,10 +116,11 @@ async fn dry_run(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<
     let push = app.config_push(by, text, "", true).await?;
     let scenario = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
     let plan = app.plan_forecast(by, &scenario).await?;
+    let hazards = app.hazards(by, scenario.commands(&app.applied())).await?;
     // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
     let digest_input = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
-    Ok(PushDryRun { push, plan, digest: super::digest(&digest_input) })
+    Ok(PushDryRun { push, plan, hazards, digest: super::digest(&digest_input) })
 }
 
 async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
@@ -132,7 +136,7 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
         pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
     };
     match dry_run(seen.app, seen.by, &draft.text, loaded).await {
-        Ok(PushDryRun { push, plan, digest }) => {
+        Ok(PushDryRun { push, plan, hazards, digest }) => {
             let pictures = crate::picture::of_push(seen, &plan, &loaded.config).await;
             let markup = html! {
                 (difference)
@@ -143,6 +147,7 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
                 (forecast::steps(&plan))
                 h3 { (t!("Result on each server")) }
                 (answers(&push))
+                (forecast::hazards(&hazards, false))
                 p { button.go name="go" value="finish" { (t!("Push this configuration")) } }
             };
             (digest, markup)
@@ -152,12 +157,15 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
 }
 
 /// Pushes the draft, if its effect is still the one that was shown.
-async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
+async fn push_draft(app: &App, by: &Caller, mut draft: Draft, force: bool) -> (Draft, Markup) {
     (draft.step, draft.service) = (Step::Finish, None);
     let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
     let pushing = async {
         match dry_run(app, by, &draft.text, &loaded).await {
             Ok(planned) if planned.digest == draft.seen => {
+                if !force {
+                    impact::refuse(&planned.hazards)?;
+                }
                 app.config_push(by, &draft.text, "", false).await.map(Some)
             }
             // The page reports a failed dry run.

@@ -56,7 +56,7 @@ const PART_OF_NODE_HINT: &str =
     "it is part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
 const POWER: CommandSpec = CommandSpec {
     command: "clpdown",
-    flags: &["-r", "-h="],
+    flags: &["-r", "-h=", "--force"],
     instead: &[("-d", "`tasuki server shutdown SERVER` leaves the machine as it is")],
 };
 const POWER_ALL: CommandSpec = CommandSpec {
@@ -209,7 +209,8 @@ pub(super) async fn shutdown_server(context: &Context, args: &[String]) -> Resul
         None => client.cluster_status().await?.seen_from,
     };
     let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
-    let accepted = client.server_shutdown(server, after_stop(&given)).await?;
+    let accepted =
+        client.checked_unless(given.has("--force")).server_shutdown(server, after_stop(&given)).await?;
     before.wait_and_report(context, accepted, DEFAULT_WAIT_OPTIONS).await
 }
 

@@ -31,7 +31,8 @@ pub(super) async fn group(context: &Context, args: &[String]) -> Result<ExitCode
     let verb = given.one_of("clpgrp", &["-s", "-t", "-m", "-n"])?;
     let named = given.value(verb).or(given.rest.first().map(String::as_str)).map(GroupName::new);
     let to = given.value("-a").or(given.value("-h")).map(ServerName::new);
-    let client = context.connect().await?;
+    // A command for all groups names each of them, and starts those that can start.
+    let client = context.connect().await?.checked_unless(given.has("-f") || named.is_none());
     let goals: Vec<(GroupName, Goal)> = match (verb, named) {
         ("-m" | "-n", None) => {
             return Err(AppError::Invalid(format!("clpgrp {verb} needs the name of a group")));
@@ -87,7 +88,7 @@ pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitC
     let verb = given.one_of("clprsc", &["-s", "-t", "-n", "-v"])?;
     let name = ResourceName::new(given.value(verb).unwrap_or_default());
     let on = given.value("-h").map(ServerName::new);
-    let client = context.connect().await?;
+    let client = context.connect().await?.checked_unless(given.has("-f"));
     let goal = match verb {
         "-s" | "-t" => verb == "-s",
         _ => {

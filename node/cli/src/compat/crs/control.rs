@@ -66,7 +66,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
         ("status" | "stat", "resource" | "res") => status(context, rest).await?,
         ("status" | "stat", "type") => type_::perform(context, TypeVerb::List).await?,
         ("status" | "stat", "serverpool" | "srvpool") => {
-            pool::perform(context, PoolVerb::Status { name: rest.first().cloned() }).await?;
+            pool::perform(context, PoolVerb::Status { name: rest.first().cloned() }, false).await?;
         }
         ("status" | "stat", "server") => stack::server_status(context).await?,
         ("start", "resource" | "res") => return act(context, InstanceAction::Start, rest).await,
@@ -167,7 +167,7 @@ async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result
         let acted = act_on_all(&client, does, on).await?;
         return wait_and_report(context, &client, does, None, acted, on).await;
     }
-    let to = on.map(ServerName::new);
+    let (client, to) = (client.checked_unless(force), on.map(ServerName::new));
     for name in selected_resources(&client, &given).await? {
         let acted = match does {
             InstanceAction::Start => client.resource_start(name.clone(), to.clone()).await?,
@@ -239,7 +239,10 @@ async fn add(context: &Context, args: &[String]) -> Result<(), AppError> {
         of => of,
     };
     let client = context.connect().await?;
-    let push = client.resource_add(name.clone(), of.to_owned(), attributes, String::new(), false).await?;
+    let push = client
+        .checked_unless(given.has("-f"))
+        .resource_add(name.clone(), of.to_owned(), attributes, String::new(), false)
+        .await?;
     show_push(context, &push)
 }
 
@@ -252,14 +255,15 @@ async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
         return Err(AppError::Invalid("crsctl modify resource needs -attr \"NAME=VALUE\"".to_owned()));
     }
     let name = ResourceName::new(name.as_str());
-    show_push(context, &context.connect().await?.resource_modify(name, attributes, false).await?)
+    let client = context.connect().await?.checked_unless(given.has("-f"));
+    show_push(context, &client.resource_modify(name, attributes, false).await?)
 }
 
 async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = EDIT_SPEC.read(args)?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
-        show_push(context, &client.resource_delete(name, false).await?)?;
+        show_push(context, &client.checked_unless(given.has("-f")).resource_delete(name, false).await?)?;
     }
     Ok(())
 }

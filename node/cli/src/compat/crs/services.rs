@@ -94,7 +94,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
         let name = given()?.value("-g").map(str::to_owned);
         return match verb {
             "status" | "config" => {
-                pool::perform(context, PoolVerb::Status { name }).await.map(|()| ExitCode::SUCCESS)
+                pool::perform(context, PoolVerb::Status { name }, false).await.map(|()| ExitCode::SUCCESS)
             }
             _ => Err(unsupported(&command, "`tasuki pool add`, `modify` and `delete` do it")),
         };
@@ -243,6 +243,7 @@ async fn act(
     given: &ParsedArgs,
 ) -> Result<ExitCode, AppError> {
     let (on, force) = (given.value("-n").map(ServerName::new), given.has("-f"));
+    let client = client.checked_unless(force);
     let mut goals: Vec<(GroupName, Goal)> = Vec::new();
     for view in selected {
         let online = |from: Option<ServerName>| Goal::Online { on: on.clone(), not_on: from };

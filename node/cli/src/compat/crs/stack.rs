@@ -286,6 +286,6 @@ pub(super) async fn stop(context: &Context, args: &[String]) -> Result<ExitCode,
         None => client.cluster_status().await?.seen_from,
     };
     let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
-    let accepted = client.server_shutdown(server, AfterStop::Nothing).await?;
+    let accepted = client.checked_unless(given.has("-f")).server_shutdown(server, AfterStop::Nothing).await?;
     before.wait_and_report(context, accepted, waits).await
 }
