@@ -1,6 +1,6 @@
 //! Commands whose forecast shows an outage, against the real gRPC server and a fake registry.
 
-use std::{fs, sync::Arc};
+use std::{fs, sync::Arc, time::Duration};
 
 use tasuki_app::Node as _;
 use tasuki_core::{
@@ -14,6 +14,7 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::NodeEndpoint;
 use tempfile::TempDir;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{
@@ -158,7 +159,8 @@ async fn a_push_that_strands_a_group_needs_a_confirmation() {
 async fn the_compatibility_commands_are_checked() {
     let cluster = crate::cli_compat::Cluster::of(pinned()).await;
     for line in ["clpdown", "crsctl stop crs"] {
-        let done = cluster.typed(line).await;
+        // An accepted shutdown would wait for the fake node for ever.
+        let done = timeout(Duration::from_secs(30), cluster.typed(line)).await.unwrap();
         assert!(done.code != Some(0) && done.err.contains(WEB_STOPS), "{line}: {done:?}");
     }
     let cluster = crate::cli_compat::Cluster::of(dependent()).await;
