@@ -352,3 +352,15 @@ fn a_program_of_another_service_manager_from_before_stays_and_a_new_one_is_refus
     assert_eq!(one(&edit_modify(&before, Kind::Resource, "mysql", &other).unwrap_err()), Code::HandsOver);
     assert_eq!(parse(&to_toml(&before), "whole.toml").unwrap_err().problems()[0].code, Code::HandsOver);
 }
+
+#[test]
+fn a_mirrored_disk_is_deleted_with_its_automatic_monitors() {
+    let config =
+        parse(include_str!("../../../deploy/samples/postgres-mirror.toml"), "sample").unwrap().config;
+    let disk = [("type", "mirror_disk"), ("data", "/dev/sdc2"), ("metadata", "/dev/sdc1")];
+    let with_disk =
+        tasuki_config::edit_member_add(&config, "oracle-failover", "spare", &owned_pairs(&disk), "test")
+            .unwrap();
+    assert_eq!(with_disk.monitors.len(), config.monitors.len() + 2);
+    assert_eq!(edit_delete(&with_disk, Kind::Resource, "spare").unwrap(), config);
+}

@@ -149,8 +149,13 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
         Kind::Pool => Some(Subject::Pool(name.into())),
         Kind::Monitor => None, // nothing refers to a monitor
     };
+    // The automatic monitors of a mirrored disk have no section, and go with it.
+    let mut written = config.clone();
+    written.monitors.retain(|monitor, _| {
+        all.iter().any(|section| Kind::Monitor.matches(section) && section.name == monitor.as_str())
+    });
     let needed: Vec<String> = subject
-        .map(|subject| dependents_of(config, &subject))
+        .map(|subject| dependents_of(&written, &subject))
         .into_iter()
         .flatten()
         .map(|dependent| dependent.to_string())
