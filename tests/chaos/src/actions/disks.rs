@@ -60,7 +60,7 @@ fn fail(step: &Context<'_>) {
         Some(disk) => {
             let (server, status) = (step.machine.name(), format!("tasuki mirror status {disk}"));
             step.insist(&format!(
-                "replicas=$({status}) && ! echo \"$replicas\" | grep -Eq ' (Failed|Diskless) ' || {{
+                "{status} | grep -Eq ' {server} +(Primary|Secondary) +(UpToDate|Inconsistent|Outdated) +(Connected|Sync)' || {{
                      tasuki group status {group} | grep -Eq '^{group} +Online +{server} ' && tasuki group move {group}
                      tasuki mirror rebuild {disk} --server {server} --no-wait; false
                  }}",

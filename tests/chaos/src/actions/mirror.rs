@@ -16,6 +16,7 @@ pub const ACTIONS: &[Action] = &[
         .only(has_mirror),
     Action::new("mirror-rebuild", Operation, rebuild).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-resize", Operation, resize).at_once().only(has_mirror),
+    Action::new("mirror-create", Operation, create).only(has_mirror),
 ];
 
 fn has_mirror(layout: &Layout, _: &Service) -> bool {
@@ -49,4 +50,15 @@ fn resize(step: &Context<'_>) {
     if step.cluster.servers().all(|server| server.disks[0].grow(GROWTH_MEBIBYTES).is_ok()) {
         step.here(&format!("tasuki mirror resize {disk} && resize2fs /dev/tasuki/{disk}"));
     }
+}
+
+/// A second disk, on files, is added to the running group and removed again.
+fn create(step: &Context<'_>) {
+    for server in step.cluster.servers().filter(|server| server.is_running()) {
+        step.cluster.sh(server, "cd /var/tmp && rm -f extra.* && truncate -s 16M extra.data extra.metadata");
+    }
+    let areas = "--data-area /var/tmp/extra.data --metadata-area /var/tmp/extra.metadata";
+    // The group depends on the new disk for as long, and may follow it after a failure.
+    step.on_group(Impact::Moves);
+    step.for_a_while(&format!("mirror create extra --group {} {areas}", step.group), "resource delete extra");
 }

@@ -9,6 +9,7 @@ mod mirror;
 mod network;
 mod power;
 mod processes;
+mod recovery;
 mod servers;
 
 use std::{
@@ -24,7 +25,7 @@ use crate::{
     plan::{Role, Step},
 };
 
-const FAMILIES: [&[Action]; 9] = [
+const FAMILIES: [&[Action]; 10] = [
     power::ACTIONS,
     network::ACTIONS,
     processes::ACTIONS,
@@ -34,6 +35,7 @@ const FAMILIES: [&[Action]; 9] = [
     configuration::ACTIONS,
     mirror::ACTIONS,
     by_hand::ACTIONS,
+    recovery::ACTIONS,
 ];
 /// Longer than any other step, which may keep the quorum away.
 const UNDO_LIMIT: Duration = Duration::from_secs(75);

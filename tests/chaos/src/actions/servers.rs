@@ -1,7 +1,5 @@
 //! An administrator's work on whole servers.
 
-use std::{thread, time::Duration};
-
 use super::{ANY_MACHINE, ANY_SERVER, Action, Context, Kind::Operation};
 use crate::{cluster::NEW_PROGRAMS, history::Impact, machine::Machine};
 
@@ -28,8 +26,13 @@ fn shutdown(step: &Context<'_>) {
         step.hold();
         // That cancels a shutdown which has not ended, for example because a server is away.
         step.admin("tasuki --idempotent cluster resume");
-        thread::sleep(Duration::from_secs(2));
-        return step.cluster.servers().for_each(|server| start(step, server));
+        // A server whose node has left already is about to stop, and a start would find it running.
+        let await_stop = "timeout 10 sh -c 'while systemctl -q is-active tasuki && ! tasuki server list; do sleep 0.1; done'";
+        for server in step.cluster.servers() {
+            step.cluster.sh(server, await_stop);
+            start(step, server);
+        }
+        return;
     }
     step.on_machine(Impact::Lost);
     match step.how {
@@ -88,11 +91,11 @@ fn upgrade_machine(step: &Context<'_>, machine: &Machine, how: &str) {
 
 /// Repeats a command on another server until it prints a join command, and runs that on the step's machine.
 pub fn rejoin(step: &Context<'_>, command: &str) {
-    let Some(member) = step.cluster.servers().find(|server| server.name() != step.machine.name()) else {
-        return;
-    };
+    let is_member = |server: &&Machine| server.name() != step.machine.name() && server.is_running();
+    let Some(member) = step.cluster.servers().find(is_member) else { return };
     let printed = step.cluster.sh(member, &format!("until {command}; do sleep 1; done")).text;
-    if let Some(join) = printed.lines().find_map(|line| Some(&line[line.find("tasuki cluster join ")?..])) {
+    let start = |line: &str| line.find("tasuki cluster join ").or(line.find("tasuki witness join "));
+    if let Some(join) = printed.lines().find_map(|line| Some(&line[start(line)?..])) {
         step.here(join);
     }
 }
