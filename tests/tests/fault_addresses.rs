@@ -169,6 +169,9 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
     // The address stays when the server isolates its groups, and when it learns that it was declared dead.
     cluster.await_isolation_level().unwrap();
     cluster.lab().cut(0, &Network::ALL).unwrap();
+    // A group with a manual failover would wait for its server (R45).
+    let stop = ["group", "stop", tasuki_tests::hosts::GROUP, "--no-wait"];
+    await_some("a stop", || Ok(cluster.tasuki(1, &stop)?.status.success().then_some(()))).unwrap();
     cluster.await_declared_dead(0).unwrap();
     assert!(has(&cluster, 0, cluster.address()), "it is still there");
     cluster.lab().heal(0, &Network::ALL).unwrap();

@@ -134,6 +134,36 @@ pub const ALL: [(&str, &[Planted]); 42] = [
     ("R45", &[Planted::GrantsPastRevocation]),
 ];
 
+/// Further injected bugs. [`Planted`] is exhaustive, and so cannot grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InjectedBug {
+    /// R45: a group is revoked although no other server can take it.
+    RevokesWithoutTaker = 48,
+    /// R48: the guard thaws a resource whose dependency it has stopped.
+    ThawsBeforeDependency,
+}
+
+impl InjectedBug {
+    /// By their command-line names.
+    pub const ALL: &[(&str, Self)] =
+        &[("R45-taker", Self::RevokesWithoutTaker), ("R48", Self::ThawsBeforeDependency)];
+
+    /// Injects it into this process, after [`plant`].
+    #[cfg(feature = "injected-bugs")]
+    pub fn inject(self) {
+        SWITCHES.fetch_or(1 << self as u8, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    #[must_use]
+    pub fn is_active(self) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        return SWITCHES.load(std::sync::atomic::Ordering::Relaxed) & 1 << self as u8 != 0;
+        #[cfg(not(feature = "injected-bugs"))]
+        false
+    }
+}
+
 #[cfg(feature = "injected-bugs")]
 static SWITCHES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
 

@@ -6,6 +6,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::instances::resource_of,
     ids::{GroupName, ServerName},
+    membership::lease::takeover,
     registry::Command,
 };
 
@@ -25,13 +26,14 @@ impl App {
     pub fn group_list(&self, by: &Caller) -> Result<Vec<GroupStatus>, AppError> {
         by.must_be(Role::Viewer)?;
         let (state, view, node) = (self.state_for_display(), self.node.view(), self.node.status());
+        let silent = status::SilentServers::of(&state, &view, &node);
         Ok(state
             .groups
             .iter()
             .filter(|(name, _)| resource_of(name).is_none())
             .map(|(name, entry)| {
                 status::group_with_monitors(&state, name, entry)
-                    .with_wait(&state, &view, &node)
+                    .with_wait(&state, &silent)
                     .with_quorum_loss(&node)
             })
             .collect())
@@ -50,7 +52,7 @@ impl App {
             .ok_or_else(|| AppError::NotFound { kind: Kind::Group, name: group.to_string() })?;
         let (view, node) = (self.node.view(), self.node.status());
         Ok(status::group_with_monitors(&state, group, entry)
-            .with_wait(&state, &view, &node)
+            .with_wait(&state, &status::SilentServers::of(&state, &view, &node))
             .with_quorum_loss(&node))
     }
 
@@ -66,7 +68,8 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        self.propose_with_reason(by, Command::StartGroup { group, on }, because).await
+        let command = takeover::start_command(&self.state_for_display(), group, on);
+        self.propose_with_reason(by, command, because).await
     }
 
     /// Sets a group's desired state to offline. `force` allows dependent groups to stop too.

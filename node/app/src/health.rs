@@ -102,6 +102,7 @@ fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {
     }
     let level = match group_problem.state {
         GroupState::Online => return None,
+        GroupState::Unknown if group_problem.waits_for_server => HealthLevel::Critical,
         GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => HealthLevel::Warning,
         GroupState::Offline | GroupState::Error => HealthLevel::Critical,
     };

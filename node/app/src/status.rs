@@ -27,6 +27,7 @@ mod lease_expiry;
 mod no_quorum;
 mod survival;
 
+pub(crate) use self::lease_expiry::SilentServers;
 pub(super) use self::{
     groups::{current_report, group_state, unmet_requirement},
     no_quorum::lacks_quorum,
@@ -287,11 +288,10 @@ pub(super) fn cluster_with_cache(
 ) -> ClusterStatus {
     let confirmed = last.is_some();
     let servers = servers(state, view, node, confirmed);
+    let silent = SilentServers::of(state, view, node);
     let groups = state.groups.iter().map(|(name, entry)| group_in(state, name, entry));
     let groups: Vec<GroupStatus> = groups
-        .map(
-            |group| if confirmed { group.with_wait(state, view, node) } else { group.with_quorum_loss(node) },
-        )
+        .map(|group| if confirmed { group.with_wait(state, &silent) } else { group.with_quorum_loss(node) })
         .collect();
     let (survival, outdated) = survival::survival(state, view, node, &servers, last);
     ClusterStatus {

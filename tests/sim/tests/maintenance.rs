@@ -118,14 +118,14 @@ async fn a_restarted_node_starts_nothing_until_the_maintenance_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_in_maintenance_stops_with_its_lease_and_fails_over_at_the_end() {
+async fn r45_a_group_in_maintenance_stays_on_its_silent_server_and_fails_over_at_the_end() {
     let cluster = running().await;
     begin_maintenance(&cluster).await;
     cluster.isolate(&servers(&["kiki"]));
     let others = servers(&["lala", "mimi"]);
     cluster.until_online("mail", &others).await;
     sleep(LONG).await;
-    assert_eq!(cluster.newest().groups[&"web".into()].ownership.value.owner, None);
+    assert_eq!(cluster.newest().groups[&"web".into()].ownership.value.owner, Some("kiki".into()));
     end_maintenance(&cluster).await;
     cluster.until_online("web", &others).await;
     cluster.assert_one_owner_at_a_time();

@@ -26,6 +26,8 @@ use tasuki_core::{
 use tasuki_sim::fake::{TestCluster, config, online_on, servers, until, volumes::BLOCKS};
 use tokio::task::JoinHandle;
 
+/// How long a group without another server waits for its own (R45).
+const NO_SERVER_DELAY: Duration = Duration::from_secs(30);
 const DETECT: Duration = Duration::from_secs(2);
 const VOLUME: &str = "data";
 
@@ -305,6 +307,7 @@ async fn r40_a_group_waits_for_the_server_that_has_the_good_replica() {
     client.await_progress().await;
     cluster.kill_machine(&kiki()).await;
     cluster.heal();
+    tokio::time::sleep(NO_SERVER_DELAY).await;
     cluster
         .until("kiki is gone", |state| {
             state.groups[&"web".into()].ownership.value.owner.is_none()
@@ -336,6 +339,7 @@ async fn r35_force_opens_an_old_replica_and_overwriting_the_other_needs_confirma
     drop(client);
     cluster.kill_machine(&kiki()).await;
     cluster.heal();
+    tokio::time::sleep(NO_SERVER_DELAY).await;
     cluster.until("kiki is gone", |state| state.groups[&"web".into()].ownership.value.owner.is_none()).await;
     let force = Command::Volume { volume: VOLUME.into(), command: VolumeCommand::Force { server: lala() } };
     let operator = || Author::Operator("twin".into());

@@ -149,6 +149,12 @@ const ELIGIBILITY_CONSTRAINTS: [Constraint; 14] = [
     meets_requirements,
 ];
 
+/// Whether a server is ineligible for a reason that the loss of the unit's owner does not change.
+pub(super) fn is_ruled_out(board: &Board<'_>, unit: UnitId, server: ServerId) -> bool {
+    let lasting: [Constraint; 6] = [joined, up, not_leaving, not_on_standby, no_leftovers, good_copies];
+    lasting.iter().any(|rule| rule(board, unit, server).is_err())
+}
+
 impl Board<'_> {
     /// Whether a server in the unit's list is eligible, ignoring dependencies.
     pub(super) fn check_eligible(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {

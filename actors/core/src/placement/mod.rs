@@ -26,6 +26,7 @@ pub mod standby;
 mod start;
 pub mod survivors;
 pub mod suspension;
+pub mod takers;
 
 // Former names.
 #[doc(hidden)]

@@ -210,6 +210,7 @@ pub fn evicted(context: &Context, now: Timestamp) -> BTreeMap<ServerName, Incarn
             && confirmed
             // R45: a server whose groups wait for it may return, so it must not stop them.
             && takeover::server_delay(&state, server).is_zero()
+            && takeover::waits(&state, server).values().all(|wait| wait.delay.is_zero())
             && takeover::pause_left(&state, server, context.ports.clock.wall()).is_zero()
         {
             evicted.insert(server.clone(), presence.incarnation);

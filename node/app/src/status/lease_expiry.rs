@@ -1,20 +1,37 @@
 //! The part of a group's status that says what the expiry of its server's lease does to it (R43 to R45).
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     config::AtLeaseEnd,
+    ids::{GroupName, ServerName},
     membership::{
         fencing::is_guarded,
-        lease::takeover::{failover_delay, pause_left},
+        lease::takeover::{GroupWait, failover_delay, has_lost_lease, pause_left, waits},
         view::View,
     },
     placement::survivors::{is_exempt, lease_expiry_actions},
-    registry::{State, state::GroupEntry},
+    registry::{
+        State,
+        state::{GroupEntry, GroupState, ResourceState},
+    },
 };
 
 use super::{GroupStatus, wall_now};
+
+/// The servers that are up in the registry and that this one does not hear, with the waits of their groups.
+pub(crate) struct SilentServers<'a>(BTreeMap<&'a ServerName, BTreeMap<&'a GroupName, GroupWait>>);
+
+impl<'a> SilentServers<'a> {
+    pub(crate) fn of(state: &'a State, view: &View, node: &NodeStatus) -> Self {
+        let is_silent = |server: &&ServerName| {
+            **server != node.server && view.peers.get(*server).is_none_or(|peer| peer.is_silent())
+        };
+        let silent = state.servers.keys().filter(is_silent).filter(|_| node.raft.leader.is_some());
+        Self(silent.map(|server| (server, waits(state, server))).collect())
+    }
+}
 
 impl GroupStatus {
     /// Adds the failover delay and each resource's action. Changes nothing below feature level 12.
@@ -32,12 +49,18 @@ impl GroupStatus {
     }
 
     /// Adds whether it waits for an owner that this server does not hear. Without a leader nothing fails over.
-    pub(crate) fn with_wait(mut self, state: &State, view: &View, node: &NodeStatus) -> Self {
-        if let (Some(owner), Some(delay)) = (&self.server, self.failover_delay_ms) {
-            let silent = *owner != node.server && view.peers.get(owner).is_none_or(|peer| peer.is_silent());
-            self.waits_for_server = silent
-                && node.raft.leader.is_some()
-                && (delay > 0 || is_guarded(state, owner) || !pause_left(state, owner, wall_now()).is_zero());
+    pub(crate) fn with_wait(mut self, state: &State, silent: &SilentServers<'_>) -> Self {
+        let (Some(owner), Some(delay)) = (&self.server, self.failover_delay_ms) else { return self };
+        let Some(waits) = silent.0.get(owner) else { return self };
+        let obstacle = waits.get(&self.name).and_then(|wait| wait.obstacle.as_ref());
+        self.waits_for_server = obstacle.is_some()
+            || delay > 0
+            || is_guarded(state, owner)
+            || !pause_left(state, owner, wall_now()).is_zero();
+        if let Some(obstacle) = obstacle.filter(|_| has_lost_lease(state, owner)) {
+            (self.state, self.reason) =
+                (GroupState::Unknown, Some(format!("not taken over, because {obstacle}")));
+            self.resources.iter_mut().for_each(|resource| resource.state = ResourceState::Unknown);
         }
         self
     }

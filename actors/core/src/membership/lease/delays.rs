@@ -57,10 +57,10 @@ impl Delays {
         self.pauses.get(server).map_or(self.settling_until, |(_, end)| self.settling_until.max(*end))
     }
 
-    pub(super) fn decide(&self, server: &ServerName, overdue: Duration) -> Takeover {
-        self.registry
-            .as_ref()
-            .map_or(Takeover::Server, |registry| takeover::decide(registry, server, overdue))
+    pub(super) fn decide(&self, server: &ServerName, revoked_at: Duration, overdue: Duration) -> Takeover {
+        self.registry.as_ref().map_or(Takeover::Server, |registry| {
+            takeover::decide_after(registry, server, revoked_at, overdue)
+        })
     }
 
     /// The revision of the server's presence.

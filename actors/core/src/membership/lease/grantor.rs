@@ -74,6 +74,8 @@ struct Slot {
     delay: Duration,
     /// Set while some of its groups may be revoked at any moment: it gets no grants.
     revocation: Option<Revocation>,
+    /// How long after its takeover wait the last revocation was proposed.
+    revoked_at: Duration,
     /// The last node of another boot that asked to replace it.
     successor: Option<Successor>,
     /// When a successor's admission was last proposed. Grants stop at the first proposal.
@@ -279,6 +281,7 @@ impl Grantor {
                     death_proposal: None,
                     delay: Duration::ZERO,
                     revocation: None,
+                    revoked_at: Duration::ZERO,
                     successor: None,
                     admission_proposed_at: None,
                 };

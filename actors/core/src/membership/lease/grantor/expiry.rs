@@ -103,7 +103,11 @@ impl Grantor {
             }
             // Grants are withheld in the same step, before anything is proposed.
             let is_condemned = slot.death_proposal.is_some();
-            match if is_condemned { Takeover::Server } else { self.delays.decide(&server, overdue) } {
+            match if is_condemned {
+                Takeover::Server
+            } else {
+                self.delays.decide(&server, slot.revoked_at, overdue)
+            } {
                 Takeover::WaitUntil(delay) if slot.revocation.is_none() => slot.delay = delay,
                 Takeover::Server => {
                     slot.death_proposal = Some(DeathProposal::Proposed);
@@ -116,6 +120,7 @@ impl Grantor {
                 step @ (Takeover::WaitUntil(_) | Takeover::Revoke(_)) => {
                     let groups = if let Takeover::Revoke(groups) = step { groups } else { BTreeMap::new() };
                     let presence = self.delays.presence(&server);
+                    slot.revoked_at = overdue;
                     slot.revocation = Some(Revocation { presence, proposed_at: now });
                     actions.push(GrantorAction::Revoke { server, incarnation, groups, presence, silent });
                 }

@@ -4,12 +4,15 @@
 
 use super::*;
 use crate::{
-    config::{ClusterConfig, ClusterSettings, ResourceConfig, ResourceKind, ServerConfig, TypedConfig},
+    config::{
+        ClusterConfig, ClusterSettings, DependencyTarget, ResourceConfig, ResourceKind, ServerConfig,
+        StartDependency, StartKind, TypedConfig,
+    },
     ids::{BootId, Incarnation, Lineage},
     registry::{
         Author, Command, Proposal, Reply, apply,
         claims::{ClaimCommand, ClaimId, ClaimTarget},
-        state::StartEvent,
+        state::{AfterStop, ClusterMode, StartEvent},
     },
 };
 
@@ -60,7 +63,7 @@ fn commit(state: &mut State, command: Command) {
 }
 
 /// kiki owns these groups in epoch 1. Their policy `isolate` puts the registry at level 12.
-fn owning<const N: usize>(groups: [(&str, GroupConfig); N]) -> State {
+fn owning_alone<const N: usize>(groups: [(&str, GroupConfig); N]) -> State {
     let server = |number| ServerConfig {
         attributes: Default::default(),
         role: Default::default(),
@@ -201,4 +204,102 @@ fn a_pause_counts_down_and_is_bounded_when_the_clock_goes_back() {
     assert_eq!(left(&state, 100), Duration::ZERO);
     commit(&mut state, Command::ServerPause { server: kiki(), until: Some(WallTime(600_100)) });
     assert_eq!([0, 595_100, 700_000].map(|now| left(&state, now)), [MAX_DELAY, seconds(5), Duration::ZERO]);
+}
+
+/// As [`owning_alone`], but lala is up and can take groups.
+fn owning<const N: usize>(groups: [(&str, GroupConfig); N]) -> State {
+    let mut state = owning_alone(groups);
+    let (server, boot) = ("lala".into(), BootId::new("boot-2"));
+    state.servers.get_mut(&server).unwrap().presence = state.servers[&kiki()].presence.clone();
+    commit(&mut state, Command::ServerStarted { server, incarnation: Incarnation(2), boot });
+    state
+}
+
+fn manual() -> GroupConfig {
+    GroupConfig { failover: Automatic::Manual, ..stateless() }
+}
+
+/// A group with a hard dependency on the resource of [`with_resource`].
+fn dependent() -> GroupConfig {
+    let on = DependencyTarget::Resource("it".into());
+    let kind = StartKind::Hard { intermediate: false, global: false };
+    GroupConfig { start: vec![StartDependency { on, kind }], ..stateless() }
+}
+
+/// The registry records the loss at once, and then nothing is due before `until`.
+fn waits_until(state: &mut State, until: Duration) {
+    revokes(state, 0, &[]);
+    assert_eq!(after(state, 0), Takeover::WaitUntil(until));
+    assert_eq!(decide(state, &kiki(), until), Takeover::Server);
+}
+
+#[test]
+fn r45_a_group_that_an_operator_has_tied_to_its_server_is_revoked_once_it_is_untied() {
+    let (group, suspend) = (|| GroupName::from("db"), |mode| Command::SetMode { mode });
+    let cases = [
+        (manual(), None, Command::MoveGroup { group: group(), to: None, force: false }),
+        (manual(), None, Command::StopGroup { group: group(), force: false }),
+        (manual(), None, Command::ServerLeave { server: kiki(), after: AfterStop::Nothing }),
+        (
+            stateless(),
+            Some(Command::BeginMaintenance { group: group(), until: None }),
+            Command::EndMaintenance { group: group() },
+        ),
+        (stateless(), Some(suspend(ClusterMode::Suspended)), suspend(ClusterMode::Running)),
+    ];
+    for (config, tie, untie) in cases {
+        let mut state = owning([("db", config)]);
+        state.level.as_mut().unwrap().value = Level::MAINTENANCE;
+        tie.into_iter().for_each(|command| commit(&mut state, command));
+        waits_until(&mut state, MAX_DELAY);
+        commit(&mut state, untie);
+        assert_eq!(after(&state, 0), Takeover::Server);
+    }
+}
+
+#[test]
+fn starting_a_manual_group_takes_it_from_its_server_only_after_the_loss() {
+    let mut state = owning([("erp", manual())]);
+    assert!(matches!(start_command(&state, "erp".into(), None), Command::StartGroup { .. }));
+    waits_until(&mut state, MAX_DELAY);
+    let command = start_command(&state, "erp".into(), None);
+    commit(&mut state, command);
+    assert_eq!(after(&state, 0), Takeover::Server);
+}
+
+#[test]
+fn r45_a_group_waits_while_its_other_servers_are_down_or_on_standby() {
+    waits_until(&mut owning_alone([("web", stateless())]), NO_SERVER_DELAY);
+    let mut state = owning([("web", stateless())]);
+    commit(&mut state, Command::ServerStandby { server: "lala".into(), until: None, force: false });
+    waits_until(&mut state, NO_SERVER_DELAY);
+    commit(&mut state, Command::ServerResume { server: "lala".into() });
+    assert_eq!(after(&state, 0), Takeover::Server);
+}
+
+#[test]
+fn r45_a_group_waits_as_long_as_its_dependency() {
+    let mut state = owning([("db", with_resource("disk")), ("shop", dependent()), ("web", stateless())]);
+    revokes(&mut state, 0, &["web"]);
+    assert_eq!(after(&state, 0), Takeover::WaitUntil(STATEFUL_DELAY));
+    let db = GroupConfig { failover: Automatic::Manual, ..with_resource("script") };
+    let state = owning([("db", db), ("shop", dependent())]);
+    let obstacle = Some(TakeoverObstacle::Dependency("db".into()));
+    assert_eq!(waits(&state, &kiki())[&GroupName::from("shop")], GroupWait { delay: MAX_DELAY, obstacle });
+}
+
+#[test]
+fn a_waiting_group_delays_no_other_groups_failover() {
+    let groups = || [("erp", manual()), ("web", stateless())];
+    let mut fenced = owning(groups());
+    fenced.servers.get_mut(&kiki()).unwrap().config.value.fencing = vec![vec!["ipmi".into()]];
+    assert_eq!(after(&fenced, 0), Takeover::Server);
+
+    let mut state = owning(groups());
+    revokes(&mut state, 0, &["web"]);
+    assert_eq!(after(&state, 0), Takeover::WaitUntil(PLACEMENT_TIME), "web may need the declaration");
+    assert_eq!(decide_after(&state, &kiki(), seconds(5), seconds(5)), Takeover::WaitUntil(seconds(7)));
+    let (group, server, event) = ("web".into(), "lala".into(), StartEvent::Failover);
+    commit(&mut state, Command::Assign { group, server, epoch: Epoch(2), event });
+    assert_eq!(after(&state, 5), Takeover::WaitUntil(MAX_DELAY));
 }

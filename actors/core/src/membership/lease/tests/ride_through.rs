@@ -59,6 +59,7 @@ impl Leader {
         let lineage = Lineage::new("one");
         leader.apply(Command::Initialise { lineage, config, founder: KIKI.into(), text: None });
         leader.apply(started(KIKI));
+        leader.apply(started("lala"));
         for (name, _) in groups {
             let (group, server) = ((*name).into(), KIKI.into());
             leader.apply(Command::Assign { group, server, epoch: Epoch(1), event: StartEvent::Start });

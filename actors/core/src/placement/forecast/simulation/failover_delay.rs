@@ -5,10 +5,7 @@ use std::time::Duration;
 use super::{ScheduledEvent, Simulation, StepKind, millis};
 use crate::{
     ids::ServerName,
-    membership::{
-        fencing::is_guarded,
-        lease::takeover::{self, Takeover},
-    },
+    membership::lease::takeover::{self, Takeover},
     reason::Reason,
     registry::{Author, Command},
 };
@@ -16,11 +13,8 @@ use crate::{
 impl Simulation<'_> {
     /// The takeover wait ends now.
     pub(super) fn begin_takeover(&mut self, server: &ServerName) {
-        // R36: all groups of a server with fencing devices wait for the longest delay.
-        let shared = is_guarded(&self.state, server).then(|| takeover::server_delay(&self.state, server));
-        let delays = self.state.owned_by(server).filter_map(|(group, entry)| {
-            let own = takeover::delay_of(&self.state, entry)?;
-            let delay_ms = millis(shared.unwrap_or(own));
+        let delays = takeover::waits(&self.state, server).into_iter().filter_map(|(group, wait)| {
+            let delay_ms = millis(wait.delay);
             (delay_ms > 0).then(|| StepKind::Delay { group: group.clone(), server: server.clone(), delay_ms })
         });
         for step in delays.collect::<Vec<_>>() {

@@ -1,0 +1,94 @@
+//! Whether another server could take each group of a silent server now (R45).
+//!
+//! The answer errs towards yes. Promotion scores, pools and attributes may change only once that server is declared
+//! dead, so they are no obstacle here.
+
+use std::{collections::BTreeMap, fmt};
+
+use super::{
+    board::Board,
+    constraint::is_ruled_out,
+    snapshot::{ServerId, UnitId},
+};
+use crate::{
+    config::Automatic,
+    ids::{GroupName, ServerName},
+    registry::{
+        State,
+        state::{ClusterMode, ServerMode, Target},
+    },
+};
+
+/// Why no other server takes a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TakeoverObstacle {
+    Maintenance,
+    ClusterSuspended,
+    ManualFailover,
+    /// Its other servers are down, on standby, or lack an up-to-date replica.
+    NoServer,
+    /// It has a hard dependency on this group, which stays on the silent server for longer.
+    Dependency(GroupName),
+}
+
+impl fmt::Display for TakeoverObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Maintenance => f.write_str("it is in maintenance"),
+            Self::ClusterSuspended => f.write_str("the cluster is suspended"),
+            Self::ManualFailover => {
+                f.write_str("its failover is manual; `tasuki group start` starts it elsewhere")
+            }
+            Self::NoServer => f.write_str("no other server can run it"),
+            Self::Dependency(group) => write!(f, "it needs {group}, which is still there"),
+        }
+    }
+}
+
+/// One group's prospect of running elsewhere.
+#[derive(Debug, Default)]
+pub(crate) struct Prospect<'a> {
+    pub(crate) obstacle: Option<TakeoverObstacle>,
+    /// For each hard dependency that only the silent server satisfies, the groups of which one must move.
+    pub(crate) needs: Vec<Vec<&'a GroupName>>,
+}
+
+/// The prospects of the groups that `server` owns, and that are meant to keep running there.
+pub(crate) fn prospects<'a>(state: &'a State, server: &ServerName) -> BTreeMap<&'a GroupName, Prospect<'a>> {
+    let is_leaving = state.presence(server).is_none_or(|presence| presence.mode != ServerMode::Active)
+        || matches!(state.cluster_mode(), ClusterMode::Stopping(_));
+    let board = Board::new(state, None);
+    let Some(silent) = board.snapshot.server(server).filter(|_| !is_leaving) else { return BTreeMap::new() };
+    let units = board.snapshot.units.iter().enumerate().filter(|(id, unit)| {
+        unit.owner == Some(silent) && unit.entry.target.value == Target::Online && !board.is_leaving(*id)
+    });
+    let prospect = |id| Prospect { obstacle: obstacle(&board, id, silent), needs: needs(&board, id, silent) };
+    units.map(|(id, unit)| (unit.name, prospect(id))).collect()
+}
+
+fn obstacle(board: &Board<'_>, unit: UnitId, silent: ServerId) -> Option<TakeoverObstacle> {
+    let config = board.snapshot.units[unit].config?;
+    let mut others = config.servers.iter().filter_map(|name| board.snapshot.server(name));
+    if board.snapshot.state.cluster_mode() == ClusterMode::Suspended {
+        Some(TakeoverObstacle::ClusterSuspended)
+    } else if board.in_maintenance(unit) {
+        Some(TakeoverObstacle::Maintenance)
+    } else if config.instance.as_ref().is_some_and(|instance| instance.bound.is_some()) {
+        None // the other instances must learn that it is gone
+    } else if config.failover == Automatic::Manual {
+        Some(TakeoverObstacle::ManualFailover)
+    } else {
+        let has_taker = others.any(|other| other != silent && !is_ruled_out(board, unit, other));
+        (!has_taker).then_some(TakeoverObstacle::NoServer)
+    }
+}
+
+fn needs<'a>(board: &Board<'a>, unit: UnitId, silent: ServerId) -> Vec<Vec<&'a GroupName>> {
+    let only_there = board.hard_dependencies(unit).filter_map(|(target, ..)| {
+        let members = board.snapshot.targets[target].members.iter().filter(|member| member.unit != unit);
+        let units = members.map(|member| &board.snapshot.units[member.unit]);
+        units.map(|of| (of.owner == Some(silent)).then_some(of.name)).collect::<Option<Vec<_>>>()
+    });
+    only_there.filter(|groups| !groups.is_empty()).collect()
+}
