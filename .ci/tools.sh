@@ -62,6 +62,8 @@ shellcheck shellcheck
 ansible-lint ansible-lint
 rpmbuild rpm
 fence_ipmilan fence-agents
+podman podman
+runc runc
 END
   [ "$mode" = whole ] || return 0
   cat <<'END'

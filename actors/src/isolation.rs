@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use tasuki_core::time::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use crate::context::Context;
+use crate::{context::Context, ports::AgentError};
 
 /// Health checks wait this long after an isolation, for the addresses and the backlog of clients.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
@@ -31,19 +32,37 @@ impl Context {
         }
     }
 
-    /// Runs a health check, and repeats it until no isolation has disturbed it.
-    pub(crate) async fn undisturbed<T, F: Future<Output = T>>(&self, check: impl Fn() -> F) -> T {
-        let resumed_at = || self.isolation.borrow().resumed.as_ref().map(|resumed| resumed.at);
+    fn resumed_at(&self) -> Option<Timestamp> {
+        self.isolation.borrow().resumed.as_ref().map(|resumed| resumed.at)
+    }
+
+    /// Runs a start or a stop, and repeats it if an isolation has used up some of its timeout (R48).
+    pub(crate) async fn with_whole_timeout<T, F>(&self, operation: impl Fn() -> F) -> Result<T, AgentError>
+    where
+        F: Future<Output = Result<T, AgentError>>,
+    {
         loop {
             self.until_resumed().await;
-            let before = resumed_at();
+            let before = self.resumed_at();
+            match operation().await {
+                Err(AgentError::Timeout { .. }) if self.resumed_at() != before => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Runs a health check, and repeats it until no isolation has disturbed it.
+    pub(crate) async fn undisturbed<T, F: Future<Output = T>>(&self, check: impl Fn() -> F) -> T {
+        loop {
+            self.until_resumed().await;
+            let before = self.resumed_at();
             let unsettled = before.map(|at| (at + SETTLE_TIME).since(self.ports.clock.now()));
             if let Some(left) = unsettled.filter(|left| !left.is_zero()) {
                 sleep(left).await;
                 continue;
             }
             let result = check().await;
-            if !self.is_isolated() && resumed_at() == before {
+            if !self.is_isolated() && self.resumed_at() == before {
                 return result;
             }
         }

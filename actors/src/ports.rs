@@ -13,7 +13,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{AtLeaseEnd, FenceConfig, GroupConfig, ResourceKind, profile::Profile},
-    group::isolation::{IsolationPolicy, IsolationStatus},
+    group::{
+        isolation::{IsolationPolicy, IsolationStatus},
+        resume::ResumeOrder,
+    },
     ids::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, NetworkName, ResourceName, ServerName,
     },
@@ -155,6 +158,13 @@ pub trait Guard: Send + Sync + 'static {
     fn isolation(&self) -> watch::Receiver<IsolationStatus> {
         watch::Sender::default().subscribe()
     }
+    /// Says which resources must stay isolated in the next resume, if their dependencies were stopped (R48).
+    fn set_resume_order(&self, _order: &ResumeOrder) {}
+    /// Whether each of the group's resources that should have had processes did, when the last isolation began.
+    /// `None` if the guard does not tell.
+    fn had_processes(&self, _group: &GroupName) -> Option<BTreeMap<ResourceName, bool>> {
+        None
+    }
     /// Asks to end an isolation and thaw the groups of the latest policy. `until` is the expiry of a lease that was
     /// held before that policy's registry was read.
     fn resume(&self, _id: u64, _until: Timestamp) {}
@@ -232,6 +242,16 @@ pub enum RunStatus {
     Stopped,
 }
 
+/// The resources that act, or did act, outside their cgroups (R47).
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ContainmentReport {
+    /// The guard could not end these.
+    pub uncontained: BTreeSet<(GroupName, ResourceName)>,
+    /// The processes that were moved into a cgroup since the last report, one sentence each.
+    pub recaptured: Vec<((GroupName, ResourceName), String)>,
+}
+
 /// Starts, stops and probes resources (native, or child processes in the resource's cgroup).
 #[async_trait]
 pub trait ResourceAgent: Send + Sync + 'static {
@@ -277,6 +297,16 @@ pub trait ResourceAgent: Send + Sync + 'static {
     /// Whether the resource's cgroup has any process; `None` if that cannot be known.
     fn has_processes(&self, _request: &ResourceRequest) -> Option<bool> {
         None
+    }
+    /// Whether the resource is frozen, as it is after a resume until its dependencies are up (R48).
+    fn is_frozen(&self, _request: &ResourceRequest) -> bool {
+        false
+    }
+    /// Looks now for the processes that run outside their resources' cgroups, and moves them in (R47).
+    async fn recapture(&self) {}
+    /// The findings of the search for such processes.
+    fn containment(&self) -> ContainmentReport {
+        ContainmentReport::default()
     }
     /// All resources with anything running here, whether or not they should run.
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;

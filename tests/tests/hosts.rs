@@ -9,6 +9,7 @@ mod fault_agents;
 mod fault_attributes;
 mod fault_clone;
 mod fault_cloud;
+mod fault_containment;
 mod fault_drill;
 mod fault_guard;
 mod fault_hosts;

@@ -30,6 +30,7 @@ impl Programs {
         let confinement = Confinement::inherited(&layout);
         let end_points = EndPoints::new(&layout);
         let launcher = Launcher::new(layout, confinement, boot);
+        launcher.recognise_clients(|command| hands_over(command).is_some());
         tokio::spawn(launcher.tend());
         Self { launcher, end_points }
     }
@@ -37,6 +38,11 @@ impl Programs {
     /// The launcher, shared with other agents that run programs.
     pub(super) fn launcher(&self) -> Launcher {
         self.launcher.clone()
+    }
+
+    /// The programs whose effect outlasts their processes.
+    pub(super) fn settings(&self) -> Result<Vec<Name>, AgentError> {
+        self.launcher.settings().map_err(failed)
     }
 
     /// Whether the program already runs, in which case a start leaves it alone.
@@ -111,6 +117,7 @@ impl Agent for Programs {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        self.launcher.undo(group, resource).await.map_err(failed)?;
         self.launcher.clean(group, resource).await.map_err(failed)
     }
 }

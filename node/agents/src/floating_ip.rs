@@ -104,7 +104,7 @@ impl Addresses {
                 return Ok(self.watch(request, &held, WatchOptions::adopted()));
             }
             // The configuration has changed, or the address was removed externally.
-            self.release(&request.group, &request.resource)?;
+            self.clean(&request.group, &request.resource).await?;
         }
         let mut network = self.network.clone();
         loop {
@@ -135,9 +135,9 @@ impl Addresses {
             address::probe_duplicate(&held).await?;
         }
         let (group, resource) = (&request.group, &request.resource);
-        let _not_isolated = self.isolation.share().await;
+        let _not_isolated = self.isolation.permit().await;
         self.records.write(group, resource, request.epoch, held.clone())?;
-        let stamp = Owner::new(&self.node, request, &held).stamp();
+        let stamp = Owner::new(self, request, &held).stamp();
         if let Err(error) = address::acquire_stamped(&held, stamp) {
             // Nothing was added, so the record must not make the guard remove a foreign address.
             self.records.remove(group, resource)?;
@@ -161,7 +161,7 @@ impl Addresses {
         let mut watches = self.watches();
         let defence = match watches.get(&name).filter(|before| before.epoch == epoch) {
             Some(before) => before.defence.clone(),
-            None => Arc::new(Defence::new(Owner::new(&self.node, request, held))),
+            None => Arc::new(Defence::new(Owner::new(self, request, held))),
         };
         let isolation = Some(self.isolation.clone());
         let (watch, lost) =
@@ -211,7 +211,7 @@ impl Agent for Addresses {
     }
 
     async fn stop(&self, request: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
-        self.release(&request.group, &request.resource)
+        self.clean(&request.group, &request.resource).await
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
@@ -237,6 +237,11 @@ impl Agent for Addresses {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        if self.read_record(group, resource)?.is_none() {
+            return self.release(group, resource);
+        }
+        // The guard must not restore it between the removals of the address and of its record.
+        let _not_isolated = self.isolation.share().await;
         self.release(group, resource)
     }
 }

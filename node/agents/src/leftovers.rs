@@ -1,5 +1,5 @@
-//! Finishes the guard's work after a lease has expired (R42): unmounts shared disks, hands units back to systemd
-//! and demotes instances. The node starts even where that fails, and blocks only the affected groups.
+//! Finishes the guard's work after a lease has expired (R42): unmounts shared disks, hands units back to systemd,
+//! demotes instances and undoes settings. The node starts even where that fails, and blocks only the affected groups.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Name, SystemAgent};
+use super::{Agent as _, Name, SystemAgent};
 
 /// The node's start waits this long for a cleanup that has neither ended nor failed.
 const START_DELAY: Duration = Duration::from_secs(5);
@@ -130,6 +130,11 @@ impl SystemAgent {
     }
 
     async fn clean_group(&self, group: &GroupName) -> Result<(), (ResourceName, AgentError)> {
+        let settings = self.programs.settings().map_err(|error| ("exec".into(), error))?;
+        for (_, resource) in settings.into_iter().filter(|(of, _)| of == group) {
+            tracing::warn!(%group, %resource, "undoing a setting that outlived its lease");
+            self.programs.clean(group, &resource).await.map_err(|error| (resource, error))?;
+        }
         for (kind, agent) in &self.typed_agents {
             let recorded = agent.running().await.map_err(|error| ((*kind).into(), error))?;
             for (_, resource) in recorded.into_iter().filter(|(of, _)| of == group) {
@@ -141,7 +146,7 @@ impl SystemAgent {
     }
 
     async fn recorded(&self) -> Result<Vec<Name>, AgentError> {
-        let mut all = Vec::new();
+        let mut all = self.programs.settings()?;
         for agent in self.typed_agents.values() {
             all.extend(agent.running().await?);
         }

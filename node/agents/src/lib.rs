@@ -38,7 +38,7 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::{
     context::Context,
-    ports::{AgentError, Reload, ResourceAgent, ResourceRequest, RunStatus},
+    ports::{AgentError, ContainmentReport, Reload, ResourceAgent, ResourceRequest, RunStatus},
 };
 use tasuki_app::{
     ports::{NewRequirements, ResourceCheck},
@@ -52,7 +52,11 @@ use tasuki_core::{
     types::{HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
 use tasuki_system::{
-    address::Network, confinement::Confinement, exec::Launcher, isolation::IsolationFiles, layout::Layout,
+    address::Network,
+    confinement::Confinement,
+    exec::Launcher,
+    isolation::{IsolationFiles, IsolationLock},
+    layout::Layout,
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -126,7 +130,7 @@ fn typed_agents(
         (OCF, Box::new(Agents::new(layout, boot, launcher.clone()))),
         (PROMOTED, Box::new(Promotions::new(layout, boot, launcher.clone()))),
         (NETWORK, Box::new(Networks::new(network.clone()))),
-        (ROUTE, Box::new(Routes::new(network.clone()))),
+        (ROUTE, Box::new(Routes::new(layout, network.clone()))),
         (HEALTH_PORT, Box::new(HealthPorts::new(layout, boot.clone(), launcher.clone()))),
     ]
 }
@@ -134,6 +138,8 @@ fn typed_agents(
 /// Starts and stops resources on this server.
 pub struct SystemAgent {
     programs: Programs,
+    launcher: Launcher,
+    isolation: IsolationLock,
     addresses: Addresses,
     disks: MirrorDisks,
     network: Network,
@@ -175,6 +181,8 @@ impl SystemAgent {
             unmanaged: Unmanaged::new(&layout, programs.launcher()),
             blocked: Blocked::new(&layout, &boot),
             running_configs: RunningConfigs::new(&layout, boot),
+            launcher: programs.launcher(),
+            isolation: IsolationLock::new(&layout),
             programs,
             warnings: Mutex::default(),
         }
@@ -234,6 +242,8 @@ impl ResourceAgent for SystemAgent {
         &self,
         request: &ResourceRequest,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        // R49. An agent that does not create its resource at once asks again when it does.
+        drop(self.isolation.permit().await);
         let mut remarks = Vec::new();
         let started = self.agent_for(request)?.start(request, &mut remarks).await;
         self.record_warnings(request, remarks);
@@ -248,11 +258,12 @@ impl ResourceAgent for SystemAgent {
     }
 
     fn record_running_config(&self, group: &GroupName, epoch: Epoch, config: Option<&GroupConfig>) {
+        self.launcher.describe(group, config);
         self.running_configs.record(group, epoch, config);
     }
 
     fn running_config(&self, group: &GroupName, epoch: Epoch) -> Option<GroupConfig> {
-        self.running_configs.read(group, epoch)
+        self.running_configs.read(group, epoch).inspect(|config| self.launcher.describe(group, Some(config)))
     }
 
     fn remarks(&self, group: &GroupName, resource: &ResourceName) -> Vec<String> {
@@ -291,6 +302,20 @@ impl ResourceAgent for SystemAgent {
 
     fn has_processes(&self, request: &ResourceRequest) -> Option<bool> {
         self.unmanaged.has_processes(request)
+    }
+
+    fn is_frozen(&self, request: &ResourceRequest) -> bool {
+        self.launcher.is_frozen(&request.group, &request.resource)
+    }
+
+    async fn recapture(&self) {
+        self.launcher.recapture().await;
+    }
+
+    fn containment(&self) -> ContainmentReport {
+        let (findings, mut report) = (self.launcher.findings(), ContainmentReport::default());
+        (report.uncontained, report.recaptured) = (findings.uncontained, findings.recaptured);
+        report
     }
 
     async fn recover(&self, request: &ResourceRequest) -> Result<bool, AgentError> {

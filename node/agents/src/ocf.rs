@@ -21,7 +21,7 @@ use tasuki_core::{
     types::{Call, OCF, OcfCode},
 };
 use tasuki_system::{
-    exec::{ExecError, Launcher, Program, read_all, run_check},
+    exec::{ExecError, Launcher, Program, add_machine_variables, read_all, run_check},
     layout::Layout,
     records::{Records, Undo},
 };
@@ -63,15 +63,25 @@ impl Agents {
         }
         let set_up = Records::new(layout.records_of(OCF), boot.clone());
         let catalog = OcfAgents::new(layout);
-        Self { launcher, records: set_up, dirs: notes, catalog, base: layout.data_dir().to_owned() }
+        Self {
+            launcher: launcher.for_agents(),
+            records: set_up,
+            dirs: notes,
+            catalog,
+            base: layout.data_dir().to_owned(),
+        }
     }
 
     fn programs(&self, request: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
         let programs = request.kind.programs(&request.resource, call).map(Cow::into_owned);
         let mut programs = programs.ok_or_else(|| unsupported_type(request))?;
-        // The state of the other instances of a promotable resource.
-        let of_roles = request.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
-        programs.environment.extend(of_roles.map(|(name, value)| (name.clone(), value.clone())));
+        // Every call gets the same variables. The cluster's `OCF_` ones describe the other instances, and take precedence.
+        for (name, value) in &request.environment {
+            if name.starts_with("OCF_") || !programs.environment.contains_key(name) {
+                programs.environment.insert(name.clone(), value.clone());
+            }
+        }
+        add_machine_variables(&mut programs.environment);
         self.dirs.add_to_environment(&mut programs.environment);
         Ok(programs)
     }
@@ -232,6 +242,7 @@ impl Agent for Agents {
         request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        self.launcher.resume(&request.group, &request.resource, request.epoch).await.map_err(failed)?;
         if request.kind.moves_address() {
             return self.take_address(request, remarks).await.map(|()| None);
         }
@@ -260,6 +271,10 @@ impl Agent for Agents {
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        // Its `monitor` would hang. A start thaws it.
+        if self.launcher.is_frozen(&request.group, &request.resource) {
+            return Ok(RunStatus::Stopped);
+        }
         // An outage of the API must not fail an adoption. The first check follows at once.
         if request.kind.moves_address() {
             return match self.has_record(request)? {

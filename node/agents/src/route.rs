@@ -9,7 +9,11 @@ use tasuki_core::{
     ids::{GroupName, ResourceName},
     types::{ROUTE, RouteConfig},
 };
-use tasuki_system::address::{Network, Route};
+use tasuki_system::{
+    address::{Network, Route},
+    isolation::IsolationLock,
+    layout::Layout,
+};
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{Agent, Name, floating_ip::failed, unsupported_type};
@@ -17,17 +21,26 @@ use super::{Agent, Name, floating_ip::failed, unsupported_type};
 /// Polling interval, because route changes alone trigger no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Routes(Network);
+pub(super) struct Routes {
+    network: Network,
+    isolation: IsolationLock,
+}
 
 impl Routes {
-    pub(super) fn new(network: Network) -> Self {
-        Self(network)
+    pub(super) fn new(layout: &Layout, network: Network) -> Self {
+        Self { network, isolation: IsolationLock::new(layout) }
+    }
+
+    /// Returns `false` while its source address is missing.
+    async fn add(&self, route: &Route) -> Result<bool, AgentError> {
+        let _not_isolated = self.isolation.permit().await;
+        Ok(route.is_present().map_err(failed)? || route.add().map_err(failed)?)
     }
 
     /// Resolves when the route disappears.
     fn watch(&self, route: Route) -> oneshot::Receiver<String> {
         let (mut tx, lost) = oneshot::channel();
-        let mut network = self.0.clone();
+        let mut network = self.network.clone();
         tokio::spawn(async move {
             let gone = async {
                 loop {
@@ -55,8 +68,8 @@ impl Agent for Routes {
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let route = route(request)?;
-        let mut network = self.0.clone();
-        while !route.is_present().map_err(failed)? && !route.add().map_err(failed)? {
+        let mut network = self.network.clone();
+        while !self.add(&route).await? {
             let _looked_at_in_any_case = timeout(POLL_INTERVAL, network.changed()).await;
         }
         Ok(Some(self.watch(route)))

@@ -12,9 +12,10 @@ use tasuki_core::{
 };
 use tasuki_system::{
     exec::{CheckOutput, CheckProgram, ExecError, Launcher, Program, run_check},
+    isolation::ThawedDeadline,
     layout::Layout,
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::sync::oneshot;
 
 use super::{
     Agent, Name,
@@ -59,7 +60,7 @@ impl ActionScripts {
     ) -> Result<T, AgentError> {
         {
             let mut work = pin!(work);
-            if let Ok(done) = timeout(limit, &mut work).await {
+            if let Some(done) = ThawedDeadline::after(limit).bound(&mut work).await {
                 return done.map_err(failed);
             }
             if let Err(error) = self.run_action(request, "abort").await {

@@ -226,7 +226,7 @@ impl Services {
                 self.stop_triggers(&seen, remarks).await;
             }
         }
-        let _not_isolated = self.isolation.share().await;
+        let _not_isolated = self.isolation.permit().await;
         self.drop_ins.permit().map_err(record_error)
     }
 

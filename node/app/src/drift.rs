@@ -27,16 +27,16 @@ pub(crate) fn warnings(state: &State) -> Vec<String> {
     lines
 }
 
-/// Whether a line of the status' warnings has the code of a stray.
+/// Whether a line of the status' warnings is about a resource that runs twice, or would after a failover.
 pub(crate) fn is_critical(warning: &str) -> bool {
-    warning.starts_with(Drift::Stray.code())
+    [Drift::Stray, Drift::Unconfined].iter().any(|drift| warning.starts_with(drift.code()))
 }
 
 fn remedy(found: &DriftFinding<'_>) -> &'static str {
     match found.drift {
         Drift::Stray => "stop it there",
         Drift::PossibleStray => "stop it there, or set on_stray = \"ignore\" if the check is not local",
-        Drift::Unconfined => "stop it by hand, and Tasuki starts it",
+        Drift::Unconfined => "stop it by hand, and Tasuki starts it; a container needs a `stop` command",
         Drift::NoProcess => "look for a stale pid file, or set only_configures = true",
     }
 }

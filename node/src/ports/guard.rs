@@ -1,6 +1,7 @@
 //! Implements the `Guard` port over the guard's socket.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -13,7 +14,11 @@ use tasuki_actors::ports::Guard;
 use tasuki_app::stack::GuardInfo;
 use tasuki_core::{
     config::OnHang,
-    group::isolation::{IsolationPolicy, IsolationStatus},
+    group::{
+        isolation::{IsolationPolicy, IsolationStatus},
+        resume::ResumeOrder,
+    },
+    ids::{GroupName, ResourceName},
     membership::hang::{HangTimeout, WatchedComponent},
     registry::state::AfterStop,
     time::{Timestamp, WallTime},
@@ -130,6 +135,14 @@ impl Guard for SystemGuard {
 
     fn isolation(&self) -> watch::Receiver<IsolationStatus> {
         self.client.isolation()
+    }
+
+    fn set_resume_order(&self, order: &ResumeOrder) {
+        self.client.set_resume_order(order);
+    }
+
+    fn had_processes(&self, group: &GroupName) -> Option<BTreeMap<ResourceName, bool>> {
+        self.client.had_processes(group)
     }
 
     fn resume(&self, id: u64, until: Timestamp) {

@@ -55,7 +55,14 @@ impl Layout {
     /// Creates the run directory and its subdirectories where they are missing.
     pub(crate) fn create_directories(&self) -> io::Result<()> {
         make_private(&self.run_dir)?;
-        let own = [self.resource_records(), self.address_records(), self.disk_records(), self.logs()];
+        let own = [
+            self.resource_records(),
+            self.stop_records(),
+            self.escape_records(),
+            self.address_records(),
+            self.disk_records(),
+            self.logs(),
+        ];
         let by_table = TYPES.into_iter().filter(|of| of.facts.by_table);
         own.into_iter().chain(by_table.map(|of| self.records_of(of.name))).try_for_each(fs::create_dir_all)
     }
@@ -88,6 +95,16 @@ impl Layout {
     #[must_use]
     pub fn resource_records(&self) -> PathBuf {
         self.run_dir.join("resources")
+    }
+
+    /// Records of the programs' stop commands, for the guard.
+    pub(crate) fn stop_records(&self) -> PathBuf {
+        self.run_dir.join("stops")
+    }
+
+    /// Records of the resources that are known to act outside their cgroups.
+    pub(crate) fn escape_records(&self) -> PathBuf {
+        self.run_dir.join("escapes")
     }
 
     /// Records of addresses that are held.

@@ -29,6 +29,7 @@ pub mod address;
 pub mod agent_metadata;
 pub mod clock;
 pub mod confinement;
+mod containment;
 pub mod echo;
 pub mod exec;
 pub mod fence;

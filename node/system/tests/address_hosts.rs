@@ -379,6 +379,21 @@ fn without_a_carrier_the_address_stays_and_its_return_is_announced() {
 }
 
 #[test]
+fn a_new_mac_address_is_announced_at_once() {
+    needs_namespaces!();
+    let lan = Switch::with_hosts(2);
+    lan.host(1).run(async || {
+        let one = hold(FLOATING[0], WatchOptions::adopted()).await;
+        // The second change rules out a periodic announcement.
+        for mac in ["02:00:00:00:47:01", "02:00:00:00:47:02"] {
+            mislead(lan.host(2), one.held.address);
+            lan.host(1).ip(&format!("link set eth0 address {mac}"));
+            eventually("an announcement", || believed(lan.host(2), one.held.address).as_deref() == Some(mac));
+        }
+    });
+}
+
+#[test]
 fn a_carrier_that_flickers_is_not_worth_a_word() {
     needs_namespaces!();
     let lan = Switch::with_hosts(1);

@@ -8,5 +8,6 @@ pub mod isolation;
 pub mod lease_bounds;
 pub mod mirror;
 pub mod mirror_process;
+pub mod restoration;
 pub mod votes;
 pub mod walk;

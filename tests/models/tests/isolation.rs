@@ -4,6 +4,7 @@
 use tasuki_models::{
     exemption::{self, Exemption},
     isolation::{Isolation, Rules},
+    restoration::{self, Restoration},
     walk::{Walk, walk},
 };
 
@@ -66,4 +67,17 @@ fn r45_no_grant_hides_a_revocation() {
     ] {
         missed(name, walk(name, isolation(rules), MOST));
     }
+}
+
+#[test]
+fn r49_nothing_is_restored_behind_the_guards_back() {
+    let without = |disable: fn(&mut restoration::Rules)| {
+        let mut rules = restoration::Rules::ALL;
+        disable(&mut rules);
+        walk("restoring an address", Restoration(rules), MOST)
+    };
+    holds(&without(|_| ()));
+    missed("R49, the lock", without(|rules| rules.release_takes_lock = false));
+    missed("R49, the lease", without(|rules| rules.needs_lease = false));
+    missed("R49, the record", without(|rules| rules.needs_record = false));
 }

@@ -253,6 +253,11 @@ fn end_what_hangs(seed: u64) {
 fn plant(rule: &str) -> Result<(), String> {
     use tasuki_core::planted;
     let known = |name: &str| planted::ALL.iter().find(|(known, _)| *known == name).map(|(_, what)| *what);
+    if let Some((_, bug)) = planted::InjectedBug::ALL.iter().find(|(name, _)| *name == rule) {
+        planted::plant(&[]);
+        bug.inject();
+        return Ok(());
+    }
     let mut out = Vec::new();
     for part in if known(rule).is_some() { vec![rule] } else { rule.split('+').collect() } {
         match known(part) {
@@ -260,6 +265,7 @@ fn plant(rule: &str) -> Result<(), String> {
             None if OUTSIDE.contains(&part) => {}
             None => {
                 let names = planted::ALL.iter().map(|(name, _)| *name).chain(OUTSIDE);
+                let names = names.chain(planted::InjectedBug::ALL.iter().map(|(name, _)| *name));
                 return Err(format!("--planted is one of {:?}", names.collect::<Vec<_>>()));
             }
         }

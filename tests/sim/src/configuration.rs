@@ -48,6 +48,9 @@ pub(super) fn of(options: &Options, servers: usize, profile: Profile) -> Cluster
     if options.delays || matches!(profile, Profile::RideThrough | Profile::Isolation) {
         isolation::configure(&mut config);
     }
+    if profile == Profile::Isolation {
+        isolation::add_stack(&mut config);
+    }
     if stops(options, profile) {
         config.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Stop);
     }

@@ -9,7 +9,10 @@ use std::{
 
 use tasuki_core::{
     config::AtLeaseEnd,
-    group::isolation::{IsolationPolicy, IsolationStatus, Resumption},
+    group::{
+        isolation::{IsolationPolicy, IsolationStatus, Resumption},
+        resume::ResumeOrder,
+    },
 };
 use tokio::sync::watch;
 
@@ -29,8 +32,17 @@ pub struct Isolation {
     /// The policy by which the guard isolates. Nothing starts meanwhile.
     pub in_force: Option<IsolationPolicy>,
     pub frozen: BTreeMap<ResourceKey, Run>,
+    /// The node's order for the next resume.
+    pub(crate) order: ResumeOrder,
+    /// The resources that ran when the last isolation began.
+    pub(crate) ran: BTreeSet<ResourceKey>,
     stopped: BTreeSet<ResourceKey>,
 }
+
+/// A group whose resource [`FRONT`] depends on [`BACK`], which an isolation stops.
+pub(crate) const STACK: &str = "stack";
+pub(crate) const BACK: &str = "back";
+pub(crate) const FRONT: &str = "front";
 
 impl MachineState {
     /// Whether a resource may run here without a lease.
@@ -46,6 +58,8 @@ impl State {
     pub(super) fn isolate(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let Some(policy) = machine.isolation.in_force.clone() else { return };
+        machine.isolation.ran =
+            machine.running.keys().chain(machine.isolation.frozen.keys()).cloned().collect();
         for which in machine.running.keys().cloned().collect::<Vec<_>>() {
             let (machine, action) = (&mut self.machines[at], policy.action(&which));
             let Some(run) = (action != AtLeaseEnd::RunOn).then(|| machine.running.remove(&which)).flatten()
@@ -72,14 +86,22 @@ impl State {
             return;
         };
         let mut stopped = std::mem::take(&mut isolation.stopped);
+        let order = std::mem::take(&mut isolation.order);
         for (which, run) in std::mem::take(&mut isolation.frozen) {
-            if before.still_owns(&which.0, &policy) {
-                let (epoch, leased) = (run.epoch, self.machines[at].lease().is_some());
-                self.machines[at].running.insert(which.clone(), run);
-                self.happened(at, FactKind::Started { which, epoch, leased });
-            } else {
+            if !before.still_owns(&which.0, &policy) {
                 stopped.insert(which);
                 run.kill();
+            } else if order.waits(&which, |need| before.action(need) == AtLeaseEnd::Stop) {
+                stopped.insert(which.clone());
+                self.machines[at].isolation.frozen.insert(which, run);
+            } else {
+                if which.1.as_str() == FRONT {
+                    self.happened(
+                        at,
+                        FactKind::Settled(Err(format!("{FRONT} was thawed without {BACK} (R48)"))),
+                    );
+                }
+                self.thaw(at, which, run);
             }
         }
         let resumed = Arc::new(Resumption { at: self.machines[at].now(), isolated_for, stopped });
@@ -87,6 +109,12 @@ impl State {
             .isolation
             .status
             .send_modify(|status| (status.isolated, status.resumed) = (None, Some(resumed)));
+    }
+
+    pub(super) fn thaw(&mut self, at: usize, which: ResourceKey, run: Run) {
+        let (epoch, leased) = (run.epoch, self.machines[at].lease().is_some());
+        self.machines[at].running.insert(which.clone(), run);
+        self.happened(at, FactKind::Started { which, epoch, leased });
     }
 
     /// The guard stops everything instead.

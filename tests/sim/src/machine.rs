@@ -8,7 +8,10 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Clock, Guard, Prober, ResourceAgent, ResourceRequest, RunStatus};
 use tasuki_core::{
-    group::isolation::{IsolationPolicy, IsolationStatus},
+    group::{
+        isolation::{IsolationPolicy, IsolationStatus},
+        resume::ResumeOrder,
+    },
     ids::{BootId, Epoch, GroupName, Incarnation, RaftId, ResourceName, ServerName},
     membership::hang::WatchedComponent,
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
@@ -367,6 +370,16 @@ impl Guard for Ports {
         self.world.state().machines[self.at].isolation.status.subscribe()
     }
 
+    fn set_resume_order(&self, order: &ResumeOrder) {
+        self.world.state().machines[self.at].isolation.order = order.clone();
+    }
+
+    fn had_processes(&self, group: &GroupName) -> Option<BTreeMap<ResourceName, bool>> {
+        let state = self.world.state();
+        let ran = state.machines[self.at].isolation.ran.iter().filter(|(of, _)| of == group);
+        Some(ran.map(|(_, resource)| (resource.clone(), true)).collect())
+    }
+
     fn resume(&self, id: u64, until: Timestamp) {
         self.notify_guard(GuardEvent::Resume { id, until });
     }
@@ -426,8 +439,12 @@ impl ResourceAgent for Ports {
                 machine.fail_starts -= 1;
                 return Err(AgentError::Failed("exit code 1".into()));
             }
-            // A resource that is already running is adopted.
-            if !machine.running.contains_key(&which) {
+            // A resource that is already running is adopted, and one that has waited for its dependencies is thawed.
+            if let Some(run) =
+                machine.isolation.frozen.remove(&which).filter(|run| run.epoch == request.epoch)
+            {
+                state.thaw(self.at, which.clone(), run);
+            } else if !machine.running.contains_key(&which) {
                 let leased = machine.lease().is_some();
                 let run = Run { epoch: request.epoch, watchers: Vec::new() };
                 machine.running.insert(which.clone(), run);
@@ -456,7 +473,12 @@ impl ResourceAgent for Ports {
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let ended = self.watch(&(request.group.clone(), request.resource.clone()));
+        let which = (request.group.clone(), request.resource.clone());
+        let awaits_thaw = {
+            let isolation = &self.world.state().machines[self.at].isolation;
+            isolation.in_force.is_none() && isolation.frozen.contains_key(&which)
+        };
+        let ended = self.watch(&which).filter(|_| !awaits_thaw);
         Ok(ended.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
 

@@ -67,6 +67,7 @@ fn of(profile: Profile) -> &'static [Script] {
             isolation::stores_stall,
             isolation::owner_away,
             isolation::declared_dead,
+            isolation::nobody_may_take,
         ],
         Profile::Isolation => {
             &[isolation::revoked, isolation::unpinned, isolation::slow_successor, isolation::any_fault]

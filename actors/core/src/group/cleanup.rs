@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-pub use self::recorded::{NEEDS, monitor_command, source_address};
+pub use self::recorded::{NEEDS, monitor_command, mount_point, source_address};
 use crate::{
     ids::{GroupName, ResourceName},
     planted::{self, Planted},

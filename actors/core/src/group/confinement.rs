@@ -1,7 +1,7 @@
 //! Decides what an empty cgroup means for a resource that is up on its owner.
 //!
-//! A daemon that was restarted by hand runs outside its cgroup, where the guard cannot reach it (R43). It is
-//! restarted under control. An empty cgroup can also mean that the start left only a short-lived helper, so a restart
+//! A daemon that was restarted by hand runs outside its cgroup, where the guard cannot freeze it (R47). Unless it
+//! is [recognised](super::containment) and moved in, it is restarted under control. An empty cgroup can also mean that the start left only a short-lived helper, so a restart
 //! is not repeated unless there was a maintenance in between.
 
 use std::time::Duration;
@@ -79,6 +79,16 @@ impl CgroupHistory {
 
     pub fn on_restart_requested(&mut self) {
         self.restart_requested = !self.was_unmanaged;
+    }
+
+    /// Whether the cgroup has held a daemon whose check can show that it runs elsewhere.
+    #[must_use]
+    pub fn had_daemon(&self, expected: ExpectedProcesses) -> bool {
+        self.populated.is_some_and(|(first, last)| match expected {
+            ExpectedProcesses::Unchecked => false,
+            ExpectedProcesses::Checked { .. } => true,
+            ExpectedProcesses::Optional => last.since(first) >= DAEMON_AGE,
+        })
     }
 
     /// `None` if nothing is wrong.

@@ -159,6 +159,7 @@ pub fn actions(state: &State, config: &GroupConfig, exempt: bool) -> BTreeMap<Re
         QuorumLoss::Isolate if exempt && resource.kind.configured_isolation() != Some(AtLeaseEnd::Stop) => {
             AtLeaseEnd::RunOn
         }
+        QuorumLoss::Isolate | QuorumLoss::Freeze if resource.kind.cannot_be_frozen() => AtLeaseEnd::Stop,
         QuorumLoss::Isolate => of_type(resource),
         policy => policy.of(resource.kind.only_reads()),
     };

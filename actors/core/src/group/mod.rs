@@ -4,12 +4,14 @@ pub mod applied;
 pub mod changes;
 pub mod cleanup;
 pub mod confinement;
+pub mod containment;
 pub mod end_points;
 pub mod environment;
 pub mod isolation;
 pub mod lifecycle;
 pub mod notifications;
 pub mod order;
+pub mod resume;
 pub mod returned;
 pub mod strays;
 

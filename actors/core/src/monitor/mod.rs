@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`watch`] | the state machine of one monitor on one server |
+//! | `startup` | the grace period after a start |
 //! | [`summary`] | a monitor's state over all servers |
 //! | [`concerns`] | the resources that a monitor recovers on a server |
 //! | [`cross_check`] | the cross-check of an external failure on other servers |
@@ -17,6 +18,7 @@ mod injection;
 mod multi;
 mod outcome;
 mod probe;
+mod startup;
 mod summary;
 pub mod watch;
 
@@ -26,6 +28,7 @@ pub use injection::can_fail_on;
 pub use multi::{MULTI, counted, last_member_report, together};
 pub use outcome::ProbeOutcome;
 pub use probe::{ProbeError, ProbeOutput, ProbeRequest, Program, order};
+pub use startup::{Startup, startup_grace};
 pub use summary::{summarise, summary};
 pub use watch::{Action, Event, Watch};
 

@@ -17,6 +17,8 @@
 //!                    it has exited               -> Error; Found at once, again after each interval
 //! ```
 //!
+//! After a start of the target, failures do not count during its [grace period](super::startup).
+//!
 //! An operator may suspend the monitor, which clears its failure, or inject a failure. An injected failure
 //! holds until the target is restarted, or for one `interval` and at least five seconds.
 //!
@@ -34,6 +36,7 @@ use std::{
     time::Duration,
 };
 
+use super::startup::Startup;
 use crate::{
     config::{MonitorConfig, MonitorKind, MonitorTiming},
     ids::{MonitorName, ServerName},
@@ -92,6 +95,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long probes may fail to run before an operator is alerted.
 const MAX_UNCHECKED: Duration = Duration::from_secs(30);
 
+/// A start that has not passed its check after this long is reported as degraded.
+const SLOW_START: Duration = Duration::from_secs(10);
+
 /// The shortest duration of an injected failure, which leaves time for the cross-check.
 const MIN_INJECTED_FAILURE: Duration = Duration::from_secs(5);
 
@@ -127,6 +133,7 @@ pub struct Watch {
     injected_failure: Option<(String, Timestamp)>,
     /// What the start delay counts from: the node's start for `always`, else the target's.
     since: Timestamp,
+    startup: Startup,
     phase: Phase,
     /// A probe is running. `stale`: discard its result. `again`: probe again at once.
     probing: bool,
@@ -164,6 +171,7 @@ impl Watch {
             paused: false,
             injected_failure: None,
             since: now,
+            startup: Startup::new(config),
             phase: Phase::Off,
             probing: false,
             stale: false,
@@ -215,12 +223,28 @@ impl Watch {
         }
     }
 
+    /// The target was started at `began`, not adopted. Call it before [`Event::TargetOnline`].
+    pub fn on_start(&mut self, began: Timestamp, grace: Duration) {
+        self.startup.on_start(began, grace);
+    }
+
+    /// The target was frozen for this long, which counts for neither its start delay nor its grace period (R48).
+    pub fn on_resumed(&mut self, isolated_for: Duration, now: Timestamp) {
+        self.startup.postpone(isolated_for);
+        self.since = self.since + isolated_for;
+        let until = self.since + self.start_delay;
+        if self.phase != Phase::Off && self.state == MonitorState::Unknown && now < until {
+            (self.phase, self.stale) = (Phase::Delayed { until }, self.probing);
+        }
+    }
+
     /// Handles one event. The first event also reports the initial state.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();
         match event {
             Event::TargetOnline(online) => {
                 if !online {
+                    self.startup.on_stop(self.state == MonitorState::Error);
                     (self.process_exit, self.injected_failure) = (None, None); // the process is no longer meant to run
                 }
                 if online && !self.target_online && self.needs_target() {
@@ -257,6 +281,7 @@ impl Watch {
             }
             Event::Doubtful(detail) if self.probing => {
                 if self.finish_probe(now, false) {
+                    self.startup.on_pass(now);
                     self.consecutive_failures = 0;
                     if self.state == MonitorState::Error {
                         actions.push(Action::Mended);
@@ -427,6 +452,7 @@ impl Watch {
     ) {
         match on_probe_result {
             Ok(()) => {
+                self.startup.on_pass(now);
                 self.consecutive_failures = 0;
                 self.mark_healthy(actions);
                 if answers_cross_check && std::mem::take(&mut self.cross_check_pending) {
@@ -435,6 +461,9 @@ impl Watch {
                 }
             }
             Err(detail) => {
+                if let Some(age) = self.startup.excuses_failure(now) {
+                    return self.await_first_pass(age, &detail, now);
+                }
                 self.consecutive_failures = self.consecutive_failures.saturating_add(1);
                 if self.consecutive_failures > self.retries {
                     self.cross_check_pending = false;
@@ -443,6 +472,16 @@ impl Watch {
                     self.probe_now(now);
                 }
             }
+        }
+    }
+
+    fn await_first_pass(&mut self, age: Duration, detail: &str, now: Timestamp) {
+        self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
+        if age >= SLOW_START && self.state != MonitorState::Caution {
+            self.set_state(
+                MonitorState::Caution,
+                &format!("it has not passed since its target started: {detail}"),
+            );
         }
     }
 

@@ -1,7 +1,7 @@
 //! What isolation means for each type of resource (R43).
 
 use super::{
-    OcfAgent, SYSTEMD,
+    OcfAgent, ROUTE, SYSTEMD,
     attribute::{AttributeKind, BuiltIn, attribute},
 };
 use crate::config::{AtLeaseEnd, ResourceKind};
@@ -20,6 +20,16 @@ impl ResourceKind {
             "" => None,
             "freeze" => Some(AtLeaseEnd::Freeze),
             _ => Some(AtLeaseEnd::Stop),
+        }
+    }
+
+    /// Whether its effect is outside any process: a route disappears with its address, and a setting stays until
+    /// its `stop` command undoes it (R47).
+    pub(crate) fn cannot_be_frozen(&self) -> bool {
+        match self {
+            Self::Exec(exec) => exec.only_configures && exec.stop.is_some(),
+            Self::Typed(typed) => typed.name.as_str() == ROUTE || typed.flag("only_configures"),
+            Self::FloatingIp(_) | Self::MirrorDisk(_) => false,
         }
     }
 

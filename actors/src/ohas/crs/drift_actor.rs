@@ -10,7 +10,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     group::strays::{ProbeAnswers, ProbeJob, StraySearch, is_probed, may_probe, runs_in_other_group},
     ids::{GroupName, ResourceName, Revision},
-    registry::{Author, Command, State as Registry, state::ClusterMode},
+    registry::{Author, Command, State as Registry, drift::Drift, state::ClusterMode},
 };
 use tokio::{
     sync::{Notify, Semaphore},
@@ -120,6 +120,14 @@ impl State {
         if self.unmanaged != unmanaged {
             self.unmanaged = unmanaged;
             self.drift.maintenance.send_replace(());
+            // A daemon that is restarted by hand is recognised by what its predecessor held.
+            let context = self.context.clone();
+            task::spawn(async move { context.ports.agent.recapture().await });
+        }
+        let containment = self.context.ports.agent.containment();
+        for ((group, resource), text) in containment.recaptured {
+            let object = format!("group/{}", registry.current_name(&group));
+            self.context.tell("resource-warning", object, format!("{resource}: {text}"));
         }
         if !holds_lease {
             return;
@@ -140,7 +148,9 @@ impl State {
         if self.reported.is_none_or(|reported| registry.revision < reported) {
             return;
         }
-        let Some(update) = self.search.update(&registry, &self.drift.owned.borrow()) else { return };
+        let mut owned = self.drift.owned.borrow().clone();
+        owned.extend(containment.uncontained.into_iter().map(|name| (name, Drift::Unconfined)));
+        let Some(update) = self.search.update(&registry, &owned) else { return };
         self.reported = None;
         let (context, me) = (self.context.clone(), me.clone());
         task::spawn(async move {

@@ -4,24 +4,38 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use tasuki_actors::{context::Context, ports::ResourceRequest};
 use tasuki_core::{
-    ids::{Epoch, GroupName},
+    ids::{Epoch, GroupName, ResourceName},
     registry::Level,
 };
-use tasuki_system::address::{AddressOwner, ConflictEvent, HeldAddress, Stamp};
+use tasuki_system::{
+    address::{AddressOwner, ConflictEvent, HeldAddress, Stamp},
+    records::Records,
+};
+
+use super::Addresses;
 
 /// Empty until the node has started. Weak, because the node owns the agents.
 pub(super) type NodeLink = Arc<OnceLock<Weak<Context>>>;
 
 pub(super) struct Owner {
     node: NodeLink,
+    records: Records<HeldAddress>,
     group: GroupName,
+    resource: ResourceName,
     epoch: Epoch,
     held: HeldAddress,
 }
 
 impl Owner {
-    pub(super) fn new(node: &NodeLink, request: &ResourceRequest, held: &HeldAddress) -> Self {
-        Self { node: node.clone(), group: request.group.clone(), epoch: request.epoch, held: held.clone() }
+    pub(super) fn new(agent: &Addresses, request: &ResourceRequest, held: &HeldAddress) -> Self {
+        Self {
+            node: agent.node.clone(),
+            records: agent.records.clone(),
+            group: request.group.clone(),
+            resource: request.resource.clone(),
+            epoch: request.epoch,
+            held: held.clone(),
+        }
     }
 
     fn context(&self) -> Option<Arc<Context>> {
@@ -38,6 +52,11 @@ impl AddressOwner for Owner {
 
     fn holds_lease(&self) -> bool {
         self.context().is_some_and(|context| context.holds_lease())
+    }
+
+    fn is_recorded(&self) -> bool {
+        let record = self.records.read(&self.group, &self.resource).ok().flatten();
+        record.is_some_and(|record| record.content.address == self.held.address)
     }
 
     fn report(&self, event: ConflictEvent) {

@@ -77,6 +77,10 @@ pub trait AddressOwner: Send + Sync {
     /// `None` while a member may send announcements without a stamp.
     fn stamp(&self) -> Option<Stamp>;
     fn holds_lease(&self) -> bool;
+    /// Whether the guard would find the address. It is restored only then (R49).
+    fn is_recorded(&self) -> bool {
+        true
+    }
     fn report(&self, event: ConflictEvent);
 }
 

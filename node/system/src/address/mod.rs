@@ -172,19 +172,36 @@ pub fn release(held: &HeldAddress) -> Result<(), AddressError> {
 /// # Errors
 /// The first error, after all addresses have been tried.
 pub fn remove_now(held: &[HeldAddress]) -> Result<(), AddressError> {
+    withdraw(held).map(drop)
+}
+
+/// Like [`remove_now`], and returns those that were present.
+pub(crate) fn withdraw(held: &[HeldAddress]) -> Result<Vec<HeldAddress>, AddressError> {
     if held.iter().all(|one| one.loopback) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut netlink = Netlink::open()?;
     let links = netlink.links()?;
     let addresses = netlink.addresses()?;
-    let mut outcome = Ok(());
+    let (mut outcome, mut removed) = (Ok(()), Vec::new());
     for one in held.iter().filter(|one| !one.loopback) {
         if let Some(found) = find_held(one, &links, &addresses) {
             outcome = outcome.and(remove_one(&mut netlink, &one.device, found, &addresses));
+            removed.push(one.clone());
         }
     }
-    outcome
+    outcome.map(|()| removed)
+}
+
+/// Adds an address without announcing it. Returns whether it was absent.
+pub(crate) fn add(held: &HeldAddress) -> Result<bool, AddressError> {
+    let mut netlink = Netlink::open()?;
+    let link = find_link(&mut netlink, &held.device)?;
+    match netlink.add(link.index, held.address, held.prefix, held.label.as_deref()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(add_error(held, error)),
+    }
 }
 
 /// Checks that an interface can carry traffic.

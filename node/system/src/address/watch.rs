@@ -9,7 +9,6 @@
 mod claims;
 
 use std::{
-    io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -22,7 +21,7 @@ use tokio::{
 
 use self::claims::next_claim;
 use super::{
-    HeldAddress, add_error,
+    HeldAddress, add,
     conflict::Defence,
     error::{AddressError, Loss},
     find_link,
@@ -254,14 +253,21 @@ impl Watcher {
     async fn check(&mut self, network: &mut Network) -> Result<(), Loss> {
         if self.is_withdrawn() {
             self.was_isolated = true;
-            drop(self.share_lock().await);
+            drop(self.permit().await);
+            // The guard has put it back, unless its interface was gone or it waits for a dependency.
+            if super::is_present(&self.held).unwrap_or(false) {
+                self.was_isolated = false;
+                self.restart_announcements();
+            }
         }
         let Some(snapshot) = network.snapshot() else { return Ok(()) };
         self.own_macs = own_macs(&snapshot.links);
+        let mac_before = self.link.as_ref().map(|link| link.mac);
         self.listen_on(snapshot.link(&self.held.device));
+        let has_new_mac = mac_before.zip(self.link.as_ref()).is_some_and(|(mac, link)| mac != link.mac);
         match self.restore_state.next(snapshot.address_state(&self.held), Instant::now()) {
-            Step::Rest => Ok(()),
-            Step::Announce => {
+            Step::Rest if !(has_new_mac && self.restore_state.is_in_place()) => Ok(()),
+            Step::Rest | Step::Announce => {
                 self.restart_announcements();
                 Ok(())
             }
@@ -275,9 +281,9 @@ impl Watcher {
         is_isolated && !super::is_present(&self.held).unwrap_or(false)
     }
 
-    fn share_lock(&self) -> impl Future<Output = Option<HeldLock>> + use<> {
+    fn permit(&self) -> impl Future<Output = Option<HeldLock>> + use<> {
         let lock = self.isolation.clone();
-        async move { Some(lock?.share().await) }
+        async move { Some(lock?.permit().await) }
     }
 
     /// Listens on the interface that has the name now. It may have been recreated or, like a bond, have
@@ -303,6 +309,9 @@ impl Watcher {
     /// Restores the address after it was removed or its interface was recreated.
     async fn restore(&mut self, ask: bool) -> Result<(), Loss> {
         let HeldAddress { address, device, .. } = self.held.clone();
+        if !self.is_recorded() {
+            return Ok(());
+        }
         // A known foreign host would answer the probe.
         let is_defended = self.foreign_host().is_some() && self.holds_lease();
         if ask
@@ -313,7 +322,10 @@ impl Watcher {
             return Err(Loss::Conflict { address, mac, device });
         }
         let (held, ours) = (self.held.clone(), self.restore_permit.clone());
-        let not_isolated = self.share_lock().await;
+        let not_isolated = self.permit().await;
+        if !self.is_recorded() {
+            return Ok(());
+        }
         let put = spawn_blocking(move || {
             let _until_it_is_added = not_isolated;
             let ours = ours.lock().unwrap_or_else(PoisonError::into_inner);
@@ -355,17 +367,6 @@ impl Watcher {
         {
             tracing::debug!(address = %self.held.address, %error, "announcement failed");
         }
-    }
-}
-
-/// Adds the address unless it is present: the snapshot that lacked it may predate its start.
-fn add(held: &HeldAddress) -> Result<bool, AddressError> {
-    let mut netlink = Netlink::open()?;
-    let link = find_link(&mut netlink, &held.device)?;
-    match netlink.add(link.index, held.address, held.prefix, held.label.as_deref()) {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(add_error(held, error)),
     }
 }
 

@@ -5,6 +5,7 @@
 //! child subreaper, so none can leave its process tree.
 
 mod cgroup;
+mod lineage;
 mod marked;
 mod unit;
 
@@ -21,6 +22,7 @@ use tasuki_core::{
     time::Timestamp,
 };
 
+pub(crate) use self::lineage::{Lineage, tag_descendants};
 pub use self::unit::{HeldUnit, UnitGroup};
 use crate::{clock, layout::Layout, process::ProcessId, records};
 
@@ -295,6 +297,17 @@ impl Cell {
             CellKind::Cgroup(path) => cgroup::members(path),
             CellKind::Marked(tracker) => tracker.members(),
         }
+    }
+
+    /// Moves a process into its cgroup.
+    pub(crate) fn admit(&self, process: ProcessId) -> io::Result<()> {
+        let cgroup = self.cgroup().ok_or(io::ErrorKind::Unsupported)?;
+        let _still_that_process = process.open().ok_or(io::ErrorKind::NotFound)?;
+        fs::write(cgroup.join("cgroup.procs"), process.pid.to_string())
+    }
+
+    pub(crate) fn name(&self) -> (GroupName, ResourceName) {
+        (self.group.clone(), self.resource.clone())
     }
 
     /// Freezes all processes. Returns `false` if they are not frozen by `deadline`: the caller must then kill

@@ -15,9 +15,10 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{io::AsyncReadExt, net::unix::pipe, runtime::Handle, sync::oneshot, task::spawn_blocking};
 
 use super::{
-    ExecError, Launcher, reason,
+    ExecError, Launcher,
+    exit_watch::wait_for_exit,
+    reason,
     spawn::{Run, RunScope, SpawnedChild, describe},
-    wait_for_exit,
 };
 use crate::{
     process::{ProcessId, stat},

@@ -6,18 +6,21 @@
 mod check;
 mod environment_file;
 mod error;
+mod escapes;
+mod exit_watch;
+mod holdings;
 mod output;
 mod output_log;
 mod spawn;
 mod stop;
 mod subreaper;
 mod trampoline;
+mod undo;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    os::fd::OwnedFd,
-    path::Path,
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,26 +29,28 @@ use tasuki_core::{
     ids::{BootId, Epoch, GroupName, ResourceName},
     time::WallTime,
 };
-use tokio::{process::Child, sync::oneshot, task::spawn_blocking};
+use tokio::{sync::oneshot, task::spawn_blocking};
 
 pub use self::{
     check::{CheckOutput, CheckProgram, read_all, run_check},
     error::ExecError,
+    escapes::Findings,
     output_log::Line,
+    spawn::add_machine_variables,
     trampoline::{TRAMPOLINE_COMMAND, trampoline},
 };
 use self::{
+    escapes::EscapeSearch,
     output::{Output, Outputs, reason},
     spawn::{Run, RunScope, SpawnedChild, describe},
     stop::KILL_EXIT_TIMEOUT,
 };
 use crate::{
-    clock,
     confinement::{Cell, Confinement, Part},
-    isolation::IsolationLock,
+    containment::ContainmentRecords,
+    isolation::{IsolationLock, ThawedDeadline},
     layout::Layout,
     process::ProcessId,
-    readable::readable,
     records::{ExecRecord, Phase, Records},
     sanitise::harmless,
 };
@@ -103,20 +108,39 @@ pub struct Launcher {
     outputs: Outputs,
     /// Held from a record until its process exists, so that the guard finds both or neither (R43).
     isolation: IsolationLock,
+    containment: ContainmentRecords,
+    /// Whether the guard is to get the programs' stop commands.
+    records_stops: bool,
+    search: Arc<EscapeSearch>,
 }
 
-/// Interval of size checks on log files that programs write directly.
-const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Delays after the start of an asynchronous program at which escaped processes are moved back.
-const RECAPTURE_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(9)];
+/// Interval of the search for escaped processes, and of size checks on log files that programs write directly.
+const TEND_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Launcher {
     /// A launcher for the server that `layout` describes.
     #[must_use]
     pub fn new(layout: Layout, confinement: Confinement, boot: BootId) -> Self {
+        let containment = ContainmentRecords::new(&layout, &boot);
         let records = Records::new(layout.resource_records(), boot);
+        let search = Arc::new(EscapeSearch::new(&confinement, &containment));
         let outputs = Outputs::new(layout.logs(), layout.run_dir().join("pipes"), layout.output());
-        Self { isolation: IsolationLock::new(&layout), layout, confinement, records, outputs }
+        Self {
+            isolation: IsolationLock::new(&layout),
+            layout,
+            confinement,
+            records,
+            outputs,
+            containment,
+            records_stops: true,
+            search,
+        }
+    }
+
+    /// For OCF agents, which give the guard their stop commands themselves.
+    #[must_use]
+    pub fn for_agents(self) -> Self {
+        Self { records_stops: false, ..self }
     }
 
     /// Starts a program and returns when it is up: a synchronous one when its command exits with 0, an
@@ -127,7 +151,7 @@ impl Launcher {
     /// If it is not up. None of its processes run then, unless the error says so.
     pub async fn start(&self, program: Program<'_>) -> Result<StartedProgram, ExecError> {
         let cell = self.cell(&program, Part::Main);
-        let not_isolated = self.isolation.share().await;
+        let not_isolated = self.isolation.permit().await;
         if let Some(RecordedState::Up(process)) = self.find_adoptable(&program)? {
             if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
                 tracing::info!(group = %program.group, resource = %program.resource, "thawed");
@@ -142,7 +166,7 @@ impl Launcher {
         let started = self.start_in(&program, &cell).await;
         if started.is_err() {
             self.kill(&cell).await?;
-            self.remove_record(&program)?;
+            self.forget(program.group, program.resource)?;
         }
         started
     }
@@ -162,7 +186,7 @@ impl Launcher {
         let run = Run { leaves_processes: true, ..self.build_run(&program, command, &cell) };
         let (output, file) = self.output(&program)?;
         let begun = self.spawn_unless_isolated(&run, file).await?;
-        let waited = tokio::time::timeout(limit, async {
+        let waited = ThawedDeadline::after(limit).bound(async {
             let mut executed = begun.wait_for_exec().await?;
             let status = executed.child.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
             if !status.success() {
@@ -175,11 +199,11 @@ impl Launcher {
                 None => Ok(()),
             }
         });
-        let too_long = |_| ExecError::Timeout {
+        let too_long = || ExecError::Timeout {
             what: describe_timeout(&run.masked_command_line(), &cell, &output),
             limit,
         };
-        waited.await.map_err(too_long)?
+        waited.await.ok_or_else(too_long)?
     }
 
     /// Waits for the end of an isolation first.
@@ -199,10 +223,12 @@ impl Launcher {
         let run =
             Run { leaves_processes: config.wait, open_files, ..self.build_run(program, &config.start, cell) };
         let (path, (output, file)) = (run.find_program()?, self.output(program)?);
-        let not_isolated = self.isolation.share().await;
+        let stop = self.stop_command(program);
+        let not_isolated = self.isolation.permit().await;
         let unlimited =
             apply_limits(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
         self.write_record(program, Phase::Starting, None, None)?;
+        self.record_stop(program, stop.as_ref(), None)?;
         let begun = run.spawn_program(&path, file)?;
         let process = begun.id;
         self.write_record(program, Phase::Starting, process, None)?;
@@ -211,24 +237,24 @@ impl Launcher {
             cell.know_leader(leader);
         }
         let limit = config.start_timeout;
-        let deadline = tokio::time::Instant::now() + limit;
-        let too_long = |_| ExecError::Timeout {
+        let deadline = ThawedDeadline::after(limit);
+        let too_long = || ExecError::Timeout {
             what: describe_timeout(&run.masked_command_line(), cell, &output),
             limit,
         };
 
-        let mut executed =
-            tokio::time::timeout_at(deadline, begun.wait_for_exec()).await.map_err(too_long)??;
+        let mut executed = deadline.bound(begun.wait_for_exec()).await.ok_or_else(too_long)??;
         if !config.wait {
             if let Ok(Some(status)) = executed.child.try_wait() {
                 return Err(exit_error(&run, status, &output));
             }
             self.write_record(program, Phase::Up, process, None)?;
-            recapture_later(cell, process);
-            let ended = Some(watch_child(executed.child, output));
+            self.record_stop(program, stop.as_ref(), Some(true))?;
+            self.search.on_start();
+            let ended = Some(self.watch_child(program, executed.child, output));
             return Ok(StartedProgram { ended, remarks: unlimited.into_iter().collect() });
         }
-        let ended = tokio::time::timeout_at(deadline, executed.child.wait()).await.map_err(too_long)?;
+        let ended = deadline.bound(executed.child.wait()).await.ok_or_else(too_long)?;
         let status = ended.map_err(ExecError::io(run.masked_command_line()))?;
         if !status.success() {
             return Err(exit_error(&run, status, &output));
@@ -242,6 +268,8 @@ impl Launcher {
             self.reject_unconfined_service(program, &run).await?;
         }
         self.write_record(program, Phase::Up, process, Some(runs))?;
+        self.record_stop(program, stop.as_ref(), Some(runs))?;
+        self.search.on_start();
         Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
     }
 
@@ -284,13 +312,43 @@ impl Launcher {
         }
         Ok(match self.find_adoptable(&program)? {
             None | Some(RecordedState::Left) => ProgramStatus::Stopped,
-            Some(RecordedState::Up(process)) => ProgramStatus::Running(self.watch_adopted(&program, process)),
+            Some(RecordedState::Up(process)) => {
+                self.record_missing_stop(&program)?;
+                ProgramStatus::Running(self.watch_adopted(&program, process))
+            }
             Some(RecordedState::Broken(why)) => {
                 let (exit_tx, ended) = oneshot::channel();
                 let _received = exit_tx.send(why.to_owned());
                 ProgramStatus::Running(Some(ended))
             }
         })
+    }
+
+    #[must_use]
+    pub fn is_frozen(&self, group: &GroupName, resource: &ResourceName) -> bool {
+        self.confinement.cell(group, resource, Part::Main).is_frozen().unwrap_or(false)
+    }
+
+    /// Thaws a resource that has waited for its dependencies (R48). One of another epoch is killed instead.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    pub async fn resume(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        epoch: Epoch,
+    ) -> Result<(), ExecError> {
+        let cell = self.confinement.cell(group, resource, Part::Main);
+        let not_isolated = self.isolation.permit().await;
+        if !self.is_frozen(group, resource) {
+            return Ok(());
+        }
+        if self.records.read(group, resource).ok().flatten().is_some_and(|record| record.epoch == epoch) {
+            return cell.thaw().map_err(ExecError::io(cell_name(&cell)));
+        }
+        drop(not_isolated);
+        self.kill(&cell).await
     }
 
     /// Whether a resource's cgroup has processes. `None` without cgroups, because a process can remove its mark.
@@ -312,7 +370,7 @@ impl Launcher {
         let recorded = self.records.all().map_err(failed())?;
         let confined = self.confinement.running().map_err(failed())?;
         let recorded = recorded.into_iter().map(|record| (record.group, record.resource));
-        Ok(recorded.chain(confined.into_keys()).collect())
+        Ok(recorded.chain(confined.into_keys()).chain(self.settings()?).collect())
     }
 
     /// The programs that were left frozen or running at lease expiry, with their epochs. A new node must call
@@ -341,7 +399,8 @@ impl Launcher {
             return Ok(());
         }
         self.kill(&self.confinement.cell(group, resource, Part::Main)).await?;
-        self.records.remove(group, resource).map_err(ExecError::io("record"))
+        self.undo(group, resource).await?;
+        self.forget(group, resource)
     }
 
     /// Stops all processes of a resource that is no longer configured.
@@ -350,9 +409,10 @@ impl Launcher {
     /// If a killed process does not exit.
     pub async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let cell = self.confinement.cell(group, resource, Part::Main);
-        self.terminate(&cell, Duration::ZERO, clock::now() + KILL_EXIT_TIMEOUT).await?;
+        let limit = if self.is_frozen(group, resource) { Duration::ZERO } else { KILL_EXIT_TIMEOUT };
+        self.terminate(&cell, Duration::ZERO, ThawedDeadline::after(limit)).await?;
         self.kill(&self.confinement.cell(group, resource, Part::Stop)).await?;
-        self.records.remove(group, resource).map_err(ExecError::io("record"))
+        self.forget(group, resource)
     }
 
     /// At most `most` of the last lines that a resource printed on this server since `since`, oldest first.
@@ -370,8 +430,8 @@ impl Launcher {
         blocking(move || outputs.last_lines(&group, &resource, most, since)).await
     }
 
-    /// Resumes capturing the output of running programs, and bounds its size. Spawn it once, when the node
-    /// starts.
+    /// Resumes capturing the output of running programs, bounds its size, and searches for processes that have left
+    /// their cgroups. Spawn it once, when the node starts.
     pub fn tend(&self) -> impl Future<Output = ()> + Send + 'static {
         let launcher = self.clone();
         async move {
@@ -380,14 +440,18 @@ impl Launcher {
                 records.read(group, resource).is_ok_and(|record| record.is_some())
             };
             let mut result = blocking(move || outputs.resume(recorded)).await;
-            let mut ticks = tokio::time::interval(ROTATION_CHECK_INTERVAL);
+            let mut ticks = tokio::time::interval(TEND_INTERVAL);
             loop {
                 if let Err(error) = &result {
                     tracing::warn!(%error, "cannot maintain the captured output");
                 }
-                ticks.tick().await;
-                let logs = launcher.layout.logs();
-                result = blocking(move || output::rotate_oversized(&logs)).await;
+                let request = launcher.search.next_request(&mut ticks).await;
+                let (logs, search) = (launcher.layout.logs(), launcher.search.clone());
+                let tend = move || {
+                    search.pass(request);
+                    output::rotate_oversized(&logs)
+                };
+                result = blocking(tend).await;
             }
         }
     }
@@ -406,7 +470,8 @@ impl Launcher {
             return Ok(Some(RecordedState::Left));
         }
         let record = record.content;
-        let process = record.process.filter(|process| process.open().is_some());
+        let successor = || self.search.successor(&(program.group.clone(), program.resource.clone()));
+        let process = record.process.filter(|process| process.open().is_some()).or_else(successor);
         Ok(match record.phase {
             Phase::Starting => Some(RecordedState::Broken("its start was interrupted")),
             // The processes that it left have exited. Only a cgroup proves that: a mark can be removed.
@@ -418,21 +483,6 @@ impl Launcher {
             Phase::Up if members.is_empty() => None,
             Phase::Up => Some(RecordedState::Broken("its program has ended; children of it still run")),
         })
-    }
-
-    fn watch_adopted(&self, program: &Program<'_>, process: Option<ProcessId>) -> Option<ExitReceiver> {
-        let watched = process.filter(|_| !program.config.wait)?;
-        let (exit_tx, ended) = oneshot::channel();
-        match watched.open() {
-            Some(fd) => drop(tokio::spawn(async move {
-                match wait_for_exit(fd).await {
-                    Ok(()) => drop(exit_tx.send("it ended (adopted: its exit code is unknown)".to_owned())),
-                    Err(error) => drop(exit_tx.send(format!("it could not be watched: {error}"))),
-                }
-            })),
-            None => drop(exit_tx.send("it ended".to_owned())),
-        }
-        Some(ended)
     }
 
     fn build_run<'a>(&'a self, program: &Program<'a>, command: &'a [String], cell: &'a Cell) -> Run<'a> {
@@ -480,9 +530,12 @@ impl Launcher {
         written.map_err(ExecError::io("record of what runs"))
     }
 
-    fn remove_record(&self, program: &Program<'_>) -> Result<(), ExecError> {
-        let removed = self.records.remove(program.group, program.resource);
-        removed.map_err(ExecError::io("record of what runs"))
+    /// The stop command goes first: without the program's record, nothing else would remove it.
+    fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
+        let removed = self.containment.remove(&(group.clone(), resource.clone()));
+        removed
+            .and_then(|()| self.records.remove(group, resource))
+            .map_err(ExecError::io("record of what runs"))
     }
 }
 
@@ -503,41 +556,6 @@ fn apply_limits(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String
     }
     cell.prepare()?;
     Ok(cell.limit(limits).err().map(|error| format!("TSK-1084: it runs without its limits here: {error}")))
-}
-
-fn watch_child(mut child: Child, output: Output) -> ExitReceiver {
-    let (exit_tx, ended) = oneshot::channel();
-    tokio::spawn(async move {
-        let how = match child.wait().await {
-            Ok(status) => describe(status),
-            Err(error) => format!("it could not be waited for: {error}"),
-        };
-        let _nobody_may_care = exit_tx.send(format!("{how}{}", output.last_output()));
-    });
-    ended
-}
-
-/// A login session (`su -`) moves a program to another cgroup shortly after its start.
-fn recapture_later(cell: &Cell, process: Option<ProcessId>) {
-    let (Some(cgroup), Some(process)) = (cell.cgroup().map(Path::to_owned), process) else { return };
-    tokio::spawn(async move {
-        for pause in RECAPTURE_DELAYS {
-            tokio::time::sleep(pause).await;
-            let cgroup = cgroup.clone();
-            let back = move || match process.open() {
-                Some(_alive) => Ok(subreaper::recapture(&cgroup, process.pid)),
-                None => Ok(Vec::new()),
-            };
-            for line in blocking(back).await.unwrap_or_default() {
-                tracing::warn!("{line}");
-            }
-        }
-    });
-}
-
-async fn wait_for_exit(process: OwnedFd) -> io::Result<()> {
-    let process = readable(process)?;
-    process.readable().await.map(|_| ())
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {

@@ -118,8 +118,7 @@ impl Run<'_> {
         }
         command.arg("--dir").arg(self.directory.unwrap_or(Path::new("/")));
         command.arg("--").arg(program).args(self.command.iter().skip(1));
-        command.env_clear().env("PATH", self.search_path());
-        command.envs(machine_variables()).envs(&self.environment);
+        command.env_clear().envs(self.whole_environment());
         if let RunScope::Cell(cell) = self.scope {
             let (mark, value) = cell.mark();
             command.env(mark, value);
@@ -131,6 +130,13 @@ impl Run<'_> {
         let id = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(ProcessId::of);
         let report = pipe::Receiver::from_owned_fd(OwnedFd::from(report)).map_err(failed)?;
         Ok(SpawnedChild { child, id, report, what })
+    }
+
+    pub(super) fn whole_environment(&self) -> BTreeMap<String, String> {
+        let mut environment = self.environment.clone();
+        environment.insert("PATH".to_owned(), self.search_path());
+        add_machine_variables(&mut environment);
+        environment
     }
 
     fn search_path(&self) -> String {
@@ -189,9 +195,9 @@ impl RunningChild {
     }
 }
 
-/// Variables about the machine: the installation prefix (Tasuki's programs are in `$CLP_PATH/bin`) and the
-/// kernel version.
-fn machine_variables() -> impl Iterator<Item = (&'static str, &'static str)> {
+/// Adds the variables about the machine, unless they are set: the installation prefix (Tasuki's programs are in
+/// `$CLP_PATH/bin`) and the kernel version.
+pub fn add_machine_variables(environment: &mut BTreeMap<String, String>) {
     static MACHINE: OnceLock<[(&str, Option<String>); 2]> = OnceLock::new();
     let known = MACHINE.get_or_init(|| {
         let program = std::env::current_exe().ok();
@@ -200,7 +206,9 @@ fn machine_variables() -> impl Iterator<Item = (&'static str, &'static str)> {
         let version = version.map(|version| version.trim().to_owned());
         [("CLP_PATH", installed.map(str::to_owned)), ("CLP_OSVER", version)]
     });
-    known.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?)))
+    for (name, value) in known.iter().filter_map(|(name, value)| Some((*name, value.as_ref()?))) {
+        environment.entry(name.to_owned()).or_insert_with(|| value.clone());
+    }
 }
 
 fn is_executable(path: &Path) -> bool {

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use tasuki_core::time::Timestamp;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::task::spawn_blocking;
 
 use super::{ExecError, Launcher, Program, blocking, cell_name, describe_timeout, exit_error};
 use crate::{
     clock,
     confinement::{Cell, ConfinementError, Part},
+    isolation::ThawedDeadline,
 };
 
 /// How long killed processes may take to exit. Longer suggests a hung disk.
@@ -33,6 +33,7 @@ impl Launcher {
         if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
             self.kill(&cell).await?;
         }
+        self.adopt_new_instances().await;
         let record = self.records.read(program.group, program.resource).ok().flatten();
         let record = record.map(|record| record.content);
         let process = record.as_ref().and_then(|record| record.process);
@@ -40,7 +41,7 @@ impl Launcher {
         if let Some(leader) = process.filter(|process| process.open().is_some()) {
             cell.know_leader(leader);
         }
-        let deadline = clock::now() + program.config.stop_timeout;
+        let deadline = ThawedDeadline::after(program.config.stop_timeout);
         let stop_result = match &program.config.stop {
             Some(command) => Some(self.run_stop(&program, command).await),
             None => None,
@@ -52,7 +53,7 @@ impl Launcher {
             Some(Err(error)) => Some(format!("its stop command failed, but nothing of it runs: {error}")),
             Some(Ok(())) | None => None,
         };
-        self.remove_record(&program)?;
+        self.forget(program.group, program.resource)?;
         Ok(complaint)
     }
 
@@ -62,17 +63,17 @@ impl Launcher {
         let (output, file) = self.output(program)?;
         let limit = program.config.stop_timeout;
         let begun = self.spawn_unless_isolated(&run, file).await;
-        let waited = timeout(limit, async {
+        let waited = ThawedDeadline::after(limit).bound(async {
             let mut child = begun?.wait_for_exec().await?.child;
             child.wait().await.map_err(ExecError::io(run.masked_command_line()))
         });
         let result = match waited.await {
-            Err(_) => Err(ExecError::Timeout {
+            None => Err(ExecError::Timeout {
                 what: describe_timeout(&run.masked_command_line(), &cell, &output),
                 limit,
             }),
-            Ok(Ok(status)) if !status.success() => Err(exit_error(&run, status, &output)),
-            Ok(other) => other.map(|_| ()),
+            Some(Ok(status)) if !status.success() => Err(exit_error(&run, status, &output)),
+            Some(other) => other.map(|_| ()),
         };
         self.kill(&cell).await?;
         result
@@ -83,28 +84,34 @@ impl Launcher {
         &self,
         cell: &Cell,
         grace: Duration,
-        deadline: Timestamp,
+        deadline: ThawedDeadline,
     ) -> Result<(), ExecError> {
-        let owned_cell = cell.clone();
+        let (owned_cell, search) = (cell.clone(), self.search.clone());
         let ended = blocking(move || {
-            let grace_deadline = (clock::now() + grace).min(deadline);
-            if owned_cell.wait_until_empty(grace_deadline)? {
-                return Ok(true);
+            search.recapture(&owned_cell);
+            if owned_cell.wait_until_empty(clock::now() + grace.min(deadline.remaining()))? {
+                return Ok(());
             }
             for member in owned_cell.members()? {
                 member.signal(Signal::TERM);
                 member.signal(Signal::CONT);
             }
-            owned_cell.wait_until_empty(deadline)
+            while !owned_cell.wait_until_empty(clock::now() + deadline.remaining())?
+                && !deadline.remaining().is_zero()
+            {}
+            Ok(())
         });
         ended.await.map_err(ExecError::io(cell_name(cell)))?;
         self.kill(cell).await
     }
 
     pub(super) async fn kill(&self, cell: &Cell) -> Result<(), ExecError> {
-        let killed = cell.clone();
+        let (killed, search) = (cell.clone(), self.search.clone());
         let result = spawn_blocking(move || {
-            killed.kill_and_wait(clock::now() + KILL_EXIT_TIMEOUT)?;
+            let deadline = clock::now() + KILL_EXIT_TIMEOUT;
+            killed.kill()?;
+            search.kill_escaped(&killed, deadline)?;
+            killed.kill_and_wait(deadline)?;
             killed.remove().map_err(ConfinementError::Io)
         });
         let result = result.await.map_err(|error| ConfinementError::Io(std::io::Error::other(error)));

@@ -22,6 +22,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimi
 use tasuki_core::config::ENVIRONMENT_FILE;
 
 use super::{environment_file, subreaper};
+use crate::confinement::tag_descendants;
 
 /// The hidden command of the binary that calls [`trampoline`] with the arguments after it.
 pub const TRAMPOLINE_COMMAND: &str = "__run";
@@ -41,6 +42,8 @@ struct TrampolineArgs {
     open_files: Option<u64>,
     /// It belongs to no resource, and must not outlive the node.
     dies_with_node: bool,
+    /// The guard runs it, as the leader of a process group.
+    for_guard: bool,
     /// It exits by itself, and the processes that it leaves are tracked.
     leaves_processes: bool,
     command: Vec<OsString>,
@@ -89,6 +92,7 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs
                 args.open_files = Some(text()?.parse().map_err(|_| "--open-files is not a number")?);
             }
             Some("--end") => args.dies_with_node = text()? == "with-node",
+            Some("--for") => args.for_guard = text()? == "guard",
             Some("--left") => args.leaves_processes = text()? == "kept",
             _ => return Err(format!("unknown argument {}", name.display())),
         }
@@ -107,8 +111,11 @@ fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, S
     if let Some(cgroup) = &args.cgroup {
         fs::write(cgroup.join("cgroup.procs"), "0")
             .map_err(|error| failed(&format!("entering {}", cgroup.display()), &error))?;
+        tag_descendants(cgroup);
     }
-    setsid().map_err(|error| failed("new session", &error))?;
+    if !args.for_guard {
+        setsid().map_err(|error| failed("new session", &error))?;
+    }
     SigSet::empty().thread_set_mask().map_err(|error| failed("signal mask", &error))?;
 
     if let Some(cgroup) = args.cgroup.as_deref().filter(|_| args.leaves_processes) {

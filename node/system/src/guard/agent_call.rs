@@ -20,7 +20,12 @@ const NOT_INSTALLED: i32 = 5;
 pub(super) fn start(command: &[String], environment: &BTreeMap<String, String>) -> io::Result<Pid> {
     let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(environment);
+    command.args(arguments);
+    start_silent(command, environment)
+}
+
+pub(super) fn start_silent(mut command: Command, environment: &BTreeMap<String, String>) -> io::Result<Pid> {
+    command.env_clear().envs(environment);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     spawn(command)
 }

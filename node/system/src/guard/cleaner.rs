@@ -3,10 +3,12 @@
 //! While no node runs, [`Cleaner::stop_all`] searches the whole server. Once a node runs again,
 //! [`Cleaner::step`] only continues with the leftovers and touches nothing else.
 
+mod escaped;
 mod sparing;
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ffi::OsString,
     fs, io,
 };
 
@@ -24,12 +26,14 @@ use tasuki_core::{
     types::{OCF, PROMOTED},
 };
 
+use self::escaped::Outside;
 pub(super) use self::sparing::{Frozen, Spared};
 use super::{LeftoverFile, agent_call};
 use crate::{
     address::{self, HeldAddress},
     clock,
     confinement::{self, Cell, Confinement, HeldUnit, UnitGroup},
+    containment::ContainmentRecords,
     isolation::IsolationFiles,
     layout::Layout,
     records::{ExecRecord, Records, Undo},
@@ -46,11 +50,14 @@ pub(super) struct Cleaner {
     agents: Records<Undo>,
     /// Promoted roles. These records are the node's to remove.
     roles: Records<Undo>,
+    containment: ContainmentRecords,
+    /// The node's program, which runs a stop command as its user.
+    trampoline: OsString,
     isolation: IsolationFiles,
     cleanup: Cleanup,
     targets: BTreeMap<Name, Target>,
     /// The agents that are running.
-    calls: BTreeMap<Pid, Name>,
+    calls: BTreeMap<Pid, (Name, AgentCall)>,
     /// Actions that the next step performs.
     due: VecDeque<Action>,
     /// Stopped parts whose records remain. Removing a record may block on a file system, so it comes last.
@@ -67,10 +74,18 @@ struct Target {
     unit: Option<UnitGroup>,
     address: Option<HeldAddress>,
     agent: Option<Undo>,
+    /// Its cgroup had processes before the guard killed them.
+    had_processes: bool,
+    outside: Outside,
 }
 
 impl Cleaner {
-    pub(super) fn new(layout: &Layout, confinement: Confinement, boot: &BootId) -> Self {
+    pub(super) fn new(
+        layout: &Layout,
+        confinement: Confinement,
+        boot: &BootId,
+        trampoline: OsString,
+    ) -> Self {
         Self {
             layout: layout.clone(),
             confinement,
@@ -79,6 +94,8 @@ impl Cleaner {
             units: Records::new(layout.unit_records(), boot.clone()),
             agents: Records::new(layout.records_of(OCF), boot.clone()),
             roles: Records::new(layout.records_of(PROMOTED), boot.clone()),
+            containment: ContainmentRecords::new(layout, boot),
+            trampoline,
             isolation: IsolationFiles::new(layout, boot.clone()),
             cleanup: Cleanup::default(),
             targets: BTreeMap::new(),
@@ -106,15 +123,14 @@ impl Cleaner {
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
             removed => logged("keep systemd from starting units", removed).is_some(),
         };
-        let is_spared =
-            |cell: &Cell| cell.part == confinement::Part::Main && spared.programs.contains(&name_of(cell));
-        self.search(|name| !spared.resources.contains(name), is_spared, deadline) && forbidden
+        self.search(|name| !spared.resources.contains(name), |name| spared.programs.contains(name), deadline)
+            && forbidden
     }
 
     fn search(
         &mut self,
         wanted: impl Fn(&Name) -> bool,
-        is_spared: impl Fn(&Cell) -> bool,
+        spares_program: impl Fn(&Name) -> bool,
         deadline: Timestamp,
     ) -> bool {
         let mut work = Vec::new();
@@ -124,14 +140,17 @@ impl Cleaner {
             _ => Err(error),
         });
         let cells = logged("list the cgroups", cells);
-        for cell in cells.iter().flatten().filter(|cell| wanted(&name_of(cell)) && !is_spared(cell)) {
-            let known = &mut self.targets.entry(name_of(cell)).or_default().cells;
+        let is_main = |cell: &Cell| cell.part == confinement::Part::Main;
+        let is_spared = |cell: &Cell| is_main(cell) && spares_program(&cell.name());
+        for cell in cells.iter().flatten().filter(|cell| wanted(&cell.name()) && !is_spared(cell)) {
+            let Target { cells: known, had_processes, .. } = self.targets.entry(cell.name()).or_default();
             if !known.iter().any(|known| known.part == cell.part) {
+                *had_processes |= is_main(cell) && cell.is_populated();
                 // Before any record is read, and before any cell is waited for.
                 let _repeated_and_reported_by_the_next_step = cell.kill();
                 known.push(cell.clone());
             }
-            work.push((name_of(cell), Work::Processes));
+            work.push((cell.name(), Work::Processes));
         }
         let units = read("read the records of systemd units", &self.units, &wanted);
         let addresses = read("read the records of addresses", &self.addresses, &wanted);
@@ -140,7 +159,13 @@ impl Cleaner {
             |name: &Name| self.gone.iter().any(|(of, part)| (of, *part) == (name, Part::Agent));
         let agents =
             read("read the records of agents", &self.agents, |name| wanted(name) && !has_finished(name));
-        let complete = cells.is_some() && units.is_some() && addresses.is_some() && agents.is_some();
+        let outside = self.find_outside(|name| wanted(name) && !spares_program(name));
+        let complete = cells.is_some()
+            && units.is_some()
+            && addresses.is_some()
+            && agents.is_some()
+            && outside.is_some();
+        work.extend(outside.into_iter().flatten());
         for (name, unit) in units.into_iter().flatten() {
             self.targets.entry(name.clone()).or_default().unit = Some(unit.group);
             work.push((name, Work::Processes));
@@ -175,7 +200,7 @@ impl Cleaner {
                 Action::RemoveAddress(name) => self.remove_addresses(name),
                 Action::Call(name, call) => self.call(name, call),
                 Action::Abort(name) => {
-                    for (pid, _) in self.calls.iter().filter(|(_, of)| **of == name) {
+                    for (pid, _) in self.calls.iter().filter(|(_, (of, _))| *of == name) {
                         let _exited_meanwhile = killpg(*pid, Signal::SIGKILL);
                     }
                 }
@@ -212,6 +237,14 @@ impl Cleaner {
     }
 
     fn call(&mut self, name: Name, call: AgentCall) {
+        if let Some(outside) =
+            self.targets.get(&name).map(|target| &target.outside).filter(|it| it.has_stop())
+        {
+            return match outside.call(call, &self.trampoline) {
+                Ok(pid) => drop(self.calls.insert(pid, (name, call))),
+                Err(code) => self.on_event(Event::Exited(name, code)),
+            };
+        }
         let started = self.targets.get(&name).and_then(|target| target.agent.as_ref()).and_then(|undo| {
             let command = match call {
                 AgentCall::Stop => undo.command.clone(),
@@ -220,14 +253,17 @@ impl Cleaner {
             logged("start an agent", agent_call::start(&command, &undo.environment))
         });
         match started {
-            Some(pid) => drop(self.calls.insert(pid, name)),
+            Some(pid) => drop(self.calls.insert(pid, (name, call))),
             None => self.on_event(Event::Exited(name, None)),
         }
     }
 
     /// A child of the guard has exited, with this code or by a signal.
     pub(super) fn exited(&mut self, pid: Pid, code: Option<i32>) {
-        if let Some(name) = self.calls.remove(&pid) {
+        if let Some((name, call)) = self.calls.remove(&pid) {
+            let is_check =
+                call == AgentCall::Monitor && self.targets.get(&name).is_some_and(|it| it.outside.has_stop());
+            let code = if is_check { code.map(escaped::as_monitor_code) } else { code };
             self.on_event(Event::Exited(name, code));
         }
     }
@@ -280,10 +316,16 @@ impl Cleaner {
                     if target.agent.as_ref().is_some_and(|agent| agent.only_programs) {
                         removed = removed.and(self.agents.remove(group, resource));
                     }
+                    if !target.outside.has_stop() {
+                        removed = removed.and(self.containment.remove(&name));
+                    }
                     removed
                 }
                 Part::Address => self.addresses.remove(group, resource),
-                Part::Agent => self.agents.remove(group, resource),
+                Part::Agent => {
+                    target.outside = Outside::default();
+                    self.agents.remove(group, resource).and(self.containment.remove(&name))
+                }
             };
             logged("remove a record or a cgroup", removed);
         }
@@ -317,12 +359,8 @@ impl Target {
         let now = clock::now();
         let cells = self.cells.iter().map(|cell| cell.kill_and_wait(now));
         let unit = UnitGroup::end_all(self.unit.as_slice(), now);
-        cells.fold(unit, Result::and).map_err(|error| error.to_string())
+        cells.fold(unit, Result::and).and(self.outside.kill()).map_err(|error| error.to_string())
     }
-}
-
-fn name_of(cell: &Cell) -> Name {
-    (cell.group.clone(), cell.resource.clone())
 }
 
 fn read<T: serde::Serialize + serde::de::DeserializeOwned>(

@@ -19,8 +19,11 @@ use nix::{
 };
 use tasuki_core::{
     config::OnHang,
-    group::isolation::{IsolationPolicy, IsolationStatus, Resumption},
-    ids::BootId,
+    group::{
+        isolation::{IsolationPolicy, IsolationStatus, Resumption},
+        resume::ResumeOrder,
+    },
+    ids::{BootId, GroupName, ResourceName},
     membership::hang::{LOOKS_A_LEASE, WatchedComponent},
     registry::state::AfterStop,
     time::Timestamp,
@@ -39,7 +42,7 @@ use super::{
 };
 use crate::{
     clock,
-    isolation::{IsolationFiles, IsolationLock},
+    isolation::{IsolationFiles, IsolationLock, set_isolated},
     layout::Layout,
     process::ProcessId,
     readable::readable,
@@ -58,15 +61,19 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// [`GuardError::NoGuard`] if the parent is not a guard.
 pub fn die_with_parent() -> Result<(), GuardError> {
     set_pdeathsig(Signal::SIGKILL).map_err(|error| GuardError::io("parent death signal")(error.into()))?;
-    let guard = std::env::var(GUARD_PID_VARIABLE).ok().and_then(|pid| pid.parse::<i32>().ok());
     // The guard may have died before the signal was set. The parent is then another process.
-    if guard != Some(getppid().as_raw()) {
+    if guard_pid() != Some(getppid().as_raw()) {
         return Err(GuardError::NoGuard);
     }
     scheduling::lift_real_time_limit();
     scheduling::protect_from_oom_killer(scheduling::NODE_OOM_SCORE);
     // The guard reads its signals from a descriptor, and its mask is inherited.
     SigSet::empty().thread_set_mask().map_err(|error| GuardError::io("signal mask")(error.into()))
+}
+
+/// `None` in a process that no guard has started.
+pub(crate) fn guard_pid() -> Option<i32> {
+    std::env::var(GUARD_PID_VARIABLE).ok()?.parse().ok()
 }
 
 /// Whether the guard, if there is one, stops the cluster's systemd units. After an upgrade, the node may
@@ -287,6 +294,22 @@ impl GuardClient {
         self.shared.isolation.subscribe()
     }
 
+    /// Hands the guard the order of the next resume (R48). Without one it thaws everything at once.
+    pub fn set_resume_order(&self, order: &ResumeOrder) {
+        if let Some(Err(error)) =
+            self.shared.isolation_files.get().map(|(files, _)| files.set_resume_order(order))
+        {
+            tracing::warn!(%error, "cannot write the order of the resume");
+        }
+    }
+
+    /// Whether each of the group's resources that should have had processes did, when the last isolation began.
+    /// `None` under an older guard.
+    #[must_use]
+    pub fn had_processes(&self, group: &GroupName) -> Option<BTreeMap<ResourceName, bool>> {
+        Some(self.shared.isolation_files.get()?.0.had_processes()?.remove(group).unwrap_or_default())
+    }
+
     /// Asks the guard to end an isolation, which it does only before `until`.
     pub fn resume(&self, id: u64, until: Timestamp) {
         let _repeated_after_the_next_renewal =
@@ -374,11 +397,13 @@ impl Shared {
     }
 
     fn on_isolated(&self, id: u64) {
+        set_isolated(true);
         self.isolation.send_if_modified(|status| status.isolated.replace(id) != Some(id));
         self.update_io_hold(&self.state());
     }
 
     fn on_resumed(&self, isolated_for: Duration) {
+        set_isolated(false);
         let stopped = self.isolation_files.get().map(|(files, _)| files.stopped()).unwrap_or_default();
         let resumed = Arc::new(Resumption { at: clock::now(), isolated_for, stopped });
         self.isolation.send_modify(|status| (status.isolated, status.resumed) = (None, Some(resumed)));

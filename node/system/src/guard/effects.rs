@@ -56,6 +56,8 @@ pub(super) struct GuardEffects {
     stop: Option<Stop>,
     /// The isolation that is under way, until it is resumed or a node starts.
     isolation: Option<(HeldLock, Frozen)>,
+    /// Keeps a node that returns its lease from restoring what the guard removes (R49).
+    release: Option<HeldLock>,
 }
 
 /// The resources that a stop leaves alone.
@@ -100,7 +102,15 @@ impl GuardEffects {
         let node =
             parse_boot_scoped::<ProcessId>(&fs::read(layout.node_process()).unwrap_or_default(), &boot)
                 .and_then(|id| Some(NodeProcess { id, fd: id.open()?, socket: None }));
-        let (cache, cleaner) = (RecordCache::new(&layout), Cleaner::new(&layout, confinement.clone(), &boot));
+        let (cache, cleaner) = (
+            RecordCache::new(&layout),
+            Cleaner::new(
+                &layout,
+                confinement.clone(),
+                &boot,
+                node_command.first().cloned().unwrap_or_default(),
+            ),
+        );
         Ok(Self {
             layout,
             confinement,
@@ -115,6 +125,7 @@ impl GuardEffects {
             cleaner,
             stop: None,
             isolation: None,
+            release: None,
         })
     }
 
@@ -177,7 +188,7 @@ impl GuardEffects {
         lease_end: Option<Timestamp>,
         watchdog: Option<Duration>,
     ) -> io::Result<i32> {
-        (self.stop, self.isolation) = (None, None);
+        (self.stop, self.isolation, self.release) = (None, None, None);
         let (ours, theirs) = protocol::pair()?;
         let (program, arguments) = self.node_command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
@@ -238,7 +249,6 @@ impl GuardEffects {
         Ok(self.stop_all(false, Sparing::Isolated, deadline))
     }
 
-    /// Ends the isolation. The node restores the addresses once it has the lock again, so after the thaw.
     pub(super) fn resume(&mut self) -> io::Result<()> {
         let Some((_, frozen)) = &self.isolation else { return Ok(()) };
         self.cleaner.thaw(frozen)?;
@@ -246,11 +256,32 @@ impl GuardEffects {
         Ok(())
     }
 
+    /// Kills the frozen resources whose file locks could keep a new owner from working.
+    pub(super) fn release_file_locks(&mut self) {
+        if let Some((_, frozen)) = &mut self.isolation {
+            frozen.kill_lock_holders();
+        }
+    }
+
+    /// The lease file must be void by now.
+    pub(super) fn acknowledge_release(&mut self, id: u64) {
+        self.release = None;
+        self.send_to_node(&ToNode::LeaseEnded { id });
+    }
+
     /// Stops everything but what `spare` says. The first call waits for that until `deadline`; later calls for the
     /// same stop wait for nothing.
     pub(super) fn stop_all(&mut self, with_node: bool, spare: Sparing, deadline: Timestamp) -> Event {
+        if !with_node && self.isolation.is_none() && self.release.is_none() {
+            let by = clock::now() + deadline.since(clock::now()) / 2;
+            match IsolationLock::new(&self.layout).exclude(by) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Event::StillRunning,
+                held => self.release = held.ok(),
+            }
+        }
         let begun = self.stop.take().filter(|stop| (stop.with_node, stop.spare) == (with_node, spare));
-        let wait_until = if begun.is_some() { clock::now() } else { deadline };
+        let is_first = begun.is_none();
+        let wait_until = if is_first { deadline } else { clock::now() };
         self.restore_run_directory();
         let mut stop = begun.unwrap_or_else(|| {
             // Killing needs the other half.
@@ -267,9 +298,14 @@ impl GuardEffects {
         // A node that is still exiting may finish writing a record after the search has passed it.
         let node_is_gone = |effects: &Self| !with_node || effects.node.is_none();
         let mut found_all = node_is_gone(self) & self.cleaner.stop_all(&stop.spared, deadline);
+        let mut has_swept = !is_first;
         loop {
             self.reap_while_stopping(with_node);
             self.cleaner.step();
+            // After the first step, which removes the addresses.
+            if !std::mem::replace(&mut has_swept, true) {
+                self.cleaner.sweep(clock::now() + deadline.since(clock::now()) / 2);
+            }
             stop.has_strays = stop.has_strays && !matches!(self.kill_descendants(), Ok(0));
             if !found_all && node_is_gone(self) && clock::now() < wait_until {
                 found_all = self.cleaner.stop_all(&stop.spared, deadline);

@@ -14,6 +14,7 @@ mod client;
 pub mod decide;
 mod effects;
 mod error;
+mod file_locks;
 mod lease_file;
 mod leftover_file;
 mod mirror_process;
@@ -47,6 +48,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use tasuki_core::{registry::state::AfterStop, time::Timestamp};
 
+pub(crate) use self::client::guard_pid;
 pub use self::{
     client::{GuardClient, die_with_parent, ends_units, guarded, starts_mirror_process},
     decide::watchdog_cost,
@@ -264,6 +266,9 @@ impl Guard {
         if !self.effects.is_stopping() {
             self.effects.stop_leftovers();
         }
+        if self.decider.is_isolated() {
+            self.effects.release_file_locks();
+        }
         let now = clock::now();
         if now >= self.next_directory_check {
             self.next_directory_check = now + DIRECTORY_CHECK_INTERVAL;
@@ -413,7 +418,7 @@ impl Guard {
                     tracing::error!(%error, "cannot record the lease expiry");
                 }
             }
-            Action::Acknowledge { id } => self.effects.send_to_node(&ToNode::LeaseEnded { id }),
+            Action::Acknowledge { id } => self.effects.acknowledge_release(id),
             Action::TellNodeToStop => self.effects.send_to_node(&ToNode::Stop),
             Action::End { after } => self.shut_down(after),
         }

@@ -1,7 +1,7 @@
 //! A copy in memory of the records that the guard needs at lease expiry.
 //!
 //! A cleanup job may delete the run directory. Processes can still be found by their cgroups then, but an address,
-//! an agent or a systemd unit is known by its record alone.
+//! an agent, a stop command or a systemd unit is known by its record alone.
 
 use std::{collections::BTreeMap, fs, io, os::unix::fs::DirEntryExt as _, path::PathBuf, time::SystemTime};
 
@@ -10,7 +10,7 @@ use tasuki_core::types::OCF;
 use crate::layout::Layout;
 
 #[derive(Debug)]
-pub(super) struct RecordCache([Directory; 3]);
+pub(super) struct RecordCache([Directory; 4]);
 
 #[derive(Debug)]
 struct Directory {
@@ -27,9 +27,15 @@ struct Directory {
 
 impl RecordCache {
     pub(super) fn new(layout: &Layout) -> Self {
-        Self([layout.address_records(), layout.unit_records(), layout.records_of(OCF)].map(|path| {
-            Directory { path, modified: [None; 2], files: BTreeMap::new(), deleted: BTreeMap::new() }
-        }))
+        Self(
+            [layout.address_records(), layout.unit_records(), layout.records_of(OCF), layout.stop_records()]
+                .map(|path| Directory {
+                    path,
+                    modified: [None; 2],
+                    files: BTreeMap::new(),
+                    deleted: BTreeMap::new(),
+                }),
+        )
     }
 
     pub(super) fn is_intact(&self) -> bool {

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use tasuki_core::{config::ClusterConfig, ids::GroupName, registry::Command};
+use tasuki_core::{
+    config::{ClusterConfig, ExecConfig, ResourceConfig, ResourceKind},
+    ids::GroupName,
+    registry::Command,
+};
 
 use super::{
     super::{
@@ -11,8 +15,9 @@ use super::{
         fact::FactKind,
         fake,
         faults::{self, log_fault, name, tell, wires},
+        isolation::{BACK, FRONT, STACK},
         machine::Freeze,
-        members,
+        members, operations,
         rng::SeededRng,
     },
     alone, heal, leader, leases,
@@ -34,6 +39,39 @@ pub fn configure(config: &mut ClusterConfig) {
         group.failover_delay = Some(DELAY).filter(|_| name.as_str() == "data");
     }
     config.groups.extend([configuration::group(PINNED, vec![fake::name(0)])]);
+}
+
+/// Adds a group in which a frozen resource depends on one that an isolation stops.
+pub fn add_stack(config: &mut ClusterConfig) {
+    let Some(mut group) = config.groups.get(&GroupName::from("web")).cloned() else { return };
+    let program = |config: ExecConfig| ResourceConfig::of(ResourceKind::Exec(config));
+    let command = || vec!["run".to_owned()];
+    let back =
+        program(ExecConfig { only_configures: true, stop: Some(command()), ..ExecConfig::of(command()) });
+    let front = ResourceConfig { depends_on: Some(vec![BACK.into()]), ..program(ExecConfig::of(command())) };
+    group.resources = [(BACK.into(), back), (FRONT.into(), front)].into();
+    config.groups.insert(STACK.into(), group);
+}
+
+/// R45: the owner of a group in maintenance is cut off for longer than any failover delay. The group resumes.
+pub fn nobody_may_take(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+    let group = named(driver, "web");
+    let Some(at) = operations::owner(driver, &group).filter(|_| is_whole(driver)) else { return 300 };
+    let epoch = |driver: &Driver, group: &GroupName| driver.newest.groups[group].ownership.value.epoch;
+    let (millis, before) = (dice.between(5000, 7000), epoch(driver, &group));
+    tell(driver, at, Command::BeginMaintenance { group: group.clone(), until: None });
+    driver.later(500, move |driver| {
+        log_fault(driver, &format!("{} is cut off for {millis} ms", name(driver, at)));
+        wires(driver, alone(at, driver), millis, |quality| quality.cut = true);
+    });
+    driver.later(500 + millis + RESUMES, move |driver| {
+        if epoch(driver, &group) != before || !driver.world.state().machines[at].runs(&"web".into()) {
+            let why = format!("{group} was in maintenance, and has not resumed");
+            driver.world.state().happened(at, FactKind::Settled(Err(why)));
+        }
+        tell(driver, at, Command::EndMaintenance { group });
+    });
+    500 + millis + RESUMES + dice.between(1000, 2000)
 }
 
 /// The current name of a group.

@@ -44,6 +44,13 @@ pub fn source_address(environment: &Environment) -> Option<Ipv4Addr> {
     environment.get("OCF_RESKEY_ipaddress")?.parse().ok()
 }
 
+/// The mount point of a `Filesystem` resource.
+#[must_use]
+pub fn mount_point(environment: &Environment) -> Option<&str> {
+    agent(environment).filter(|agent| agent.name == "Filesystem")?;
+    Some(environment.get("OCF_RESKEY_directory")?.trim_end_matches('/'))
+}
+
 fn agent(environment: &Environment) -> Option<OcfAgent<'_>> {
     let (provider, name) = (environment.get("OCF_RESOURCE_PROVIDER")?, environment.get("OCF_RESOURCE_TYPE")?);
     Some(OcfAgent { provider, name })

@@ -22,6 +22,10 @@ impl Lifecycle {
         if !self.is_health_port(name) {
             return self.order.needs(name).all(|need| self.is_in_state(need, ResourceState::Online));
         }
+        self.are_needs_up(name)
+    }
+
+    pub(super) fn are_needs_up(&self, name: &ResourceName) -> bool {
         self.order
             .all_needs(name)
             .into_iter()

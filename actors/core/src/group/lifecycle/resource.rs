@@ -30,6 +30,8 @@ pub(super) struct Resource {
     pub rounds: u32,
     /// The external prerequisite that is missing here.
     pub missing: Option<String>,
+    /// It is pending since an isolation, and may still be frozen. Its start follows those of its dependencies (R48).
+    pub awaits_needs: bool,
 }
 
 impl Resource {
@@ -46,6 +48,7 @@ impl Resource {
             patience: None,
             rounds,
             missing: None,
+            awaits_needs: false,
         }
     }
 
@@ -71,7 +74,7 @@ impl Resource {
             self.since = now;
         }
         (self.state, self.detail) = (state, detail.into());
-        (self.due, self.patience) = (None, None);
+        (self.due, self.patience, self.awaits_needs) = (None, None, false);
         if !is_up_state(state) {
             self.missing = None; // reported again at its next start
         }

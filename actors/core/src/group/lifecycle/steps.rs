@@ -143,10 +143,20 @@ impl Lifecycle {
         isolated_for: Duration,
         now: Timestamp,
     ) {
+        let has_run =
+            |name: &&ResourceName| self.resources.get(*name).is_some_and(|r| r.is_up() || r.settles());
+        let lost: BTreeSet<ResourceName> = stopped.iter().filter(has_run).cloned().collect();
         for (name, resource) in &mut self.resources {
             resource.patience = resource.patience.map(|deadline| deadline + isolated_for);
-            if stopped.contains(name) && (resource.is_up() || resource.settles()) {
-                resource.set(ResourceState::Offline, "", now);
+            if !lost.contains(name) {
+                continue;
+            }
+            match self.order.all_needs(name).into_iter().find(|need| lost.contains(*need)) {
+                Some(need) => {
+                    resource.set(ResourceState::OnlinePending, format!("it resumes after {need}"), now);
+                    resource.awaits_needs = true;
+                }
+                None => resource.set(ResourceState::Offline, "", now),
             }
         }
         self.restart.extend(self.affected_by_lost_disks());
@@ -160,7 +170,9 @@ impl Lifecycle {
             .iter()
             .filter(|name| {
                 let resource = self.resources.get(*name);
-                let starts = |r: &Resource| r.state == ResourceState::OnlinePending && self.is_removed(name);
+                let starts = |r: &Resource| {
+                    r.awaits_needs || r.state == ResourceState::OnlinePending && self.is_removed(name)
+                };
                 resource.is_some_and(|r| r.is_up() || r.state == ResourceState::OnlineFailure || starts(r))
                     // Do not wait for dependants that stay up: an address changes under its programs.
                     && self.order.needed_by(name).all(|user| {
@@ -189,7 +201,8 @@ impl Lifecycle {
             .resources
             .iter()
             .filter(|(name, r)| {
-                r.state == ResourceState::Offline && !self.restart.contains(*name) && self.has_its_needs(name)
+                let starts = r.state == ResourceState::Offline && self.has_its_needs(name);
+                (starts || r.awaits_needs && self.are_needs_up(name)) && !self.restart.contains(*name)
             })
             .map(|(name, _)| name.clone())
             .collect();

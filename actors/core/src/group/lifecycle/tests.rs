@@ -521,3 +521,24 @@ fn a_configuration_that_precedes_the_beginning_applies_to_what_was_adopted() {
     let actions = group.on(Event::Begin { running: ["ip".into(), "db".into()].into() }, Timestamp(0));
     assert_eq!(actions, [Action::Stop("db".into()), Action::Report]);
 }
+
+/// The guard has stopped `db`, and keeps `watch` frozen for that reason.
+fn resumed_without_db() -> Lifecycle {
+    let mut group = group();
+    let resumed =
+        Event::Resumed { stopped: ["db".into(), "watch".into()].into(), isolated_for: Duration::ZERO };
+    run_scenario(&mut group, &[(begin(&["ip", "db", "watch"]), "report"), (resumed, "start db, report")]);
+    group
+}
+
+#[test]
+fn r48_a_frozen_resource_resumes_after_its_dependency_and_is_not_checked_before() {
+    let failed = Event::Checked("watch".into(), CheckedState::Failed("no db".into()), String::new());
+    run_scenario(&mut resumed_without_db(), &[(failed, ""), (started("db"), "start watch, report")]);
+}
+
+#[test]
+fn r48_a_resource_that_is_still_frozen_is_stopped_in_its_turn() {
+    run_scenario(&mut resumed_without_db(), &[(Event::Release, "stop watch, report")]);
+    run_scenario(&mut resumed_without_db(), &[(Event::Restart("watch".into()), "stop watch, report")]);
+}

@@ -1,12 +1,17 @@
 //! Runs a resource's `check` command periodically while the resource is up and its actor has no other
 //! operation in progress.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use tasuki_core::{
     config::{CheckConfig, ExecConfig, ResourceKind},
     group::lifecycle::CheckedState,
-    monitor::{ProbeError, ProbeOutput, ProbeRequest, Program},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest, Program, Startup},
     recovery::backoff::in_place,
     time::Timestamp,
     types::{Call, OcfCode},
@@ -36,6 +41,16 @@ pub enum CheckResult {
 /// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
 /// check.
 pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(CheckResult)) -> Infallible {
+    run_after_start(context, request, &Mutex::default(), report).await
+}
+
+/// Like [`run`]. During the grace period, a daemon that fails its check is intermediate.
+pub(super) async fn run_after_start(
+    context: &Context,
+    request: &ResourceRequest,
+    startup: &Mutex<Startup>,
+    report: impl Fn(CheckResult),
+) -> Infallible {
     let programs = request.kind.programs(&request.resource, Call::Check);
     let Some(exec) = programs else { return std::future::pending().await };
     let Some(check) = &exec.check else { return std::future::pending().await };
@@ -63,6 +78,10 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
             Err(ProbeError::Failed(_)) => !request.kind.is_silent_about(None),
             Ok(answer) => !request.kind.is_silent_about(Some(answer.code)),
         };
+        // R48: it stays frozen until its dependencies are up, and its start ends this loop.
+        let answer = answer.filter(|answer| {
+            answer.as_ref().is_ok_and(|answer| answer.code == 0) || !context.ports.agent.is_frozen(request)
+        });
         if let Some(answer) = answer.filter(is_reportable).filter(|_| !changes_role()) {
             let before = std::mem::replace(&mut late, matches!(answer, Err(ProbeError::Late(_))));
             // A check that could not be run in time says nothing about the resource: report it only if it
@@ -97,6 +116,7 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
                         checked = CheckResult::Is(CheckedState::Online, String::new());
                     }
                 }
+                let checked = with_grace(context, request, startup, checked);
                 was_online |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
                 report(checked);
             }
@@ -104,6 +124,27 @@ pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(C
         let soon = late || !was_online;
         tokio::time::sleep(if soon { check.interval.min(FAST_CHECK_INTERVAL) } else { check.interval }).await;
     }
+}
+
+fn with_grace(
+    context: &Context,
+    request: &ResourceRequest,
+    startup: &Mutex<Startup>,
+    checked: CheckResult,
+) -> CheckResult {
+    let (mut startup, now) =
+        (startup.lock().unwrap_or_else(PoisonError::into_inner), context.ports.clock.now());
+    match &checked {
+        CheckResult::Is(CheckedState::Online, _) => startup.on_pass(now),
+        CheckResult::Is(CheckedState::Failed(why), _)
+            if startup.excuses_failure(now).is_some()
+                && context.ports.agent.has_processes(request) == Some(true) =>
+        {
+            return CheckResult::Is(CheckedState::Intermediate, format!("it is starting: {why}"));
+        }
+        _ => {}
+    }
+    checked
 }
 
 /// Runs the check once, and returns whether it reports the resource as online.

@@ -74,10 +74,17 @@ pub(super) async fn watch(
     loop {
         context.until_resumed().await;
         let group = &context.current_name(group);
+        if history().had_daemon(expected) && !is_exempt() && is_empty() {
+            context.ports.agent.recapture().await;
+        }
         if is_exempt() {
             finding.set(None);
         } else if context.state().is_unmanaged(group) {
             history().on_maintenance();
+            // Nothing is restarted now, but a daemon that was started by hand would outlive a takeover.
+            let is_suspect = history().had_daemon(expected) && is_empty();
+            let runs_outside = is_suspect && context.undisturbed(&is_confirmed).await;
+            finding.set(runs_outside.then_some(Drift::Unconfined));
         } else if has_processes() == Some(true) {
             history().on_processes(context.ports.clock.now());
             finding.set(None);

@@ -17,6 +17,7 @@ use tasuki_core::{
     config::ResourceKind,
     group::{confinement::CgroupHistory, lifecycle::CheckedState},
     ids::{Epoch, ResourceName},
+    monitor::Startup,
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -97,6 +98,7 @@ pub struct State {
     /// The resource has been up under this actor.
     has_run: Arc<AtomicBool>,
     cgroup: Arc<Mutex<CgroupHistory>>,
+    startup: Arc<Mutex<Startup>>,
 }
 
 impl Drop for State {
@@ -120,8 +122,19 @@ impl Actor for ResourceActor {
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me);
         sink(ResourceNotice::Ready(key.1.clone()));
-        let (failed, has_run, cgroup) = Default::default();
-        Ok(State { context, start_limiter, drift, key, sink, operation: None, failed, has_run, cgroup })
+        let (failed, has_run, cgroup, startup) = Default::default();
+        Ok(State {
+            context,
+            start_limiter,
+            drift,
+            key,
+            sink,
+            operation: None,
+            failed,
+            has_run,
+            cgroup,
+            startup,
+        })
     }
 
     async fn handle(
@@ -140,6 +153,10 @@ impl Actor for ResourceActor {
         let is_first = !has_run.load(Ordering::Relaxed);
         let failed = state.failed.clone();
         let was_failed = failed.swap(false, Ordering::Relaxed);
+        let startup = state.startup.clone();
+        if matches!(message, ResourceMsg::Start(_) | ResourceMsg::Stop(_)) {
+            startup.lock().unwrap_or_else(PoisonError::into_inner).on_stop(was_failed);
+        }
         let report = move |outcome| {
             if let Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _)) = &outcome {
                 failed.store(true, Ordering::Relaxed);
@@ -162,7 +179,8 @@ impl Actor for ResourceActor {
                     ResourceMsg::Probe(request) => match agent.probe(&request).await {
                         Ok(RunStatus::Running(ended)) => {
                             report(Outcome::Probed(Ok(true)));
-                            watch_running(&context, &request, ended, (&drift, &cgroup), &report).await;
+                            watch_running(&context, &request, ended, (&drift, &cgroup, &startup), &report)
+                                .await;
                         }
                         Ok(RunStatus::Stopped) => report(Outcome::Probed(Ok(false))),
                         Err(error) => report(Outcome::Probed(Err(error.to_string()))),
@@ -181,13 +199,7 @@ impl Actor for ResourceActor {
                             Err(error) => Err(error),
                         };
                         let started = match cleared {
-                            Ok(()) => {
-                                let start = async {
-                                    context.until_resumed().await;
-                                    agent.start(&request).await
-                                };
-                                pace.start(start).await
-                            }
+                            Ok(()) => pace.start(context.with_whole_timeout(|| agent.start(&request))).await,
                             Err(error) => Err(error),
                         };
                         emit_warnings(&context, &request);
@@ -195,7 +207,20 @@ impl Actor for ResourceActor {
                             Ok(ended) => {
                                 report(Outcome::Started(Ok(())));
                                 cgroup.lock().unwrap_or_else(PoisonError::into_inner).on_start();
-                                watch_running(&context, &request, ended, (&drift, &cgroup), &report).await;
+                                let now = context.ports.clock.now();
+                                startup.lock().unwrap_or_else(PoisonError::into_inner).on_resource_start(
+                                    now,
+                                    &request.kind,
+                                    &request.resource,
+                                );
+                                watch_running(
+                                    &context,
+                                    &request,
+                                    ended,
+                                    (&drift, &cgroup, &startup),
+                                    &report,
+                                )
+                                .await;
                             }
                             Err(AgentError::Unfit(why)) => report(Outcome::Unfit(why)),
                             Err(AgentError::Misconfigured(why)) => report(Outcome::Misconfigured(why)),
@@ -216,7 +241,7 @@ impl Actor for ResourceActor {
                     }
                     ResourceMsg::Stop(request) => {
                         notify::before(&context, &request, false).await;
-                        let stopped = agent.stop(&request).await;
+                        let stopped = context.with_whole_timeout(|| agent.stop(&request)).await;
                         emit_warnings(&context, &request);
                         report(Outcome::Stopped(stopped.map_err(|error| error_text(&error))));
                     }
@@ -279,7 +304,7 @@ async fn watch_running(
     context: &Arc<Context>,
     request: &ResourceRequest,
     ended: Option<oneshot::Receiver<String>>,
-    (drift, cgroup): (&LocalDrift, &Mutex<CgroupHistory>),
+    (drift, cgroup, startup): (&LocalDrift, &Mutex<CgroupHistory>, &Mutex<Startup>),
     report: impl Fn(Outcome),
 ) {
     let end = async {
@@ -294,7 +319,7 @@ async fn watch_running(
     tokio::select! {
         () = end => {}
         never = confinement::watch(context, request, drift, cgroup, restart) => match never {},
-        never = check::run(context, request, |checked| report(Outcome::Checked(checked))) => match never {},
+        never = check::run_after_start(context, request, startup, |checked| report(Outcome::Checked(checked))) => match never {},
         never = notify::run(context, request) => match never {},
     }
 }

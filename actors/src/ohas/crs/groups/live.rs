@@ -6,9 +6,13 @@ use std::{
         Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
-use tasuki_core::ids::{GroupName, ResourceName};
+use tasuki_core::{
+    ids::{GroupName, ResourceName},
+    time::Timestamp,
+};
 use tokio::sync::watch;
 
 use super::applied::AppliedConfigs;
@@ -34,6 +38,8 @@ pub struct LiveResources {
     all: watch::Sender<LiveMap>,
     /// The same by resource, so that a start wakes only its own monitors.
     by_resource: Mutex<BTreeMap<ResourceName, watch::Sender<Runs>>>,
+    /// When each resource was last started, and the limit of its grace period.
+    starts: Mutex<BTreeMap<ResourceKey, (Timestamp, Duration)>>,
     /// The last run number issued.
     last_run: AtomicU64,
     pub(super) applied: AppliedConfigs,
@@ -85,6 +91,15 @@ impl LiveResources {
         });
     }
 
+    pub(super) fn record_start(&self, key: ResourceKey, at: Timestamp, grace: Duration) {
+        self.starts.lock().unwrap_or_else(PoisonError::into_inner).insert(key, (at, grace));
+    }
+
+    /// `None` for a resource that was adopted.
+    pub(super) fn start_of(&self, key: &ResourceKey) -> Option<(Timestamp, Duration)> {
+        self.starts.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+    }
+
     /// Records the exit of a running resource's process.
     pub(super) fn record_exit(&self, key: &ResourceKey, how: String) {
         self.all.send_if_modified(|all| {
@@ -98,6 +113,7 @@ impl LiveResources {
     /// Removes a group that this server no longer owns.
     pub(super) fn forget(&self, group: &GroupName) {
         self.applied.forget(group);
+        self.starts.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _), _| of != group);
         self.set(group, std::iter::empty());
     }
 }

@@ -89,6 +89,11 @@ impl Groups {
         self.shared.live.runs_of(resource)
     }
 
+    /// When a running resource was started, and the limit of its grace period.
+    pub(super) fn start_of(&self, key: &ResourceKey) -> Option<(Timestamp, Duration)> {
+        self.shared.live.start_of(key)
+    }
+
     /// Watches the resources running on this server.
     pub fn live(&self) -> watch::Receiver<LiveMap> {
         self.shared.live.subscribe()

@@ -13,7 +13,10 @@ use std::{
 
 use ractor::ActorRef;
 use tasuki_core::{
-    group::isolation::{IsolationPolicy, Resumption},
+    group::{
+        isolation::{IsolationPolicy, Resumption},
+        resume::ResumeOrder,
+    },
     ids::{Epoch, GroupName, Revision},
     registry::{Author, Command, Key, State as Registry},
     time::Timestamp,
@@ -148,6 +151,7 @@ impl RideThrough {
         } else if let Some((id, until)) =
             status.isolated.zip(lease.filter(|end| *end > context.ports.clock.now()))
         {
+            context.ports.guard.set_resume_order(&ResumeOrder::of(registry, context.me()));
             context.ports.guard.resume(id, until);
         } else if self.is_in_force && !context.is_isolated() {
             self.clean_up_abandoned(context, agents, me);

@@ -94,6 +94,8 @@ pub struct State {
     runner: Option<ProbeRunner>,
     /// The last probe is still running.
     is_probing: bool,
+    /// The isolations that ended up to this time are accounted for.
+    resumed_at: Timestamp,
     /// When the timer fires.
     wake_at: Option<Timestamp>,
     alarm: Alarm,
@@ -143,6 +145,7 @@ impl Actor for MonitorActor {
         slot.set(me.clone());
         let mut state = State {
             watch: Watch::new(&config, context.me(), context.ports.clock.now()).apart(&name, context.me()),
+            resumed_at: context.ports.clock.now(),
             context,
             groups,
             mirrors,
@@ -325,6 +328,12 @@ impl State {
             self.on_event(Event::TargetOnline(false));
         }
         if new {
+            self.note_resumption();
+            let starts =
+                live.keys().filter_map(|group| self.groups.start_of(&(group.clone(), target.clone())));
+            if let Some((began, grace)) = starts.max() {
+                self.watch.on_start(began, grace);
+            }
             self.on_event(Event::TargetOnline(true));
         }
         self.target_runs.retain(|run, _| runs.iter().any(|live| live.run == *run));
@@ -338,7 +347,17 @@ impl State {
         }
     }
 
+    /// The end of an isolation sends no message: it only postpones what the next event may find due.
+    fn note_resumption(&mut self) {
+        let resumed = self.context.isolation.borrow().resumed.clone();
+        if let Some(resumed) = resumed.filter(|resumed| resumed.at > self.resumed_at) {
+            self.resumed_at = resumed.at;
+            self.watch.on_resumed(resumed.isolated_for, self.context.ports.clock.now());
+        }
+    }
+
     fn on_event(&mut self, event: Event) {
+        self.note_resumption();
         let now = self.context.ports.clock.now();
         for action in self.watch.on(event, now) {
             self.perform(action);

@@ -39,6 +39,10 @@ impl Watcher {
         self.defence.as_ref().is_none_or(|defence| defence.owner.holds_lease())
     }
 
+    pub(super) fn is_recorded(&self) -> bool {
+        self.defence.as_ref().is_none_or(|defence| defence.owner.is_recorded())
+    }
+
     /// The foreign host with which a conflict is open.
     pub(super) fn foreign_host(&self) -> Option<Mac> {
         self.defence.as_ref()?.conflict().rival()

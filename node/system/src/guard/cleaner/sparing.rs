@@ -10,15 +10,20 @@ use std::{
 
 use tasuki_core::{
     config::AtLeaseEnd,
-    group::{cleanup::Name, isolation::IsolationPolicy},
+    group::{
+        cleanup::{Name, mount_point},
+        isolation::IsolationPolicy,
+    },
     registry::roles::INSTANCE,
     time::Timestamp,
 };
 
-use super::{Cleaner, name_of};
+use super::Cleaner;
 use crate::{
-    address,
+    address::{self, HeldAddress},
     confinement::{Cell, Part, UnitGroup},
+    guard::file_locks::{self, LockedFile},
+    isolation::HadProcesses,
     records::{Phase, Record, Records},
 };
 
@@ -48,6 +53,11 @@ pub(in crate::guard) struct Frozen {
     units: Vec<(Name, UnitGroup)>,
     spared: BTreeSet<Name>,
     stopped: BTreeSet<Name>,
+    /// The addresses that were in place.
+    withdrawn: Vec<(Name, HeldAddress)>,
+    had_processes: HadProcesses,
+    /// The locked files whose holders have been looked for.
+    examined: BTreeSet<LockedFile>,
 }
 
 impl Frozen {
@@ -76,6 +86,33 @@ impl Frozen {
         }
     }
 
+    fn note_processes(&mut self, (group, resource): &Name, has_any: bool) {
+        self.had_processes.entry(group.clone()).or_default().insert(resource.clone(), has_any);
+    }
+
+    /// Kills the resources that hold a file lock which a new owner may need. A server that is cut off cannot learn of
+    /// a takeover, so this does not wait for one. They start again if their groups resume.
+    pub(in crate::guard) fn kill_lock_holders(&mut self) {
+        let has_frozen = !self.cells.is_empty() || !self.units.is_empty();
+        let files =
+            if has_frozen { &file_locks::needed_elsewhere() - &self.examined } else { BTreeSet::new() };
+        if files.is_empty() {
+            return;
+        }
+        let holds = |members: io::Result<Vec<_>>| {
+            members.iter().flatten().any(|it| file_locks::holds_any(it, &files))
+        };
+        let cells =
+            self.cells.iter().filter(|cell| holds(cell.members()) && cell.kill().is_ok()).map(Cell::name);
+        let units = self.units.iter().filter(|(_, unit)| holds(unit.members()) && unit.kill().is_ok());
+        for name in cells.chain(units.map(|(name, _)| name.clone())).collect::<Vec<_>>() {
+            tracing::warn!(group = %name.0, resource = %name.1, "killed a frozen resource to release its file lock");
+            self.spared.remove(&name);
+            self.stopped.insert(name);
+        }
+        self.examined.extend(files);
+    }
+
     fn may_resume(&self, name: &Name, now: &IsolationPolicy) -> bool {
         [Some(name), self.roles.get(name)]
             .into_iter()
@@ -91,15 +128,20 @@ impl Cleaner {
         let policy =
             self.isolation.policy().ok_or_else(|| io::Error::other("the node's policy is missing"))?;
         let mut frozen = Frozen { policy, roles: self.promoted_instances()?, ..Frozen::default() };
+        let mut populated = BTreeSet::new();
         for cell in self.confinement.cells()? {
-            let (name, mut is_frozen) = (name_of(&cell), false);
+            let (name, mut is_frozen) = (cell.name(), false);
             frozen.isolate(&name, || {
                 is_frozen = cell.suspend().is_ok();
                 is_frozen
             });
+            if cell.part == Part::Main {
+                populated.extend(cell.is_populated().then(|| name.clone()));
+            }
             frozen.cells.extend(is_frozen.then_some(cell));
         }
         for (name, unit) in named(&self.units)? {
+            frozen.note_processes(&name, unit.group.members().is_ok_and(|members| !members.is_empty()));
             let mut is_frozen = false;
             frozen.isolate(&name, || {
                 is_frozen = unit.group.freeze().unwrap_or(false);
@@ -107,35 +149,77 @@ impl Cleaner {
             });
             frozen.units.extend(is_frozen.then_some((name, unit.group)));
         }
-        for (name, _) in named(&self.agents)? {
+        let mut mounted = Vec::new();
+        for (name, undo) in named(&self.agents)? {
             frozen.isolate(&name, || self.has_daemon(&name));
+            mounted.extend(mount_point(&undo.environment).map(|path| (name, is_mounted(path))));
         }
-        // An address keeps its record in any case, because the node restores it.
+        // R47: these act although their cgroups are frozen.
+        let stops = named(&self.containment.stops)?.into_iter();
+        let undone = stops.filter(|(name, stop)| stop.when.applies(populated.contains(name), false));
+        let escaped = named(&self.containment.escapes)?.into_iter().map(|(name, _)| name);
+        undone.map(|(name, _)| name).chain(escaped).for_each(|name| frozen.isolate(&name, || false));
+        for name in frozen.stopped.clone() {
+            let record = self.programs.read(&name.0, &name.1).ok().flatten();
+            if record.is_some_and(|record| record.content.left != Some(false)) {
+                frozen.note_processes(&name, false);
+            }
+        }
+        populated.iter().for_each(|name| frozen.note_processes(name, true));
+        mounted.iter().for_each(|(name, is_mounted)| frozen.note_processes(name, *is_mounted));
+        // An address keeps its record in any case, because it is restored.
         let mut addresses = named(&self.addresses)?;
         frozen.spared.extend(addresses.iter().map(|(name, _)| name.clone()));
         // Before the addresses go: this detaches the routes that an agent has tied to one.
         self.stop_all(&frozen.spared(), deadline);
         addresses.retain(|(name, _)| !frozen.policy.is_exempt(name));
-        let addresses: Vec<_> = addresses.into_iter().map(|(_, address)| address).collect();
-        address::remove_now(&addresses).map_err(io::Error::other)?;
+        let held: Vec<_> = addresses.iter().map(|(_, address)| address.clone()).collect();
+        let removed = address::withdraw(&held).map_err(io::Error::other)?;
+        addresses.retain(|(_, address)| removed.contains(address));
+        frozen.withdrawn = addresses;
         Ok(frozen)
     }
 
-    /// Thaws the resources that the present policy names under the same ownership, and kills the others.
+    /// Resumes the resources that the present policy names under the same ownership, and kills the others. Addresses
+    /// come first, and whatever depends on a stopped resource is left to the node (R48).
     pub(in crate::guard) fn thaw(&self, frozen: &Frozen) -> io::Result<()> {
         let now = self.isolation.policy().ok_or_else(|| io::Error::other("the node's policy is missing"))?;
-        let mut stopped = frozen.stopped.clone();
-        let mut resumes = |name: &Name| {
-            let resumes = frozen.spared.contains(name) && frozen.may_resume(name, &now);
-            stopped.extend((!resumes).then(|| name.clone()));
-            resumes
-        };
+        let (order, mut stopped) = (self.isolation.take_resume_order(), frozen.stopped.clone());
+        let is_stopped =
+            |name: &Name| frozen.stopped.contains(name) || frozen.policy.action(name) == AtLeaseEnd::Stop;
+        let resumes = |name: &Name| frozen.spared.contains(name) && frozen.may_resume(name, &now);
+        for (name @ (group, resource), held) in frozen.withdrawn.iter().filter(|(name, _)| resumes(name)) {
+            if order.waits(name, is_stopped) {
+                self.addresses.remove(group, resource)?;
+                stopped.insert(name.clone());
+            } else if self.addresses.read(group, resource)?.is_some_and(|record| record.content == *held) {
+                let _the_node_repeats_it = address::add(held);
+            }
+        }
         for cell in &frozen.cells {
-            if resumes(&name_of(cell)) { cell.thaw()? } else { cell.kill()? }
+            let name = cell.name();
+            if !resumes(&name) {
+                cell.kill()?;
+                // The empty cgroup must not look like a restart by hand.
+                if !self.containment.may_act_outside(&name, || true) {
+                    self.containment.remove(&name)?;
+                }
+            } else if !(cell.part == Part::Main && order.waits(&name, is_stopped) && self.has_daemon(&name)) {
+                cell.thaw()?;
+                continue;
+            }
+            stopped.insert(name);
         }
+        // A unit never waits: systemd blocks on a frozen one.
         for (name, unit) in &frozen.units {
-            if resumes(name) { unit.thaw()? } else { unit.kill()? }
+            if resumes(name) {
+                unit.thaw()?;
+            } else {
+                unit.kill()?;
+                stopped.insert(name.clone());
+            }
         }
+        self.isolation.set_had_processes(&frozen.had_processes)?;
         self.isolation.set_stopped(&stopped)
     }
 
@@ -173,6 +257,11 @@ impl Cleaner {
             let record = self.programs.read(&cell.group, &cell.resource).ok().flatten();
             match record.map(|record| record.content.at_lease_end).unwrap_or_default() {
                 AtLeaseEnd::Stop => false,
+                AtLeaseEnd::Freeze
+                    if self.containment.may_act_outside(&cell.name(), || cell.is_populated()) =>
+                {
+                    false
+                }
                 AtLeaseEnd::Freeze => cell.freeze(deadline).unwrap_or(false),
                 AtLeaseEnd::RunOn => true,
             }
@@ -185,9 +274,9 @@ impl Cleaner {
         let mut resources = self.exempt(&policy);
         // An instance that was frozen as promoted has lost that role.
         for cell in cells.iter().filter(|cell| cell.is_frozen().unwrap_or(true)) {
-            resources.remove(&name_of(cell));
+            resources.remove(&cell.name());
         }
-        Spared { programs: programs.map(name_of).collect(), resources }
+        Spared { programs: programs.map(Cell::name).collect(), resources }
     }
 
     /// Whether something runs here that needs a lease. When that cannot be found out, the answer is yes.
@@ -207,6 +296,7 @@ impl Cleaner {
             if is_spared { &mut spared } else { &mut names }.insert(name);
         }
         names.extend(named(&self.addresses)?.into_iter().map(|(name, _)| name));
+        names.extend(named(&self.containment.stops)?.into_iter().map(|(name, _)| name));
         names.extend(named(&self.agents)?.into_iter().map(|(name, _)| name));
         for (name, unit) in named(&self.units)? {
             names.extend((!unit.group.members()?.is_empty()).then_some(name));
@@ -220,4 +310,10 @@ fn named<T: serde::Serialize + serde::de::DeserializeOwned>(
 ) -> io::Result<Vec<(Name, T)>> {
     let name = |record: Record<T>| ((record.group, record.resource), record.content);
     Ok(records.all()?.into_iter().map(name).collect())
+}
+
+/// Reads only `/proc`, so a file server that does not answer cannot block it.
+fn is_mounted(path: &str) -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    mounts.lines().any(|mount| mount.split(' ').nth(4) == Some(path))
 }

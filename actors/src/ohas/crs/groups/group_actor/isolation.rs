@@ -1,11 +1,15 @@
 //! Keeps an isolation from counting as a failure of the group's resources (R43).
 //!
 //! While it lasts, the group does nothing: results are discarded and exits are noted. Afterwards the interrupted
-//! operations are repeated, and the resources that did not survive start again.
+//! operations are repeated, and the resources that did not survive start again, in a maintenance too (R48).
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tasuki_core::{group::lifecycle::Event, ids::ResourceName, time::Timestamp};
+use tasuki_core::{
+    group::{lifecycle::Event, resume::restored_in_maintenance},
+    ids::ResourceName,
+    time::Timestamp,
+};
 
 use super::{GroupMsg, State};
 use crate::{
@@ -22,12 +26,20 @@ pub(super) struct Interruptions {
     stopped: BTreeSet<ResourceName>,
     /// The resources whose answers were discarded.
     unanswered: BTreeSet<ResourceName>,
+    /// The resources that start again although the group is in maintenance.
+    pub(super) restoring: BTreeSet<ResourceName>,
 }
 
 impl Interruptions {
     pub(super) fn new(context: &Context) -> Self {
         let resumed_at = context.isolation.borrow().resumed.as_ref().map(|resumed| resumed.at);
-        Self { resumed_at, lasted: None, stopped: BTreeSet::new(), unanswered: BTreeSet::new() }
+        Self {
+            resumed_at,
+            lasted: None,
+            stopped: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
+            restoring: BTreeSet::new(),
+        }
     }
 }
 
@@ -75,6 +87,7 @@ impl State {
     fn resume(&mut self) {
         let mut stopped = std::mem::take(&mut self.interruptions.stopped);
         let isolated_for = self.interruptions.lasted.take().unwrap_or_default();
+        self.pending.values_mut().for_each(|pending| pending.at = pending.at + isolated_for);
         for resource in &std::mem::take(&mut self.interruptions.unanswered) | &stopped {
             if let Some(pending) = self.pending.get(&resource).copied() {
                 self.send_request(&resource, pending.ask);
@@ -82,9 +95,21 @@ impl State {
                 *runs &= !stopped.contains(&resource);
             }
         }
-        if self.is_suspended() {
-            let exits = std::mem::take(&mut stopped).into_iter();
-            self.suspended_exits.extend(exits.map(|resource| (resource, "the lease expired".to_owned())));
+        if self.is_suspended() && !stopped.is_empty() {
+            let had_processes = self.context.ports.guard.had_processes(&self.group);
+            let mut restored =
+                restored_in_maintenance(self.lifecycle.config(), &stopped, had_processes.as_ref());
+            restored.retain(|name| self.suspended_exits.iter().all(|(exited, _)| exited != name));
+            for name in stopped.difference(&restored) {
+                let text =
+                    format!("{name} was stopped at lease expiry, and starts when the maintenance ends");
+                self.emit_event("resource-warning", text);
+            }
+            let exits =
+                stopped.difference(&restored).map(|name| (name.clone(), "the lease expired".to_owned()));
+            self.suspended_exits.extend(exits);
+            self.interruptions.restoring.clone_from(&restored);
+            stopped = restored;
         }
         self.on_event(Event::Resumed { stopped, isolated_for });
         self.reconcile();

@@ -4,7 +4,7 @@ use tasuki_core::{
     config::{MonitorConfig, MonitorKind, ResourceKind},
     group::lifecycle::{CheckedState, Event},
     ids::ResourceName,
-    monitor::concerns,
+    monitor::{concerns, startup_grace},
     registry::Command,
 };
 
@@ -52,7 +52,7 @@ impl State {
                 self.probe_results.insert(resource, runs);
                 self.begin();
             }
-            Outcome::Started(Ok(())) => self.on_event(Event::Started(resource)),
+            Outcome::Started(Ok(())) => self.on_started(resource),
             Outcome::Started(Err(why)) => self.on_event(Event::StartFailed(resource, why)),
             Outcome::Reloaded(taken, kind) => {
                 if taken == Reload::Taken {
@@ -100,6 +100,17 @@ impl State {
                 self.on_event(Event::Checked(resource, CheckedState::Failed(why), String::new()));
             }
             Outcome::Checked(CheckResult::StoppedOnPurpose(why)) => self.on_intentional_stop(resource, why),
+        }
+    }
+
+    fn on_started(&mut self, resource: ResourceName) {
+        let grace = startup_grace(self.lifecycle.config(), self.lifecycle.order(), &resource);
+        let key = (self.group.clone(), resource.clone());
+        self.shared.live.record_start(key, self.context.ports.clock.now(), grace);
+        self.on_event(Event::Started(resource.clone()));
+        // No check runs in a maintenance, so the dependants of a resumed resource would wait for its end.
+        if self.interruptions.restoring.remove(&resource) && self.is_suspended() {
+            self.on_event(Event::Checked(resource, CheckedState::Online, String::new()));
         }
     }
 

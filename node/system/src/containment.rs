@@ -1,0 +1,84 @@
+//! The records with which the guard ends what a resource does outside its cgroup (R47).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tasuki_core::{
+    group::{cleanup::Name, containment::UndoWhen},
+    ids::{BootId, ResourceName},
+    time::millis,
+};
+
+use crate::{layout::Layout, process::ProcessId, records::Records};
+
+/// A shell's exit codes for a command that it could not run.
+const NOT_EXECUTED: [i32; 2] = [126, 127];
+
+/// A program's `stop` command, recorded before its start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StopCommand {
+    pub(crate) when: UndoWhen,
+    pub(crate) command: Vec<String>,
+    /// Decides after a failed stop.
+    pub(crate) check: Option<Vec<String>>,
+    /// The whole environment.
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) user: Option<String>,
+    pub(crate) directory: Option<PathBuf>,
+    #[serde(with = "millis")]
+    pub(crate) timeout: Duration,
+    /// The resources that stop after it.
+    pub(crate) needs: BTreeSet<ResourceName>,
+}
+
+/// Whether this exit code of a program's check shows that it has stopped.
+pub(crate) fn check_reports_stop(code: i32) -> bool {
+    code != 0 && !NOT_EXECUTED.contains(&code)
+}
+
+/// The resource acts outside its cgroup, so freezing that would not isolate it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Escape {
+    /// Its processes that stay in another cgroup. Empty if another daemon runs them.
+    pub(crate) processes: Vec<ProcessId>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ContainmentRecords {
+    /// Written by starts.
+    pub(crate) stops: Records<StopCommand>,
+    /// Written by the search for escaped processes.
+    pub(crate) escapes: Records<Escape>,
+}
+
+impl ContainmentRecords {
+    pub(crate) fn new(layout: &Layout, boot: &BootId) -> Self {
+        Self {
+            stops: Records::new(layout.stop_records(), boot.clone()),
+            escapes: Records::new(layout.escape_records(), boot.clone()),
+        }
+    }
+
+    pub(crate) fn stop_of(&self, (group, resource): &Name) -> Option<StopCommand> {
+        Some(self.stops.read(group, resource).ok()??.content)
+    }
+
+    pub(crate) fn escape_of(&self, (group, resource): &Name) -> Option<Escape> {
+        Some(self.escapes.read(group, resource).ok()??.content)
+    }
+
+    /// Whether the resource may act although its cgroup is frozen.
+    pub(crate) fn may_act_outside(&self, name: &Name, has_processes: impl FnOnce() -> bool) -> bool {
+        self.escape_of(name).is_some()
+            || self.stop_of(name).is_some_and(|stop| stop.when.applies(has_processes(), false))
+    }
+
+    pub(crate) fn remove(&self, (group, resource): &Name) -> io::Result<()> {
+        self.stops.remove(group, resource).and(self.escapes.remove(group, resource))
+    }
+}

@@ -1,0 +1,92 @@
+//! Watches the main process of a program with `wait = false`. An instance that replaces it, as `haproxy -sf` does,
+//! becomes the main process (R47).
+
+use std::{io, os::fd::OwnedFd};
+
+use tasuki_core::group::cleanup::Name;
+use tokio::{process::Child, sync::oneshot};
+
+use super::{ExitReceiver, Launcher, Output, Program, describe};
+use crate::{process::ProcessId, readable::readable};
+
+impl Launcher {
+    pub(super) fn watch_child(
+        &self,
+        program: &Program<'_>,
+        mut child: Child,
+        output: Output,
+    ) -> ExitReceiver {
+        self.report_exit(program, async move |launcher, name| {
+            let status = match child.wait().await {
+                Ok(status) => status,
+                Err(error) => return format!("it could not be waited for: {error}{}", output.last_output()),
+            };
+            // A crash is reported without the delay of a search.
+            match if status.success() { launcher.find_successor(&name).await } else { None } {
+                Some(successor) => launcher.follow(&name, successor).await,
+                None => format!("{}{}", describe(status), output.last_output()),
+            }
+        })
+    }
+
+    pub(super) fn watch_adopted(
+        &self,
+        program: &Program<'_>,
+        process: Option<ProcessId>,
+    ) -> Option<ExitReceiver> {
+        let process = process.filter(|_| !program.config.wait)?;
+        if process.open().is_none() {
+            let (exit_tx, ended) = oneshot::channel();
+            let _received = exit_tx.send("it ended".to_owned());
+            return Some(ended);
+        }
+        Some(self.report_exit(program, async move |launcher, name| launcher.follow(&name, process).await))
+    }
+
+    fn report_exit<F>(&self, program: &Program<'_>, exit: impl FnOnce(Self, Name) -> F) -> ExitReceiver
+    where
+        F: Future<Output = String> + Send + 'static,
+    {
+        let exit = exit(self.clone(), (program.group.clone(), program.resource.clone()));
+        let (exit_tx, ended) = oneshot::channel();
+        tokio::spawn(async move { drop(exit_tx.send(exit.await)) });
+        ended
+    }
+
+    /// Returns when a process and all its successors have ended.
+    async fn follow(&self, name: &Name, mut process: ProcessId) -> String {
+        loop {
+            self.record_main_process(name, process);
+            if let Some(pidfd) = process.open()
+                && let Err(error) = wait_for_exit(pidfd).await
+            {
+                return format!("it could not be watched: {error}");
+            }
+            match self.find_successor(name).await.filter(|successor| *successor != process) {
+                Some(successor) => process = successor,
+                None => return "it ended (adopted: its exit code is unknown)".to_owned(),
+            }
+        }
+    }
+
+    async fn find_successor(&self, name: &Name) -> Option<ProcessId> {
+        self.adopt_new_instances().await;
+        self.search.successor(name)
+    }
+
+    /// Lets the next node adopt a successor. If this fails, that node restarts the program.
+    fn record_main_process(&self, (group, resource): &Name, process: ProcessId) {
+        let Some(_not_isolated) = self.isolation.try_share() else { return };
+        let record = self.records.read(group, resource).ok().flatten();
+        let is_replaced =
+            |main: ProcessId| main != process && main.open().is_none() && process.open().is_some();
+        if let Some(mut record) = record.filter(|record| record.content.process.is_some_and(is_replaced)) {
+            record.content.process = Some(process);
+            let _restarted_otherwise = self.records.write(group, resource, record.epoch, record.content);
+        }
+    }
+}
+
+pub(super) async fn wait_for_exit(process: OwnedFd) -> io::Result<()> {
+    readable(process)?.readable().await.map(drop)
+}

@@ -1,0 +1,117 @@
+//! Hands the programs' stop commands to the guard, and runs those that it has left (R47).
+
+use tasuki_core::{
+    config::AtLeaseEnd,
+    group::{cleanup::Name, containment::UndoWhen},
+    ids::{GroupName, ResourceName},
+};
+
+use super::{CheckProgram, ExecError, Launcher, Program};
+use crate::{
+    confinement::Part,
+    containment::{StopCommand, check_reports_stop},
+};
+
+impl Launcher {
+    /// May block on a disk, because the guard must not have to search for the programs.
+    pub(super) fn stop_command(&self, program: &Program<'_>) -> Option<StopCommand> {
+        let (config, cell) = (program.config, self.cell(program, Part::Stop));
+        let stop = config.stop.as_ref().filter(|_| self.records_stops)?;
+        let resolved = |command: &[String]| {
+            let path = self.build_run(program, command, &cell).find_program().ok();
+            let path = path.and_then(|path| path.into_os_string().into_string().ok());
+            let program = path.or_else(|| command.first().cloned());
+            program.into_iter().chain(command.iter().skip(1).cloned()).collect()
+        };
+        Some(StopCommand {
+            when: UndoWhen::of(config, None),
+            command: resolved(stop),
+            check: config.check.as_ref().map(|check| resolved(&check.command)),
+            environment: self.build_run(program, stop, &cell).whole_environment(),
+            user: config.user.clone(),
+            directory: config.directory.clone(),
+            timeout: config.stop_timeout,
+            needs: self.search.footprint(program.group).needs(program.resource),
+        })
+    }
+
+    /// `left_processes` is `None` while the start command runs.
+    pub(super) fn record_stop(
+        &self,
+        program: &Program<'_>,
+        stop: Option<&StopCommand>,
+        left_processes: Option<bool>,
+    ) -> Result<(), ExecError> {
+        let Some(stop) = stop else { return Ok(()) };
+        let when = match UndoWhen::of(program.config, left_processes) {
+            // A mark can be removed, so its absence proves nothing.
+            UndoWhen::CgroupIsEmpty if self.confinement.is_marked() => UndoWhen::KnownOutside,
+            when => when,
+        };
+        let stop = StopCommand { when, ..stop.clone() };
+        let written = self.containment.stops.write(program.group, program.resource, program.epoch, stop);
+        written.map_err(ExecError::io("record of its stop command"))
+    }
+
+    /// For a running program that an older version has started.
+    pub(super) fn record_missing_stop(&self, program: &Program<'_>) -> Result<(), ExecError> {
+        let name = (program.group.clone(), program.resource.clone());
+        if program.config.stop.is_none() || self.containment.stop_of(&name).is_some() {
+            return Ok(());
+        }
+        let record = self.records.read(program.group, program.resource).ok().flatten();
+        let left = record.and_then(|record| record.content.left).unwrap_or(true);
+        self.record_stop(program, self.stop_command(program).as_ref(), Some(left))
+    }
+
+    /// The programs whose effect only their stop command ends, and that need a lease.
+    ///
+    /// # Errors
+    /// If the records cannot be read.
+    pub fn settings(&self) -> Result<Vec<Name>, ExecError> {
+        let stops = self.containment.stops.all().map_err(ExecError::io("listing stop commands"))?;
+        let runs_on = |(group, resource): &Name| {
+            let record = self.records.read(group, resource).ok().flatten();
+            record.is_some_and(|record| record.content.at_lease_end == AtLeaseEnd::RunOn)
+        };
+        let settings = stops.into_iter().filter(|stop| stop.content.when == UndoWhen::Always);
+        Ok(settings.map(|stop| (stop.group, stop.resource)).filter(|name| !runs_on(name)).collect())
+    }
+
+    /// Runs the recorded stop command of a program that is known to act outside its cgroup.
+    ///
+    /// # Errors
+    /// If the command fails, and no check shows that the program has stopped.
+    pub async fn undo(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
+        let name = (group.clone(), resource.clone());
+        let has_escaped = self.containment.escape_of(&name).is_some();
+        let Some(stop) = self.containment.stop_of(&name).filter(|stop| stop.when.applies(true, has_escaped))
+        else {
+            return Ok(());
+        };
+        let run = async |command: &[String]| {
+            let (user, directory) = (stop.user.as_deref(), stop.directory.as_deref());
+            let (limit, environment) = (stop.timeout, &stop.environment);
+            self.run_check_program(CheckProgram { command, user, directory, nice: 0, limit, environment })
+                .await
+        };
+        let error = match run(&stop.command).await {
+            Ok(seen) if seen.code == 0 => return Ok(()),
+            Ok(seen) => ExecError::Failed {
+                what: format!("the stop command of {resource}"),
+                how: format!("exit code {}", seen.code),
+                code: Some(seen.code),
+                output: if seen.first_line.is_empty() {
+                    String::new()
+                } else {
+                    format!(": {}", seen.first_line)
+                },
+            },
+            Err(error) => error,
+        };
+        match &stop.check {
+            Some(check) if run(check).await.is_ok_and(|seen| check_reports_stop(seen.code)) => Ok(()),
+            _ => Err(error),
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Finds the file locks that a frozen process must not keep: those on shared storage, and those that another process
+//! waits for. It reads only `/proc`, so a file server that does not answer cannot block it.
+
+use std::{collections::BTreeSet, fs};
+
+use crate::process::ProcessId;
+
+/// The file systems whose locks other machines see, besides `fuse.*`.
+const SHARED: [&str; 13] = [
+    "9p", "afs", "beegfs", "ceph", "cifs", "gfs2", "gpfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3",
+    "virtiofs",
+];
+
+/// A file as the kernel's lists of locks write it: `MAJOR:MINOR:INODE`, with the device in hexadecimal.
+pub(super) type LockedFile = String;
+
+/// The locked files that another owner may need.
+pub(super) fn needed_elsewhere() -> BTreeSet<LockedFile> {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let locks = read("/proc/locks");
+    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo")) }
+}
+
+fn select(locks: &str, mountinfo: &str) -> BTreeSet<LockedFile> {
+    let shared: Vec<String> = mountinfo.lines().filter_map(shared_device).collect();
+    let needed = locks.lines().filter_map(|line| {
+        let (file, is_waiter) = (file_of(line)?, line.contains("->"));
+        (is_waiter || shared.iter().any(|device| file.starts_with(device))).then(|| file.to_owned())
+    });
+    needed.collect()
+}
+
+/// The beginning of a [`LockedFile`] on this mount, if it is shared.
+fn shared_device(mount: &str) -> Option<String> {
+    let kind = mount.split_once(" - ")?.1.split(' ').next()?;
+    let (major, minor) = mount.split(' ').nth(2)?.split_once(':')?;
+    let (major, minor) = (major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?);
+    (SHARED.contains(&kind) || kind.starts_with("fuse.")).then(|| format!("{major:02x}:{minor:02x}:"))
+}
+
+fn file_of(lock: &str) -> Option<&str> {
+    lock.split_whitespace().find(|word| word.matches(':').count() == 2)
+}
+
+/// Whether a process holds a lock on one of the files. The pid in `/proc/locks` is not enough: a lock is inherited, and
+/// outlives the process that took it.
+pub(super) fn holds_any(process: &ProcessId, files: &BTreeSet<LockedFile>) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{}/fdinfo", process.pid)).into_iter().flatten().flatten();
+    descriptors.filter_map(|entry| fs::read_to_string(entry.path()).ok()).any(|info| {
+        let locks = info.lines().filter(|line| line.starts_with("lock:"));
+        locks.filter_map(file_of).any(|file| files.contains(file))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_is_needed_elsewhere_if_it_is_on_shared_storage_or_has_a_waiter() {
+        let mounts =
+            "25 1 254:0 / / rw - ext4 /dev/vda rw\n90 25 0:53 / /srv rw shared:7 - nfs4 nas:/srv rw\n";
+        let locks = "1: POSIX  ADVISORY  WRITE 700 fe:00:11 0 EOF\n\
+                     2: FLOCK  ADVISORY  WRITE 701 fe:00:12 0 EOF\n\
+                     2: -> FLOCK  ADVISORY  WRITE 702 fe:00:12 0 EOF\n\
+                     3: OFDLCK ADVISORY  READ -1 00:35:13 0 EOF\n";
+        assert_eq!(select(locks, mounts), ["fe:00:12", "00:35:13"].map(str::to_owned).into());
+    }
+}
