@@ -9,6 +9,7 @@
 //! | [`direct`] | direct I/O, and its aligned buffers |
 //! | [`content`] | detects existing content, such as a file system |
 //! | [`superblock`] | a replica's identity and state |
+//! | [`binding`] | the identity and the sampled checksums of the data area |
 //! | [`management`] | the management area: superblock, activity log and dirty maps |
 //! | `layout`, `block` | the on-disk layout, and checksummed blocks |
 //! | [`error`] | errors, each with an error code |
@@ -17,6 +18,7 @@
 //! leave the activity log. All calls block on the disk, so do not make them on a shared thread.
 
 pub mod area;
+pub mod binding;
 mod block;
 pub mod content;
 pub mod direct;

@@ -8,7 +8,7 @@ use tasuki_core::{
     mirror::{DiskState, geometry::Geometry, handshake::LocalCopy, history::History},
 };
 
-use super::layout::PEERS;
+use super::{binding::Binding, layout::PEERS};
 
 /// The longest stored failure reason, in characters.
 const MAX_REASON_CHARS: usize = 200;
@@ -58,6 +58,8 @@ pub struct Superblock {
     pub(super) tenures: u32,
     /// The maps are being rewritten for another extent size: until that ends, everything is dirty.
     pub(super) maps_unsure: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    binding: Option<Binding>,
 }
 
 impl Superblock {
@@ -76,7 +78,19 @@ impl Superblock {
             peers: [const { None }; PEERS],
             tenures: 0,
             maps_unsure: false,
+            binding: None,
         }
+    }
+
+    /// `None` if an older version wrote the superblock.
+    #[must_use]
+    pub fn binding(&self) -> Option<&Binding> {
+        self.binding.as_ref()
+    }
+
+    /// From now on, the data area may change only through a data path that keeps the binding true (R50).
+    pub fn bind(&mut self) -> &mut Binding {
+        self.binding.get_or_insert_default()
     }
 
     /// Marks the disk as failed.
@@ -92,6 +106,7 @@ impl Superblock {
         self.failed = None;
         self.history = History::default();
         self.primary = None;
+        self.binding = None;
     }
 
     /// The state that replicas exchange.

@@ -20,6 +20,7 @@
 pub mod activity;
 pub mod dirty_map;
 pub mod events;
+pub mod evidence;
 pub mod geometry;
 pub mod handshake;
 pub mod history;

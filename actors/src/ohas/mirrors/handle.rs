@@ -365,7 +365,10 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
     }
     let good = facts.as_ref().map(|facts| facts.good.contains(context.me()));
     let failed = path.as_ref().and_then(|path| path.failed.as_ref());
-    let failed = failed.map(|why| format!("TSK-1807: its disk has failed: {why}"));
+    let failed = failed.map(|why| match why.starts_with("TSK-1832") {
+        true => why.clone(),
+        false => format!("TSK-1807: its disk has failed: {why}"),
+    });
     MirrorView {
         volume: volume.clone(),
         group: group.or_else(|| facts.as_ref().map(|facts| facts.group.clone())),

@@ -26,6 +26,8 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         }
         "TSK-1828" => "free some space; it is retried automatically",
         "TSK-1829" => "use a dedicated partition or file",
+        "TSK-1831" => "check the path and the mount; it is resynced once another replica is primary",
+        "TSK-1832" => "check the path; `tasuki mirror rebuild` overwrites that device",
         "TSK-1862" => {
             "check the other server's disk; with a `peer_timeout` other than `0s`, writes continue without it"
         }

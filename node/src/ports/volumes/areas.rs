@@ -1,14 +1,20 @@
 //! Opens the data and management areas of a replica. All functions block.
 
 use std::{
+    path::Path,
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
 use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
-use tasuki_core::mirror::geometry::Geometry;
-use tasuki_storage::volume::{Area, AreaError, FileArea, Management, Owner, Superblock};
+use tasuki_core::mirror::{
+    evidence::{Examination, Unproven},
+    geometry::Geometry,
+};
+use tasuki_storage::volume::{
+    Area, AreaError, Content, FileArea, Management, Owner, Superblock, binding::identity_of,
+};
 
 /// How long to wait for this process's previous data path thread to release the areas.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,7 +68,57 @@ pub(super) fn open(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeEr
         let what = format!("the volume has {size}");
         return Err(area_error(AreaError::Size { path: areas.data, found, expected: what }));
     }
+    check_binding(spec, &data, &management)?;
     Ok((data, management))
+}
+
+/// Trusts the data area only if it is the one that the metadata describes, and binds the two (R50).
+fn check_binding(spec: &VolumeSpec, data: &FileArea, management: &Management) -> Result<(), VolumeError> {
+    let read_error =
+        |error| VolumeError::Disk(format!("TSK-1820: cannot read {}: {error}", data.place().display()));
+    let superblock = management.superblock();
+    if superblock.failed.is_some() {
+        return Ok(());
+    }
+    // A replica that was never used has nothing to prove.
+    let binding = superblock.binding().filter(|_| !superblock.history.0.is_empty());
+    let found = binding.map(|binding| binding.examine(data)).transpose().map_err(read_error)?;
+    if let Some(found) = found.filter(|found| !found.is_proven()) {
+        let content = Content::of(data).map_err(read_error)?;
+        let why = mismatch(data.place(), &found);
+        match Unproven::decide(&found, !spec.may_be_new, content.is_some()) {
+            Unproven::Resync => {
+                tracing::warn!(volume = %spec.volume, "{why}; all of it will be compared");
+                management.store(Superblock::start_over).map_err(area_error)?;
+            }
+            Unproven::AwaitOperator => {
+                let why = format!(
+                    "TSK-1832: {} is another device than before, and is not blank",
+                    data.place().display()
+                );
+                return management.store(|superblock| superblock.fail(&why)).map_err(area_error);
+            }
+            _ => return Err(VolumeError::Area(why)),
+        }
+    }
+    let (identity, is_examined) = (identity_of(data.place()), found.is_some());
+    let bound = management.store(|superblock| {
+        let binding = superblock.bind();
+        binding.identity = identity;
+        binding.samples.retain(|_| is_examined);
+    });
+    bound.map_err(area_error)
+}
+
+fn mismatch(path: &Path, found: &Examination) -> String {
+    let what = match (found.has_same_identity, found.wrong) {
+        (false, 0) => "it is another device".to_owned(),
+        (false, wrong) => {
+            format!("it is another device, and {wrong} of {} sampled blocks differ", found.samples)
+        }
+        (true, wrong) => format!("{wrong} of {} sampled blocks differ", found.samples),
+    };
+    format!("TSK-1831: {} is not the data area that the metadata describes: {what}", path.display())
 }
 
 fn area_error(error: AreaError) -> VolumeError {

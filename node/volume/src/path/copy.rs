@@ -18,6 +18,7 @@ use tokio::{sync::Notify, task::spawn_blocking};
 use super::journal::Journal;
 
 mod data;
+mod evidence;
 mod flush;
 mod grow;
 mod persist;
@@ -25,6 +26,7 @@ mod ring;
 mod timeout;
 
 pub use data::Change;
+use evidence::Evidence;
 use flush::Flusher;
 pub use persist::EnterError;
 use timeout::DiskTimeout;
@@ -73,6 +75,7 @@ pub struct ReplicaStore {
     flusher: Mutex<Flusher>,
     flushed: Notify,
     timeout: DiskTimeout,
+    evidence: Option<Arc<Evidence>>,
 }
 
 impl ReplicaStore {
@@ -106,6 +109,7 @@ impl ReplicaStore {
             volume: owner.volume,
             server: owner.server,
             data,
+            evidence: Evidence::of(&management),
             management: Arc::new(management),
             journal: Mutex::new(journal),
             log_lock: tokio::sync::Mutex::default(),

@@ -1,7 +1,10 @@
 //! The handle of a volume's data path. Calls to the primary's side run on the volume's thread, and the
 //! operations that they start end in a [`VolumeEvent`].
 
-use std::{collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, rc::Rc, sync::Arc, thread};
+use std::{
+    collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, rc::Rc, sync::Arc, thread,
+    time::Duration,
+};
 
 use futures::FutureExt;
 use tasuki_core::{
@@ -36,6 +39,7 @@ type Local<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// Capacity of each request queue.
 const QUEUE_DEPTH: usize = 1024;
+const LAST_SAMPLES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a call to the data path failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -374,9 +378,10 @@ impl Volume {
         self.call_engine(|_| async {}.boxed_local()).await
     }
 
-    /// Stops accepting primaries.
+    /// Stops accepting primaries, and samples the last writes.
     pub async fn close(&self) {
         self.gate.close().await;
+        let _the_disk_may_hang = tokio::time::timeout(LAST_SAMPLES_TIMEOUT, self.copy.renew_samples()).await;
     }
 
     /// The volume's current status.
@@ -427,6 +432,7 @@ fn run(
 ) {
     let tasks = LocalSet::new();
     tasks.block_on(&runtime, async move {
+        work::work(copy.clone().keep_samples_current());
         let engine = Engine::new(copy, shared.clone(), dialer);
         loop {
             tokio::select! {

@@ -44,9 +44,11 @@ impl ReplicaStore {
     /// # Errors
     /// If the disk fails or is full.
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
-        let result = change_area(&*self.data, offset, change);
-        self.needs_flush();
-        result
+        self.unsampled_now((offset, change.length()), || {
+            let result = change_area(&*self.data, offset, change);
+            self.needs_flush();
+            result
+        })
     }
 
     /// Makes a change. It is durable after the next flush.
@@ -54,9 +56,13 @@ impl ReplicaStore {
     /// # Errors
     /// When the disk fails or is full.
     pub async fn change(&self, offset: u64, change: Change) -> Result<(), DiskError> {
-        let result = self.change_volatile(offset, change).await;
-        self.needs_flush();
-        result
+        let range = (offset, change.length());
+        let write = async {
+            let result = self.change_volatile(offset, change).await;
+            self.needs_flush();
+            result
+        };
+        self.unsampled(range, write).await
     }
 
     /// Makes a change that a flush will follow. If nothing else needs that flush, the write is made durable by itself,
@@ -65,10 +71,15 @@ impl ReplicaStore {
     /// # Errors
     /// When the disk fails or is full.
     pub async fn change_before_flush(&self, offset: u64, change: Change) -> Result<(), DiskError> {
-        let bytes = match change {
-            Change::Bytes(bytes) if self.is_clean() => bytes,
-            change => return self.change(offset, change).await,
-        };
+        match change {
+            Change::Bytes(bytes) if self.is_clean() => {
+                self.unsampled((offset, bytes.len() as u64), self.write_durably(offset, bytes)).await
+            }
+            change => self.change(offset, change).await,
+        }
+    }
+
+    async fn write_durably(&self, offset: u64, bytes: Bytes) -> Result<(), DiskError> {
         let write = || Operation::WriteDurably(offset, at_aligned_address(&bytes));
         if self.transfer(offset, bytes.len(), write).await?.is_some() {
             return Ok(());

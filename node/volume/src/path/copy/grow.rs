@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tasuki_core::mirror::{dirty_map::DirtyMap, geometry::Geometry};
 
-use super::{DiskError, ReplicaStore};
+use super::{Change, DiskError, ReplicaStore};
 
 impl ReplicaStore {
     /// Durably changes the geometry, and zeroes any new range. No write may be in flight.
@@ -26,20 +26,14 @@ impl ReplicaStore {
             return Ok(());
         }
         if geometry.size > before.size {
-            let data = self.data.clone();
-            let room = self.on_thread(move || {
-                let room = data.measure()?;
-                if room >= geometry.size {
-                    data.zero(before.size, geometry.size - before.size)?;
-                    data.flush()?;
-                }
-                Ok(room)
-            });
-            let room = room.await?;
+            let room = self.measure().await?;
             if room < geometry.size {
                 let why = format!("the data area has {room} bytes, but the volume needs {}", geometry.size);
                 return Err(DiskError { why, full: true });
             }
+            self.change(before.size, Change::Zero { length: geometry.size - before.size, may_trim: false })
+                .await?;
+            self.flush().await?;
         }
         let _no_log = self.log_lock.lock().await;
         let _no_pages = self.map_lock.lock().await;

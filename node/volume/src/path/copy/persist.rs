@@ -74,6 +74,7 @@ impl ReplicaStore {
     /// If the disk fails.
     pub async fn in_step(self: &Arc<Self>, peer: &ServerName, history: History) -> Result<(), DiskError> {
         self.flush().await?;
+        self.renew_samples().await;
         {
             let mut journal = self.journal();
             let extents = journal.geometry.extents();

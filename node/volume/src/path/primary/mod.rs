@@ -175,6 +175,10 @@ impl Engine {
         self.copy.end_primary().await
     }
 
+    pub fn has_own_disk(&self) -> bool {
+        self.route.get() == IoRoute::Own
+    }
+
     /// Another server is primary under a newer epoch, so no write of this one may reach a disk any more.
     pub async fn overthrown(self: &Rc<Self>) {
         self.fail();

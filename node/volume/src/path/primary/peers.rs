@@ -49,6 +49,8 @@ pub struct Peer {
     pub progress: Option<Progress>,
     /// Whether a resync is paused.
     pub resting: Rc<ResyncPause>,
+    /// The blocks that were sampled when it was last in use.
+    pub last_shared: Vec<u64>,
 }
 
 /// Whether a resync is paused.
@@ -78,6 +80,7 @@ impl Peer {
             sync_link: None,
             progress: None,
             resting: Rc::default(),
+            last_shared: Vec::new(),
         }
     }
 
@@ -284,7 +287,7 @@ impl Engine {
         };
         drop(duplex);
         if session.is_used() {
-            self.copy.journal().part(slot);
+            self.part(slot);
         }
         session.end();
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
@@ -316,7 +319,7 @@ impl Engine {
 
     /// Sets a peer's mode. For `Required`, returns whether it is in sync: connected, with this replica's
     /// history and an empty dirty map (R26).
-    pub async fn set_peer(&self, slot: usize, mode: PeerMode) -> bool {
+    pub async fn set_peer(self: &Rc<Self>, slot: usize, mode: PeerMode) -> bool {
         let Some((session, used)) = self.peers.borrow_mut().get_mut(slot).map(|peer| {
             peer.mode = mode;
             if mode == PeerMode::Absent {
@@ -329,7 +332,7 @@ impl Engine {
         match (mode, session) {
             (PeerMode::Absent, session) => {
                 if let Some(session) = session.filter(|_| used) {
-                    self.copy.journal().part(slot);
+                    self.part(slot);
                     session.rest();
                 }
                 self.legs_recorded(slot);
@@ -358,6 +361,9 @@ impl Engine {
                 let required = self.peers.borrow().get(slot).is_some_and(|peer| peer.mode == mode);
                 let in_step =
                     adopted && now && required && session.is_used() && self.dirty_map_is_empty(slot);
+                if in_step {
+                    self.report_different_samples(slot, session);
+                }
                 in_step || lacks!(self.shared.options, R26Blind)
             }
         }
@@ -367,6 +373,13 @@ impl Engine {
         let mut journal = self.copy.journal();
         journal.join(slot);
         session.begin(journal.number());
+    }
+
+    fn part(&self, slot: usize) {
+        self.copy.journal().part(slot);
+        if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
+            peer.last_shared = self.copy.sampled_blocks();
+        }
     }
 
     fn dirty_map_is_empty(&self, slot: usize) -> bool {

@@ -7,6 +7,7 @@
 //! ```
 
 mod repair;
+mod samples;
 mod source;
 pub mod sums;
 mod verify;

@@ -143,6 +143,14 @@ impl Engine {
         session.open_beside(begin.data).await;
         // The target is marked inconsistent now, so writes may go there too.
         self.use_session(slot, session);
+        if self.is_rolled_back(slot, session).await {
+            let (volume, peer) = (&self.copy.volume, self.name_of(slot));
+            tracing::warn!(%volume, %peer, "TSK-1831: the replica lacks writes that it has acknowledged; all of it is compared");
+            if let Some(leg) = self.copy.journal().legs.get_mut(slot) {
+                leg.map.set(0, extents);
+            }
+            self.copy.keep_maps(false).await?;
+        }
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
         let progress = ResyncProgress::new(self, slot, LinkState::SyncSource, total);

@@ -98,7 +98,7 @@ impl Engine {
     }
 
     /// The local content of a run, and the ranges in it that differ.
-    async fn compare_run(
+    pub(super) async fn compare_run(
         &self,
         session: &Session,
         offset: u64,
