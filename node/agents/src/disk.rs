@@ -27,10 +27,8 @@ use tokio::{
 };
 
 use super::{Agent, Name, mirror_disk::CLOSE_TIMEOUT, record_error, unsupported_type};
-use crate::mounted::{Mounts, failed, filesystem, mounts};
+use crate::mounted::{Disk, Mounts, failed, filesystem, mounts, thaw_in_background, until_unusable};
 
-/// Polling interval of the mount watch.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time allowed for undoing a failed start.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -53,7 +51,7 @@ pub(super) struct SharedDisks {
 impl SharedDisks {
     pub(super) fn new(layout: &Layout, boot: BootId) -> Self {
         let records = Records::new(layout.records_of("disk"), boot);
-        let mounts = Mounts::new(Confinement::inherited(layout));
+        let mounts = Mounts::new(layout, Confinement::inherited(layout));
         Self { records, mounts, watches: Mutex::default() }
     }
 
@@ -66,17 +64,11 @@ impl SharedDisks {
         Ok(record.map(|record| record.content))
     }
 
-    /// Resolves when the disk is unmounted outside the cluster.
+    /// Resolves when the disk is unmounted outside the cluster, shuts down or becomes read-only.
     fn watch(&self, request: &ResourceRequest, held: MountRecord) -> oneshot::Receiver<String> {
         let (tx, ended) = oneshot::channel();
-        let poller = tokio::spawn(async move {
-            while is_mounted(&held).unwrap_or(true) {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            let MountRecord { device, mount } = held;
-            let _nobody_may_care =
-                tx.send(format!("{} is not mounted at {} any more", device.display(), mount.display()));
-        });
+        let unusable = until_unusable(held.device, held.mount, mount_options(request));
+        let poller = tokio::spawn(async move { drop(tx.send(unusable.await)) });
         self.replace_watch(&request.group, &request.resource, Some(poller.abort_handle()));
         ended
     }
@@ -104,8 +96,7 @@ impl SharedDisks {
         if typed.flag("fsck") {
             filesystem::check(name, &held.device).await.map_err(|why| failed("TSK-1812", why))?;
         }
-        let options = typed.names("mount_options").map(str::to_owned).collect();
-        self.mounts.mount(&request.resource, &held.device, &held.mount, name, options).await
+        self.mounts.mount(&request.resource, &held.device, &held.mount, name, mount_options(request)).await
     }
 
     /// Unmounts the recorded mount.
@@ -120,7 +111,8 @@ impl SharedDisks {
         self.replace_watch(group, resource, None);
         let Some(MountRecord { device, mount }) = self.read_record(group, resource)? else { return Ok(()) };
         let _not_mounted_meanwhile = self.mounts.wait_for_pending_mount(resource, &mount, until).await?;
-        self.mounts.unmount(group, (&device, &mount), until, users, remarks).await?;
+        let disk = Disk { device: &device, mount: Some(&mount), is_removed_next: false };
+        self.mounts.unmount(group, disk, until, users, remarks).await?;
         self.records.remove(group, resource).map_err(record_error)
     }
 }
@@ -136,10 +128,11 @@ impl Agent for SharedDisks {
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
         if let Some(held) = self.read_record(&request.group, &request.resource)? {
-            if held == wanted && is_mounted(&held).map_err(|error| failed("TSK-1813", error))? {
+            if held == wanted && mounts::problem(&held.device, &held.mount, &mount_options(request)).is_none()
+            {
                 return Ok(Some(self.watch(request, held)));
             }
-            // The configuration has changed, or an earlier start was cancelled.
+            // The configuration has changed, the file system has failed, or an earlier start was cancelled.
             self.unmount(&request.group, &request.resource, until, MountUsers::End, remarks).await?;
         }
         self.records
@@ -185,6 +178,12 @@ impl Agent for SharedDisks {
         Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
     }
 
+    fn thaw_disks(&self, group: &GroupName) {
+        for record in self.records.all().into_iter().flatten().filter(|record| record.group == *group) {
+            thaw_in_background(record.content.device, record.content.mount);
+        }
+    }
+
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let until = Instant::now() + CLOSE_TIMEOUT;
         self.unmount(group, resource, until, MountUsers::End, &mut Vec::new()).await
@@ -197,6 +196,14 @@ fn disk_config(request: &ResourceRequest) -> Result<(&TypedConfig, MountRecord),
         return Err(unsupported_type(request));
     };
     Ok((typed, MountRecord { device: device.to_owned(), mount: mount.to_owned() }))
+}
+
+fn mount_options(request: &ResourceRequest) -> Vec<String> {
+    disk_config(request)
+        .iter()
+        .flat_map(|(typed, _)| typed.names("mount_options"))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn is_mounted(held: &MountRecord) -> io::Result<bool> {

@@ -73,6 +73,8 @@ use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
 /// Timeout of the check for missing prerequisites; a start would find them too.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a stop leaves a backup tool to thaw the group's file systems.
+const THAW_DELAY: Duration = Duration::from_secs(5);
 
 /// Identifies a resource on this server.
 type Name = (GroupName, ResourceName);
@@ -100,6 +102,8 @@ trait Agent: Send + Sync {
         self.stop(request, &mut Vec::new()).await
     }
     async fn on_lease(&self) {}
+    /// Thaws the group's frozen file systems.
+    fn thaw_disks(&self, _group: &GroupName) {}
     /// Called once the node has started.
     fn connect(&self, _node: &Arc<Context>) {}
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
@@ -252,7 +256,17 @@ impl ResourceAgent for SystemAgent {
 
     async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let mut remarks = Vec::new();
-        let stopped = self.agent_for(request)?.stop(request, &mut remarks).await;
+        // A process that writes to a frozen file system cannot even be killed.
+        let thaw = async {
+            tokio::time::sleep(THAW_DELAY).await;
+            self.disks.thaw_disks(&request.group);
+            self.typed_agents.values().for_each(|agent| agent.thaw_disks(&request.group));
+            std::future::pending().await
+        };
+        let stopped = tokio::select! {
+            stopped = self.agent_for(request)?.stop(request, &mut remarks) => stopped,
+            never = thaw => never,
+        };
         self.record_warnings(request, remarks);
         stopped
     }

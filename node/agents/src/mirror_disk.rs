@@ -43,6 +43,10 @@ impl Agent for MirrorDisks {
         Self::running(self)
     }
 
+    fn thaw_disks(&self, group: &GroupName) {
+        self.thaw(group);
+    }
+
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.await_adoption(group, resource).await?;
         Self::clean(self, group, resource, CLOSE_TIMEOUT).await

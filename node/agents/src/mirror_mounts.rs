@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use super::{
-    mounted::{Mounts, failed, filesystem, mounts},
+    mounted::{Disk, Mounts, failed, filesystem, mounts, thaw_in_background, until_unusable},
     record_error,
 };
 
@@ -114,7 +114,7 @@ impl MirrorDisks {
             server: OnceLock::new(),
             disks: SetOnce::new(),
             records: Records::new(layout.disk_records(), boot),
-            mounts: Mounts::new(confinement),
+            mounts: Mounts::new(layout, confinement),
             mkfs_marker_dir: layout.data_dir().join("unmade"),
             mount_lock: Mutex::default(),
         }
@@ -159,7 +159,15 @@ impl MirrorDisks {
             what: format!("TSK-1819: {what} of mirrored disk {volume}"),
             limit: config.start_timeout,
         };
-        if let Some(ended) = self.already_up(request, config, disks, &volume)? {
+        let has_failed = || {
+            let mounted = disks.device(&volume).zip(config.mount.as_ref());
+            mounted.is_some_and(|((_, device), mount)| {
+                mounts::problem(&device, mount, &config.mount_options).is_some()
+            })
+        };
+        if has_failed() {
+            self.unmount(&request.group, &request.resource, until, MountUsers::End, &mut Vec::new()).await?;
+        } else if let Some(ended) = self.already_up(request, config, disks, &volume)? {
             return Ok(ended);
         }
         // A mount without its device is dead.
@@ -196,7 +204,7 @@ impl MirrorDisks {
             self.undo(request, disks, &volume, until).await;
             return Err(error);
         }
-        Ok(promoted.ended)
+        Ok(watch_mount(promoted.ended, promoted.device, config))
     }
 
     /// Creates the file system if it is new or else checks it, then mounts it.
@@ -236,7 +244,7 @@ impl MirrorDisks {
         {
             return Ok(None);
         }
-        Ok(disks.watch(volume))
+        Ok(disks.watch(volume).map(|ended| watch_mount(ended, device, config)))
     }
 
     /// Undoes a failed start. If that fails, the record stays for the following stop.
@@ -320,13 +328,16 @@ impl MirrorDisks {
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
-        let (Some(device), Some(mount)) = (held.device, held.mount) else { return Ok(()) };
-        let volume = VolumeName::new(resource.as_str());
-        let _not_mounted_meanwhile = self.mounts.wait_for_pending_mount(resource, &mount, until).await?;
+        let Some(device) = held.device else { return Ok(()) };
+        let (volume, mount) = (VolumeName::new(resource.as_str()), held.mount.as_deref());
+        let _not_mounted_meanwhile =
+            self.mounts.wait_for_pending_mount(resource, mount.unwrap_or(&device), until).await?;
         if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
             return self.detach_dead_mount(group, resource);
         }
-        self.mounts.unmount(group, (&device, &mount), until, users, ended).await
+        self.mounts
+            .unmount(group, Disk { device: &device, mount, is_removed_next: true }, until, users, ended)
+            .await
     }
 
     /// Checks whether the disk is up here. A mount without its device is detached and does not count.
@@ -368,6 +379,14 @@ impl MirrorDisks {
         Ok(found)
     }
 
+    pub(super) fn thaw(&self, group: &GroupName) {
+        for record in self.all_records().into_iter().flatten().filter(|record| record.group == *group) {
+            if let DiskRecord { device: Some(device), mount: Some(mount) } = record.content {
+                thaw_in_background(device, mount);
+            }
+        }
+    }
+
     /// Detaches the mounts whose devices ended with an earlier mirror process. Nothing else would, if their groups
     /// have moved to another server. Call it after [`connect`](Self::connect).
     pub async fn detach_dead_mounts(&self) {
@@ -386,8 +405,8 @@ impl MirrorDisks {
     fn detach_dead_mount(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let _one = self.lock_mounts();
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
-        if let (Some(device), Some(mount)) = (held.device, held.mount) {
-            mounts::take_off(&device, &mount).map_err(|error| failed("TSK-1814", error.to_string()))?;
+        if let (Some(device), Some(_)) = (held.device, held.mount) {
+            mounts::take_off(&device).map_err(|error| failed("TSK-1814", error.to_string()))?;
         }
         Ok(())
     }
@@ -458,6 +477,27 @@ impl MirrorDisks {
     fn lock_mounts(&self) -> MutexGuard<'_, ()> {
         self.mount_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Extends the watch of a device to its file system.
+fn watch_mount(
+    device_ended: oneshot::Receiver<String>,
+    device: PathBuf,
+    config: &MirrorDiskConfig,
+) -> oneshot::Receiver<String> {
+    let Some(mount) = config.mount.clone() else { return device_ended };
+    let unusable = until_unusable(device, mount, config.mount_options.clone());
+    let (mut tx, ended) = oneshot::channel();
+    tokio::spawn(async move {
+        let why = tokio::select! {
+            biased;
+            () = tx.closed() => None,
+            why = device_ended => why.ok(),
+            why = unusable => Some(why),
+        };
+        let _nobody_may_care = why.map(|why| tx.send(why));
+    });
+    ended
 }
 
 #[cfg(test)]

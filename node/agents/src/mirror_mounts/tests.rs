@@ -309,3 +309,58 @@ async fn before_the_mirrors_are_there_nothing_starts() {
     assert!(error.to_string().contains("TSK-1819"), "{error}");
     assert!(disks.probe(&make_request(&config), &config).unwrap().is_none());
 }
+
+#[tokio::test]
+async fn a_disk_is_unmounted_whatever_holds_it() {
+    let Some(bench) = bench() else { return };
+    let [mount, link, export] = ["mnt", "link", "export"].map(|name| bench.dir.path().join(name));
+    fs::create_dir(&mount).and_then(|()| fs::create_dir(&export)).unwrap();
+    std::os::unix::fs::symlink(&mount, &link).unwrap();
+    let config = MirrorDiskConfig { mount: Some(link), ..bench.config.clone() };
+    let request = make_request(&config);
+    let _ended = bench.disks.start(&request, &config).await.unwrap();
+    let device = bench.mirror.device(&"md".into()).unwrap().1;
+    let (at, export, node) = (mount.display(), export.display(), device.display());
+    let holders =
+        format!("mkdir {at}/dir {at}/below; mount --bind {at}/dir {export}; mount -t tmpfs none {at}/below");
+    run("sh", &["-ec", &holders]);
+    let spawn = |script: String| {
+        let mut child =
+            Command::new("sh").args(["-c", &script]).stdout(std::process::Stdio::piped()).spawn().unwrap();
+        io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        child
+    };
+    let mut container = spawn("exec unshare -m --propagation private sh -c 'echo; exec sleep 600'".into());
+    let mut reader = spawn(format!("exec <{node}; echo; exec sleep 600"));
+    run("fsfreeze", &["-f", &at.to_string()]);
+
+    let (remarks, stopped) = bench.disks.stop(&request, &config).await;
+    let mounts = fs::read_to_string(format!("/proc/{}/mountinfo", container.id())).unwrap();
+    container.kill().and_then(|()| container.wait()).unwrap();
+    stopped.unwrap();
+    assert!(!mounts.contains(&format!("{at} ")) && mounts::at(&mount).unwrap().is_none(), "{mounts}");
+    assert!(!reader.wait().unwrap().success());
+    for named in ["below", "export", "in the mount namespace of", &format!("(process {})", reader.id())] {
+        assert!(remarks.iter().any(|remark| remark.contains(named)), "{named}: {remarks:?}");
+    }
+    let _ended = bench.disks.start(&request, &config).await.unwrap();
+    fs::write(mount.join("thawed"), "").unwrap();
+    bench.disks.stop(&request, &config).await.1.unwrap();
+}
+
+#[tokio::test]
+async fn a_file_system_that_is_read_only_or_unmounted_has_failed_and_a_start_repairs_it() {
+    let Some(bench) = bench() else { return };
+    let (config, request) = (&bench.config, make_request(&bench.config));
+    let mount = config.mount.clone().unwrap();
+    for (damage, expected) in
+        [("mount -o remount,ro", "has become read-only"), ("umount", "is not mounted at")]
+    {
+        let ended = bench.disks.start(&request, config).await.unwrap();
+        fs::write(mount.join("writable"), "").unwrap();
+        run("sh", &["-c", &format!("{damage} {}", mount.display())]);
+        let why = timeout(Duration::from_secs(30), ended).await.unwrap().unwrap();
+        assert!(why.contains(expected), "{why}");
+    }
+    bench.disks.stop(&request, config).await.1.unwrap();
+}

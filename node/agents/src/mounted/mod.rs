@@ -2,12 +2,15 @@
 //! processes that block it.
 
 pub(super) mod filesystem;
+mod freeze;
 pub(super) mod mounts;
+mod release;
+mod table;
 mod users;
 
 use std::{
     collections::BTreeMap,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -17,13 +20,13 @@ use tasuki_core::{
     config::MountUsers,
     ids::{GroupName, ResourceName},
 };
-use tasuki_system::confinement::Confinement;
+use tasuki_system::{confinement::Confinement, isolation::IsolationLock, layout::Layout};
 use tokio::{
     sync::OwnedMutexGuard,
     time::{Instant, timeout_at},
 };
 
-use self::{mounts::UnmountResult, users::User};
+use self::{release::Release, users::User};
 
 /// Retry interval for a busy unmount.
 const UNMOUNT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,18 +34,30 @@ const UNMOUNT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const KILL_GRACE: Duration = Duration::from_secs(5);
 /// An attempt to unmount that had less time than this says nothing about the disk.
 const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
+/// How often a mounted disk checks itself.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A disk to unmount.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Disk<'a> {
+    pub(super) device: &'a Path,
+    pub(super) mount: Option<&'a Path>,
+    /// Then a process that has the device open is in the way too. That of a shared disk may be a path checker.
+    pub(super) is_removed_next: bool,
+}
 
 /// The mounts of one disk agent.
 #[derive(Debug)]
 pub(super) struct Mounts {
     confinement: Confinement,
+    isolation: IsolationLock,
     /// Held during a mount, which continues even if its start is cancelled. An unmount must wait for it.
     mount_locks: Mutex<BTreeMap<ResourceName, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Mounts {
-    pub(super) fn new(confinement: Confinement) -> Self {
-        Self { confinement, mount_locks: Mutex::default() }
+    pub(super) fn new(layout: &Layout, confinement: Confinement) -> Self {
+        Self { confinement, isolation: IsolationLock::new(layout), mount_locks: Mutex::default() }
     }
 
     fn mount_lock(&self, disk: &ResourceName) -> Arc<tokio::sync::Mutex<()>> {
@@ -61,6 +76,8 @@ impl Mounts {
     ) -> Result<(), AgentError> {
         let (device, mount, filesystem) = (device.to_owned(), mount.to_owned(), filesystem.to_owned());
         let alone = self.mount_lock(disk).lock_owned().await;
+        // A mount may wait for a disk, so the guard must not have to wait for it.
+        drop(self.isolation.permit().await);
         let mounted = tokio::task::spawn_blocking(move || {
             let _until_it_is_mounted = alone;
             mounts::mount(&device, &mount, &filesystem, &options)
@@ -86,56 +103,68 @@ impl Mounts {
         })
     }
 
-    /// Unmounts a disk. Processes that still use it are signalled and then killed: all of them if `users`
-    /// says so, and the group's own in any case.
+    /// Unmounts a disk wherever it is mounted. Processes that still use it are signalled and then killed: all of
+    /// them if `users` says so, and the group's own in any case.
     pub(super) async fn unmount(
         &self,
         group: &GroupName,
-        (device, mount): (&Path, &Path),
+        disk: Disk<'_>,
         until: Instant,
         users: MountUsers,
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let limit = until.saturating_duration_since(Instant::now());
-        let grace_period = (limit / 2).min(KILL_GRACE);
-        let mut signalled_at: Option<Instant> = None;
+        let (grace_period, name) = ((limit / 2).min(KILL_GRACE), disk.mount.unwrap_or(disk.device));
+        let (mut signalled_at, mut holders, mut is_first): (Option<Instant>, Vec<User>, _) =
+            (None, Vec::new(), true);
         loop {
-            let (from, at) = (device.to_owned(), mount.to_owned());
-            let tried = tokio::task::spawn_blocking(move || mounts::unmount(&from, &at));
+            let (mut release, device) = (Release::new(disk.device, disk.mount), disk.device.to_owned());
+            let is_removed_next = disk.is_removed_next;
+            let tried = tokio::task::spawn_blocking(move || {
+                release.attempt()?;
+                let busy: Vec<_> = release.busy.iter().map(|mounted| mounted.entry.clone()).collect();
+                let device = is_removed_next.then_some(&*device);
+                let holders =
+                    if busy.is_empty() && device.is_none() { Vec::new() } else { users::find(&busy, device) };
+                Ok::<_, String>((release, holders))
+            });
             // A retry that the deadline cuts short has not hung: the mount is still in use.
-            let is_last_retry = signalled_at.is_some() && until < Instant::now() + SLOW_UNMOUNT;
-            let tried = match timeout_at(until, tried).await {
-                Ok(tried) => tried,
-                Err(_) if is_last_retry => Ok(UnmountResult::InUse),
+            let is_last_retry = !is_first && until < Instant::now() + SLOW_UNMOUNT;
+            let is_mounted = match timeout_at(until, tried).await {
+                Ok(tried) => {
+                    let tried = tried.map_err(|error| failed("TSK-1814", error))?;
+                    let (release, found) = tried.map_err(|why| failed("TSK-1814", why))?;
+                    ended.extend(release.remarks);
+                    holders = found;
+                    !release.busy.is_empty()
+                }
+                Err(_) if is_last_retry => true,
                 Err(_) => {
-                    let what = format!("TSK-1814: unmounting {}", mount.display());
+                    let what = format!("TSK-1814: unmounting {}", name.display());
                     return Err(AgentError::Timeout { what, limit });
                 }
             };
-            match tried.map_err(|error| failed("TSK-1814", error.to_string()))? {
-                UnmountResult::No => return Ok(()),
-                UnmountResult::InUse if Instant::now() + UNMOUNT_RETRY_INTERVAL < until => {
-                    let kill =
-                        signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
-                    if signalled_at.is_none() || kill {
-                        let those = self.users_to_kill(group, mount_users(mount).await, users);
-                        if signalled_at.is_none() && !those.is_empty() {
-                            let names: Vec<String> = those.iter().map(User::to_string).collect();
-                            ended.push(format!("{} still used {}: ended", names.join(", "), mount.display()));
-                        }
-                        those.iter().for_each(|user| if kill { user.kill() } else { user.terminate(mount) });
-                    }
-                    signalled_at.get_or_insert_with(Instant::now);
-                    tokio::time::sleep(UNMOUNT_RETRY_INTERVAL).await;
-                }
-                UnmountResult::InUse => {
-                    let users: Vec<String> = mount_users(mount).await.iter().map(User::to_string).collect();
-                    let users =
-                        if users.is_empty() { "an unknown process".to_owned() } else { users.join(", ") };
-                    return Err(failed("TSK-1814", format!("{} is in use by {users}", mount.display())));
-                }
-                UnmountResult::Failed(why) => return Err(failed("TSK-1814", why)),
+            if !is_mounted && holders.is_empty() {
+                return Ok(());
             }
+            let names = |users: &[User]| users.iter().map(User::to_string).collect::<Vec<_>>().join(", ");
+            if Instant::now() + UNMOUNT_RETRY_INTERVAL >= until {
+                let users =
+                    if holders.is_empty() { "an unknown process".to_owned() } else { names(&holders) };
+                return Err(failed("TSK-1814", format!("{} is in use by {users}", name.display())));
+            }
+            let kill = signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
+            // udev opens a device briefly after its unmount.
+            if (is_mounted || !is_first) && (signalled_at.is_none() || kill) {
+                let those = self.users_to_kill(group, holders.clone(), users);
+                if signalled_at.is_none() && !those.is_empty() {
+                    ended.push(format!("{} still used {}: ended", names(&those), name.display()));
+                }
+                those.iter().for_each(|user| if kill { user.kill() } else { user.terminate(name) });
+                signalled_at.get_or_insert_with(Instant::now);
+            }
+            is_first = false;
+            tokio::time::sleep(UNMOUNT_RETRY_INTERVAL).await;
         }
     }
 
@@ -151,10 +180,27 @@ impl Mounts {
     }
 }
 
-/// The processes that use a mount. Runs on a blocking thread, because it may wait for the disk.
-async fn mount_users(mount: &Path) -> Vec<User> {
-    let mount = mount.to_owned();
-    tokio::task::spawn_blocking(move || users::find(&mount)).await.unwrap_or_default()
+/// Resolves with the reason when a mounted disk becomes unusable.
+pub(super) async fn until_unusable(device: PathBuf, mount: PathBuf, options: Vec<String>) -> String {
+    let disk = Arc::new((device, mount, options));
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let disk = disk.clone();
+        if let Ok(Some(problem)) =
+            tokio::task::spawn_blocking(move || mounts::problem(&disk.0, &disk.1, &disk.2)).await
+        {
+            return problem;
+        }
+    }
+}
+
+/// Thaws a mounted disk if it is frozen.
+pub(super) fn thaw_in_background(device: PathBuf, mount: PathBuf) {
+    tokio::task::spawn_blocking(move || {
+        if mounts::at(&mount).is_ok_and(|source| source == Some(device)) {
+            freeze::thaw(&mount);
+        }
+    });
 }
 
 pub(super) fn failed(code: &str, why: impl std::fmt::Display) -> AgentError {

@@ -1,4 +1,4 @@
-//! The mount and unmount system calls, and the mount table.
+//! Mounts a file system, and checks a mount.
 
 use std::{
     fs, io,
@@ -11,16 +11,10 @@ use nix::{
 };
 use tasuki_volume::device::isolated::run_isolated;
 
-use super::filesystem;
-
-/// The result of an unmount.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UnmountResult {
-    /// Not mounted, or no longer.
-    No,
-    InUse,
-    Failed(String),
-}
+use super::{
+    filesystem,
+    table::{self, MountEntry},
+};
 
 /// The options that are flags of the system call; the others go to the file system.
 const FLAGS: [(&str, MsFlags); 12] = [
@@ -38,18 +32,45 @@ const FLAGS: [(&str, MsFlags); 12] = [
     ("mand", MsFlags::MS_MANDLOCK),
 ];
 
-/// Options that are the default.
-const DEFAULT_OPTIONS: [&str; 9] =
-    ["defaults", "rw", "suid", "dev", "exec", "async", "atime", "diratime", "nomand"];
+/// Options that are the default, or that only mount(8) and systemd read.
+const IGNORED_OPTIONS: [&str; 21] = [
+    "defaults",
+    "rw",
+    "suid",
+    "dev",
+    "exec",
+    "async",
+    "atime",
+    "diratime",
+    "nomand",
+    "norelatime",
+    "nostrictatime",
+    "nolazytime",
+    "noiversion",
+    "iversion",
+    "silent",
+    "loud",
+    "auto",
+    "noauto",
+    "nouser",
+    "_netdev",
+    "nofail",
+];
+/// What fstab implies for a file system that users may mount.
+const UNTRUSTED: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
+const IGNORED_PREFIXES: [&str; 3] = ["x-", "X-", "comment="];
 
 fn parse_options(options: &[String]) -> (MsFlags, String) {
     let mut flags = MsFlags::empty();
     let mut data = Vec::new();
-    for option in options {
-        match FLAGS.iter().find(|(name, _)| name == option) {
+    for option in options.iter().flat_map(|options| options.split(',')) {
+        match FLAGS.iter().find(|(name, _)| *name == option) {
             Some((_, flag)) => flags |= *flag,
-            None if DEFAULT_OPTIONS.contains(&option.as_str()) => {}
-            None => data.push(option.as_str()),
+            None if IGNORED_OPTIONS.contains(&option) => {}
+            None if IGNORED_PREFIXES.iter().any(|prefix| option.starts_with(prefix)) => {}
+            None if ["user", "users"].contains(&option) => flags |= UNTRUSTED | MsFlags::MS_NOEXEC,
+            None if ["owner", "group"].contains(&option) => flags |= UNTRUSTED,
+            None => data.push(option),
         }
     }
     (flags, data.join(","))
@@ -85,67 +106,45 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
     })
 }
 
-/// Unmounts the topmost mount at `at`, if it is of this device.
-pub fn unmount(device: &Path, at: &Path) -> UnmountResult {
-    match self::at(at) {
-        Ok(Some(found)) if found == device => {}
-        Ok(_) => return UnmountResult::No,
-        Err(error) => return UnmountResult::Failed(error.to_string()),
-    }
-    let from = at.to_owned();
-    match run_isolated(&[], move || nix::mount::umount2(&from, MntFlags::UMOUNT_NOFOLLOW)) {
-        Ok(Ok(()) | Err(Errno::EINVAL)) => UnmountResult::No,
-        Ok(Err(Errno::EBUSY)) => UnmountResult::InUse,
-        Err(error) => UnmountResult::Failed(format!("{} cannot be unmounted: {error}", at.display())),
-        Ok(Err(error)) => {
-            UnmountResult::Failed(format!("{} cannot be unmounted: {}", at.display(), error.desc()))
-        }
-    }
-}
-
 /// Lazily unmounts a dead device, even if files on it are open.
-pub fn take_off(device: &Path, at: &Path) -> io::Result<()> {
-    while self::at(at)?.as_deref() == Some(device) {
-        nix::mount::umount2(at, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
-        tracing::info!(mount = %at.display(), "detached the mount of a dead device");
+pub fn take_off(device: &Path) -> io::Result<()> {
+    for entry in table::with_descendants(&table::own()?, |entry| entry.source == device) {
+        match nix::mount::umount2(&entry.point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+            Ok(()) => tracing::info!(mount = %entry.point.display(), "detached the mount of a dead device"),
+            Err(Errno::EINVAL | Errno::ENOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     Ok(())
 }
 
+fn topmost(dir: &Path) -> io::Result<Option<MountEntry>> {
+    let wanted = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+    Ok(table::own()?.into_iter().rfind(|entry| entry.point == wanted))
+}
+
 /// The source of the topmost mount at a directory.
 pub fn at(dir: &Path) -> io::Result<Option<PathBuf>> {
-    let wanted = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-    let table = fs::read_to_string("/proc/self/mountinfo")?;
-    Ok(table
-        .lines()
-        .rev()
-        .filter_map(parse_line)
-        .find(|(mount_point, _)| *mount_point == wanted)
-        .map(|(_, source)| source))
+    Ok(topmost(dir)?.map(|entry| entry.source))
 }
 
-/// The mount point and source of one line of mountinfo.
-fn parse_line(parse_line: &str) -> Option<(PathBuf, PathBuf)> {
-    let fields: Vec<&str> = parse_line.split(' ').collect();
-    // The number of fields before the dash varies.
-    let dash = fields.iter().position(|field| *field == "-")?;
-    Some((unescape(fields.get(4)?).into(), unescape(fields.get(dash + 2)?).into()))
-}
-
-/// The kernel writes spaces and the like as `\040`.
-fn unescape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find('\\') {
-        out.push_str(&rest[..at]);
-        let code = rest.get(at + 1..at + 4).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match code {
-            Some(code) => out.push(char::from(code)),
-            None => out.push_str(rest.get(at..at + 4).unwrap_or(&rest[at..])),
-        }
-        rest = rest.get(at + 4..).unwrap_or_default();
+/// Why a disk that was mounted with these options is unusable, if it is. Reads nothing from the disk.
+pub fn problem(device: &Path, dir: &Path, options: &[String]) -> Option<String> {
+    let what = |problem: &str| Some(format!("{} {problem}", dir.display()));
+    // XFS fails every call after a shutdown, and ext4 lists an option.
+    if fs::metadata(dir).is_err_and(|error| error.raw_os_error() == Some(Errno::EIO as i32)) {
+        return what("has shut down after an error");
     }
-    out + rest
+    let Some(entry) = topmost(dir).ok()?.filter(|entry| entry.source == device) else {
+        return Some(format!("{} is not mounted at {} any more", device.display(), dir.display()));
+    };
+    let has = |wanted: &str| entry.options.split(',').any(|option| option == wanted);
+    let is_writable = !parse_options(options).0.contains(MsFlags::MS_RDONLY);
+    match () {
+        () if has("shutdown") => what("has shut down after an error"),
+        () if is_writable && (has("ro") || has("emergency_ro")) => what("has become read-only"),
+        () => None,
+    }
 }
 
 #[cfg(test)]
@@ -161,10 +160,8 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_mounts_is_read_with_spaces_and_any_number_of_fields() {
-        let table = "41 27 7:3 / /srv/my\\040disk rw,noatime shared:5 master:1 - ext4 /dev/tasuki/md rw\n";
-        let (mount_point, source) = table.lines().find_map(parse_line).unwrap_or_default();
-        assert_eq!((mount_point, source), ("/srv/my disk".into(), "/dev/tasuki/md".into()));
-        assert_eq!(parse_line("41 27 7:3 / /srv rw - ext4"), None);
+    fn the_options_of_fstab_do_not_reach_the_kernel() {
+        let options = ["_netdev,nofail", "x-systemd.automount", "noauto", "owner"].map(str::to_owned);
+        assert_eq!(parse_options(&options), (UNTRUSTED, String::new()));
     }
 }

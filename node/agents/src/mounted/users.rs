@@ -11,6 +11,8 @@ use std::{
 use rustix::process::{Signal, getppid};
 use tasuki_system::process::{self, ProcessId};
 
+use super::table::MountEntry;
+
 /// A process that uses a mount.
 #[derive(Clone, Debug)]
 pub(super) struct User {
@@ -59,32 +61,48 @@ impl User {
     }
 }
 
-/// All users of a mount except this node, its guard and PID 1.
-pub(super) fn find(mount: &Path) -> Vec<User> {
-    let Ok(device) = fs::metadata(mount).map(|dir| dir.dev()) else { return Vec::new() };
+/// The processes that use these mounts, or have `device` open. Never Tasuki's own, nor PID 1.
+pub(super) fn find(mounts: &[MountEntry], device: Option<&Path>) -> Vec<User> {
+    // A Btrfs subvolume has its own device number.
+    let of_root =
+        |mount: &MountEntry| fs::metadata(&mount.point).ok().filter(|_| mount.options.contains("subvol"));
+    let numbers: Vec<u64> = mounts
+        .iter()
+        .flat_map(|it| of_root(it).map(|dir| dir.dev()).into_iter().chain([it.number]))
+        .collect();
+    let device = device.and_then(|device| fs::metadata(device).ok()).map(|device| device.rdev());
+    let is_held = |link: PathBuf| {
+        let Ok(target) = fs::read_link(&link) else { return false };
+        if mounts.iter().any(|mount| target.starts_with(&mount.point)) {
+            // A container may have another file system under the same name. One that has shut down fails the call.
+            return fs::metadata(&link).map_or_else(
+                |error| error.raw_os_error() == Some(nix::libc::EIO),
+                |file| numbers.contains(&file.dev()),
+            );
+        }
+        let is_it = |file: fs::Metadata| file.file_type().is_block_device() && Some(file.rdev()) == device;
+        device.is_some() && target.starts_with("/dev") && fs::metadata(&link).is_ok_and(is_it)
+    };
+    let uses = |process: &ProcessId| {
+        let directory = PathBuf::from(format!("/proc/{}", process.pid));
+        let any_in = |name| {
+            fs::read_dir(directory.join(name)).into_iter().flatten().flatten().any(|it| is_held(it.path()))
+        };
+        let uses_mount =
+            || ["cwd", "root", "exe"].iter().any(|link| is_held(directory.join(link))) || any_in("map_files");
+        (any_in("fd") || !mounts.is_empty() && uses_mount()) && !is_mirror_process(&directory)
+    };
     let guard = getppid().map_or(1, |parent| parent.as_raw_nonzero().get());
     let own = i32::try_from(std::process::id()).unwrap_or_default();
     let all = process::all().unwrap_or_default().into_iter().map(|stat| stat.id);
-    let others = all.filter(|process| ![1, own, guard].contains(&process.pid));
     let named = |process: ProcessId| {
         let name = fs::read_to_string(format!("/proc/{}/comm", process.pid)).unwrap_or_default();
         User { process, name: name.trim().to_owned() }
     };
-    others.filter(|process| uses_mount(process.pid, mount, device)).map(named).collect()
+    all.filter(|process| ![1, own, guard].contains(&process.pid)).filter(uses).map(named).collect()
 }
 
-fn uses_mount(pid: i32, mount: &Path, device: u64) -> bool {
-    let process = PathBuf::from(format!("/proc/{pid}"));
-    // A container may have another file system under the same name.
-    let points = |link: PathBuf| {
-        fs::read_link(&link).is_ok_and(|target| target.starts_with(mount))
-            && fs::metadata(&link).is_ok_and(|file| file.dev() == device)
-    };
-    let open =
-        || fs::read_dir(process.join("fd")).into_iter().flatten().flatten().any(|fd| points(fd.path()));
-    let mapped = || {
-        let files = fs::read_dir(process.join("map_files")).into_iter().flatten().flatten();
-        files.into_iter().any(|file| points(file.path()))
-    };
-    ["cwd", "root", "exe"].iter().any(|link| points(process.join(link))) || open() || mapped()
+fn is_mirror_process(directory: &Path) -> bool {
+    fs::read(directory.join("cmdline"))
+        .is_ok_and(|line| line.split(|byte| *byte == 0).nth(1) == Some(b"__mirror"))
 }
