@@ -69,7 +69,7 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
     let one = |not: Option<usize>| {
         await_some("server with the address", || {
             let holders = holders(&cluster);
-            assert!(holders.len() < 2, "{holders:?} have it at once");
+            assert!(holders.len() < 2, "{holders:?} have it at once\n{}", cluster.last_words(20));
             Ok(holders.first().copied().filter(|holder| Some(*holder) != not))
         })
         .unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(20)))

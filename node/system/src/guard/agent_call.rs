@@ -11,11 +11,14 @@ use nix::{
     sys::signal::SigSet,
     unistd::{ForkResult, Pid, fork, setpgid},
 };
+use rustix::process::setpriority_process;
 
 use crate::scheduling;
 
 /// `OCF_ERR_INSTALLED`, for an agent that cannot be executed.
 const NOT_INSTALLED: i32 = 5;
+/// A stop races with the takeover, so a busy machine must not starve it.
+const STOP_NICE: i32 = -15;
 
 pub(super) fn start(command: &[String], environment: &BTreeMap<String, String>) -> io::Result<Pid> {
     let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
@@ -27,7 +30,9 @@ pub(super) fn start(command: &[String], environment: &BTreeMap<String, String>) 
 pub(super) fn start_silent(mut command: Command, environment: &BTreeMap<String, String>) -> io::Result<Pid> {
     command.env_clear().envs(environment);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    spawn(command)
+    let child = spawn(command)?;
+    let _needs_privileges = setpriority_process(rustix::process::Pid::from_raw(child.as_raw()), STOP_NICE);
+    Ok(child)
 }
 
 /// Runs `command` in a process group of its own.
