@@ -24,6 +24,8 @@ pub(super) struct Interruptions {
     /// How long the isolations lasted that the group has not made up for yet.
     lasted: Option<Duration>,
     stopped: BTreeSet<ResourceName>,
+    /// Those of `stopped` that the guard has reported. An administrator may have ended the others.
+    by_guard: BTreeSet<ResourceName>,
     /// The resources whose answers were discarded.
     unanswered: BTreeSet<ResourceName>,
     /// The resources that start again although the group is in maintenance.
@@ -37,6 +39,7 @@ impl Interruptions {
             resumed_at,
             lasted: None,
             stopped: BTreeSet::new(),
+            by_guard: BTreeSet::new(),
             unanswered: BTreeSet::new(),
             restoring: BTreeSet::new(),
         }
@@ -54,7 +57,8 @@ impl State {
         if let Some(resumed) = resumed {
             let noted = &mut self.interruptions;
             let own = resumed.stopped.iter().filter(|(group, _)| *group == self.group);
-            noted.stopped.extend(own.map(|(_, resource)| resource.clone()));
+            noted.by_guard.extend(own.map(|(_, resource)| resource.clone()));
+            noted.stopped.extend(noted.by_guard.iter().cloned());
             noted.resumed_at = Some(resumed.at);
             noted.lasted = Some(noted.lasted.unwrap_or_default() + resumed.isolated_for);
         }
@@ -86,6 +90,7 @@ impl State {
 
     fn resume(&mut self) {
         let mut stopped = std::mem::take(&mut self.interruptions.stopped);
+        let by_guard = std::mem::take(&mut self.interruptions.by_guard);
         let isolated_for = self.interruptions.lasted.take().unwrap_or_default();
         self.pending.values_mut().for_each(|pending| pending.at = pending.at + isolated_for);
         for resource in &std::mem::take(&mut self.interruptions.unanswered) | &stopped {
@@ -96,13 +101,18 @@ impl State {
             }
         }
         if self.is_suspended() && !stopped.is_empty() {
-            let had_processes = self.context.ports.guard.had_processes(&self.group);
+            let mut had_processes = self.context.ports.guard.had_processes(&self.group);
+            let is_port =
+                |name| self.lifecycle.config().resources.get(name).is_some_and(|it| it.kind.is_health_port());
+            for name in stopped.difference(&by_guard).filter(|name| !is_port(*name)) {
+                had_processes.iter_mut().filter_map(|all| all.get_mut(name)).for_each(|had| *had = false);
+            }
             let mut restored =
                 restored_in_maintenance(self.lifecycle.config(), &stopped, had_processes.as_ref());
             restored.retain(|name| self.suspended_exits.iter().all(|(exited, _)| exited != name));
             for name in stopped.difference(&restored) {
                 let text =
-                    format!("{name} was stopped at lease expiry, and starts when the maintenance ends");
+                    format!("{name} has stopped during an isolation, and starts when the maintenance ends");
                 self.emit_event("resource-warning", text);
             }
             let exits =
