@@ -248,7 +248,10 @@ fn r47_a_podman_container_is_frozen_with_split_cgroups_and_killed_without() {
             String::from_utf8_lossy(&trial.stderr)
         );
     }
-    let container = |name, cgroups, time| daemon(name, &format!("{run} --cgroups={cgroups} {time}"));
+    // As PID 1, `sleep` ignores SIGTERM.
+    let container = |name, cgroups, time| {
+        daemon(name, &format!("{run} --cgroups={cgroups} {time}")) + "stop_timeout = \"1s\"\n"
+    };
     it.push(&[("pod", container("split", "split", 100_473) + &container("apart", "enabled", 100_474))]);
     let payload = |time| {
         let is_sleep =
@@ -360,6 +363,7 @@ fn r48_a_program_thaws_only_with_its_address_and_its_back_end() {
     it.disconnect(&ALL);
     it.until("the isolation", || it.cluster.activity(0, "stack", "front") == Activity::Frozen);
     it.until("the guard's stop", || !fs::exists(&ready).unwrap());
+    // The gap by which the program recognises its thaw.
     std::thread::sleep(Duration::from_secs(2));
     it.reconnect(&ALL);
     it.until("the thaw", || fs::exists(&rounds).unwrap());
@@ -446,9 +450,8 @@ fn an_agent_has_the_same_variables_in_its_checks_and_probes() {
          cmdline_options = \"100480\", pidfile = \"{pid_file}\", monitor_hook = \"{hook}\" }}"
     );
     it.push(&[("mail", resource("agent", &keys))]);
-    assert_eq!(it.tasuki(&["group", "maintenance", "mail"]).0, 0);
     fs::write(&calls, "").unwrap();
-    assert_eq!(it.tasuki(&["group", "maintenance", "mail", "--end"]).0, 0);
+    it.cluster.node(0).and_then(|node| node.signal(nix::sys::signal::Signal::SIGKILL)).unwrap();
     let probe =
         || fs::read_to_string(&calls).unwrap().lines().find(|line| line.starts_with('0')).map(str::to_owned);
     it.until("the probe", || probe().is_some());
@@ -466,7 +469,10 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     it.push(&[("proxy", daemon("front", &format!("haproxy -db -f {config}")))]);
     let reload = || {
         let old = Fixture::pids(&config)[0];
-        it.sh(0, &format!("setsid -f haproxy -db -sf $(pgrep -f '^haproxy.*{config}$') -f {config} </dev/null >/dev/null 2>&1"));
+        let status = fs::read_to_string(format!("/proc/{old}/status")).unwrap();
+        let inner =
+            status.lines().find(|line| line.starts_with("NSpid:")).unwrap().rsplit('\t').next().unwrap();
+        it.sh(0, &format!("setsid -f haproxy -db -sf {inner} -f {config} </dev/null >/dev/null 2>&1"));
         it.until("the old process's end", || matches!(Fixture::pids(&config)[..], [new] if new != old));
         Fixture::pids(&config)[0]
     };
@@ -478,7 +484,7 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     let second = reload();
     it.until("the adoption", || Fixture::is_in(second, "proxy.front"));
     let third = reload();
-    assert_eq!(it.group("proxy").unwrap().failed_at_ms, []);
+    assert!(it.group("proxy").unwrap().failed_at_ms.is_empty());
     assert_eq!(it.tasuki(&["group", "move", "proxy", "--to", SERVERS[1]]).0, 0);
     assert!(!Fixture::pids(&config).contains(&third));
 }

@@ -209,14 +209,16 @@ mod tests {
     const BLOCKS: usize = 40;
     const SIZE: u64 = BLOCKS as u64 * SAMPLE_SIZE;
 
+    type Samples = Vec<(u64, u32)>;
+
     /// A disk with a volatile cache, whose blocks hold version numbers, with its metadata.
     struct Model {
         sampler: Sampler,
         /// The versions that each block may have after a power loss. Reads return the last.
         disk: Vec<Vec<u32>>,
-        metadata: Vec<(u64, u32)>,
+        metadata: Samples,
         /// The store in progress, with the writes that wait for it.
-        storing: Option<(Vec<(u64, u32)>, Vec<u64>)>,
+        storing: Option<(Samples, Vec<u64>)>,
         /// The writes that wait for the next store, those that may reach the disk, and those that have.
         queued: Vec<u64>,
         issued: Vec<u64>,

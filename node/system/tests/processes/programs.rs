@@ -316,7 +316,9 @@ fn brought_back() {
         println!("skipped, because no control groups can be made here");
         return;
     };
-    let elsewhere = cgroup.with_file_name("elsewhere");
+    // Beside the root of all servers' cgroups.
+    let elsewhere =
+        cgroup.ancestors().nth(2).unwrap().with_file_name(format!("elsewhere-{}", std::process::id()));
     fs::create_dir_all(&elsewhere).unwrap();
     let procs = elsewhere.join("cgroup.procs").display().to_string();
     // As `su -` does where each login session gets its own cgroup.
@@ -335,8 +337,11 @@ fn brought_back() {
     // A foreground program that escapes just after its start.
     let text = format!("echo 0 >{procs}; exec sleep 1111");
     let resource = Resource::new(config(&dirs.script("serve.sh", &text), false));
-    let _ended = resource.start(&dirs.launcher()).unwrap();
+    let launcher = dirs.launcher();
+    let _ended = resource.start(&launcher).unwrap();
     eventually("its way out", || resource.members(&dirs).is_empty().then_some(()));
+    let tend = launcher.tend();
+    std::thread::spawn(|| block_on(tend));
     eventually("its way back", || (resource.members(&dirs).len() == 1).then_some(()));
     block_on(dirs.launcher().stop(resource.program())).unwrap();
     assert_eq!(fs::read_to_string(elsewhere.join("cgroup.procs")).unwrap(), "");

@@ -19,7 +19,7 @@ const FIRST: u64 = 10;
 /// The takeover wait of [`timing`], in milliseconds.
 const WAIT: u64 = 1064;
 
-/// A leader and its registry. Only kiki is in its table.
+/// A leader and its registry. lala only stands by for a takeover, and its own silence is ignored.
 struct Leader {
     grantor: Grantor,
     registry: State,
@@ -59,6 +59,8 @@ impl Leader {
         let lineage = Lineage::new("one");
         leader.apply(Command::Initialise { lineage, config, founder: KIKI.into(), text: None });
         leader.apply(started(KIKI));
+        leader.apply(issue_token("lala"));
+        leader.apply(Command::Join { token: "lala".into(), digest: "digest".into(), server: "lala".into() });
         leader.apply(started("lala"));
         for (name, _) in groups {
             let (group, server) = ((*name).into(), KIKI.into());
@@ -103,7 +105,8 @@ impl Leader {
     }
 
     fn on(&mut self, event: GrantorEvent) -> Option<GrantorAction> {
-        self.grantor.on(event, ms(self.now)).pop()
+        let is_about_lala = |action: &GrantorAction| matches!(action, GrantorAction::Judge { server, .. } if server.as_str() == "lala");
+        self.grantor.on(event, ms(self.now)).into_iter().rfind(|action| !is_about_lala(action))
     }
 
     /// kiki requests a lease. Returns the barrier of the grant, if there is one.
@@ -155,12 +158,11 @@ fn started(server: &str) -> Command {
 
 /// A change that does not concern kiki.
 fn unrelated() -> Command {
-    Command::IssueToken {
-        id: "token".into(),
-        digest: "digest".into(),
-        server: None,
-        expires: WallTime(u64::MAX),
-    }
+    issue_token("token")
+}
+
+fn issue_token(id: &str) -> Command {
+    Command::IssueToken { id: id.into(), digest: "digest".into(), server: None, expires: WallTime(u64::MAX) }
 }
 
 fn pause(until: Option<u64>) -> Command {
