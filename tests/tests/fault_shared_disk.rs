@@ -61,7 +61,8 @@ impl Outside {
                 }
                 let has = |server: &usize| is_mounted(&lab, *server, &mount);
                 let having: Vec<usize> = (0..lab.size()).filter(has).collect();
-                if having.len() > 1 {
+                // The servers are read in turn, so a whole move may fit between two of them.
+                if having.len() > 1 && having.first().is_some_and(has) {
                     twice.push(format!("{having:?}"));
                 }
                 *latest.lock().unwrap() = having.first().copied().filter(|_| having.len() == 1);
