@@ -25,6 +25,7 @@ qemu-io qemu-utils
 fio fio
 pg_ctlcluster postgresql
 pgbouncer pgbouncer
+pgbackrest pgbackrest
 openssl openssl
 haproxy haproxy
 keepalived keepalived
@@ -95,6 +96,7 @@ install_debian() {
   [ -d /usr/lib/ocf/resource.d/heartbeat ] || missing+=(resource-agents)
   [ -f /usr/lib/ocf/resource.d/heartbeat/pgsqlms ] || missing+=(resource-agents-paf)
   [ -f /lib/lsb/init-functions.d/40-systemd ] || missing+=(systemd)
+  [ -f /usr/share/pam-configs/systemd ] || missing+=(libpam-systemd dbus)
   [ -f /usr/lib/dovecot/pop3-login ] || missing+=(dovecot-pop3d)
   # The virtual machines have no shared libraries.
   [ "$mode" = whole ] && ldd "$(command -v busybox)" >/dev/null 2>&1 && missing+=(busybox-static)

@@ -10,6 +10,7 @@ tests:
       - {series: 'tasuki_quorate{cluster="shop",server="lala"}', values: 1x4 0x4}
       - {series: 'tasuki_raft_has_leader{cluster="shop",server="kiki"}', values: 0x9}
       - {series: 'tasuki_raft_has_leader{cluster="shop",server="lala"}', values: 1x4 0x4}
+      - {series: 'tasuki_group_wanted{cluster="shop",server="lala",group="db"}', values: 0x4 1x4}
     alert_rule_test:
       - {eval_time: 5m, alertname: TasukiNoQuorum}
       - eval_time: 6m
@@ -17,6 +18,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: shop}
             exp_annotations: {summary: "shop has no quorum: groups that need a lease are stopped or frozen"}
+      - {eval_time: 6m, alertname: TasukiNoLeader}
+      - {eval_time: 6m, alertname: TasukiGroupDown}
+
+  - name: a lease outlasts the leader
+    interval: 1m
+    input_series:
+      - {series: 'tasuki_quorate{cluster="shop",server="lala"}', values: 1x9}
+      - {series: 'tasuki_raft_has_leader{cluster="shop",server="lala"}', values: 1x4 0x4}
+    alert_rule_test:
       - {eval_time: 5m, alertname: TasukiNoLeader}
       - eval_time: 6m
         alertname: TasukiNoLeader
@@ -74,11 +84,14 @@ tests:
           - exp_labels: {severity: critical, cluster: shop, group: db}
             exp_annotations: {summary: "A resource of db runs on a server that does not own it"}
 
-  - name: a single server has no redundancy to lose
+  - name: a single server has no redundancy to lose, but the survivor of a tie-break has lost it
     interval: 1m
     input_series:
       - {series: 'tasuki_losses_survived{cluster="shop",server="kiki"}', values: 0x19}
-      - {series: 'tasuki_votes{cluster="shop",server="kiki",type="configured"}', values: 1x9 3x9}
+      - {series: 'tasuki_votes{cluster="shop",server="kiki",type="configured"}', values: 1x19}
+      - {series: 'tasuki_server_state{cluster="shop",server="kiki",member="kiki",state="up"}', values: 1x19}
+      - {series: 'tasuki_server_state{cluster="shop",server="kiki",member="kiki",state="down"}', values: 0x19}
+      - {series: 'tasuki_server_state{cluster="shop",server="kiki",member="lala",state="down"}', values: _x10 1x9}
     alert_rule_test:
       - {eval_time: 14m, alertname: TasukiNoRedundancy}
       - eval_time: 15m
@@ -142,12 +155,12 @@ tests:
           - exp_labels: {severity: critical, cluster: shop, volume: data}
             exp_annotations: {summary: "Split brain: the replicas of data have diverged"}
 
-  - name: unused attempts raise nothing, however few are allowed
+  - name: the first attempt raises nothing, however few are allowed
     interval: 1m
     input_series:
       - {series: 'tasuki_failures{cluster="shop",server="kiki",resource="app",on="kiki",counter="retries"}', values: 0 1 2}
       - {series: 'tasuki_failure_threshold{cluster="shop",server="kiki",resource="app",on="kiki",counter="retries"}', values: 3x2}
-      - {series: 'tasuki_failures{cluster="shop",server="kiki",resource="app",on="kiki",counter="failovers"}', values: 0x2}
+      - {series: 'tasuki_failures{cluster="shop",server="kiki",resource="app",on="kiki",counter="failovers"}', values: 0 1 1}
       - {series: 'tasuki_failure_threshold{cluster="shop",server="kiki",resource="app",on="kiki",counter="failovers"}', values: 1x2}
     alert_rule_test:
       - {eval_time: 1m, alertname: TasukiRecoveryNearlyUsedUp}

@@ -10,8 +10,9 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} has no quorum: groups that need a lease are stopped or frozen"
 
+      # This and the next follow from a lost quorum, which is one alert.
       - alert: TasukiNoLeader
-        expr: max by (cluster) (tasuki_raft_has_leader) == 0
+        expr: max by (cluster) (tasuki_raft_has_leader) == 0 unless max by (cluster) (tasuki_quorate) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -21,6 +22,7 @@ groups:
         expr: |
           max by (cluster, group) (tasuki_group_wanted) == 1
           unless max by (cluster, group) (tasuki_group_state{state="online"}) == 1
+          unless on (cluster) max by (cluster) (tasuki_quorate) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -51,10 +53,11 @@ groups:
         annotations:
           summary: "{{ $labels.member }} is down or unreachable"
 
+      # After a tie-break the survivor is the only voter, so this counts the members.
       - alert: TasukiNoRedundancy
         expr: |
           max by (cluster) (tasuki_losses_survived) == 0
-          and max by (cluster) (tasuki_votes{type="configured"}) > 1
+          and count by (cluster) (count by (cluster, member) (tasuki_server_state)) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -98,8 +101,9 @@ groups:
         annotations:
           summary: "Split brain: the replicas of {{ $labels.volume }} have diverged"
 
+      # One restart is no trend, however few are allowed.
       - alert: TasukiRecoveryNearlyUsedUp
-        expr: max by (cluster, resource, on) (tasuki_failures > 0 and tasuki_failures >= tasuki_failure_threshold - 1)
+        expr: max by (cluster, resource, on) (tasuki_failures > 1 and tasuki_failures >= tasuki_failure_threshold - 1)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.resource }} has at most one recovery attempt of a kind left on {{ $labels.on }}"

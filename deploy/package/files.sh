@@ -72,7 +72,6 @@ install_files() {
         put 644 "$root/deploy/monitoring/$file" "/usr/share/tasuki/monitoring/$file"
     done
     put_all 755 ocf/resource.d /usr/lib
-    put_all 644 ocf/lib /usr/lib
 
     # Files that the program generates.
     "$program" manual --to "$tree/usr/share/man/man8"

@@ -2,8 +2,6 @@
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
-# Only the PostgreSQL agent needs Python.
-%global __requires_exclude_from ^/usr/lib/ocf/
 
 Name: tasuki
 Version: %{tasuki_version}
@@ -13,7 +11,7 @@ License: Apache-2.0
 Requires(post): systemd
 Requires(preun): systemd
 Recommends: ca-certificates, e2fsprogs
-Suggests: bash-completion, python3
+Suggests: bash-completion
 
 %description
 Tasuki runs groups of virtual IPs, services and replicated disks on one server

@@ -15,6 +15,8 @@ use tasuki_cli::{
     args::{CommandLine, TopCommand},
     lab,
 };
+use tasuki_core::types::POSTGRESQL_AGENT;
+use tasuki_postgresql::POSTGRESQL_COMMAND;
 use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
@@ -32,7 +34,11 @@ fn main() -> ExitCode {
     // Checked first: these run between fork and exec of every program that a resource starts, and in probe
     // helpers.
     let mut arguments = std::env::args_os();
-    match arguments.nth(1).as_deref().and_then(OsStr::to_str) {
+    if arguments.next().is_some_and(|name| Path::new(&name).ends_with(POSTGRESQL_AGENT)) {
+        return tasuki_postgresql::run(arguments);
+    }
+    match arguments.next().as_deref().and_then(OsStr::to_str) {
+        Some(POSTGRESQL_COMMAND) => return tasuki_postgresql::run(arguments),
         Some(TRAMPOLINE_COMMAND) => trampoline(arguments),
         Some(HELD_COMMAND) => return exec_tethered(arguments),
         Some(SUPERVISOR_COMMAND) => return supervise(arguments),
@@ -42,6 +48,9 @@ fn main() -> ExitCode {
         _ => {}
     }
     let matches = CommandLine::command().get_matches_from(cli_args());
+    if let Some(code) = tasuki_cli::run_unlisted(&matches, config_builder::run) {
+        return code;
+    }
     let CommandLine { options, word } = CommandLine::from_arg_matches(&matches)
         .unwrap_or_else(|error| error.format(&mut CommandLine::command()).exit());
     match word {

@@ -98,7 +98,7 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     file.read_exact_at(&mut end, 16 << 20).unwrap();
     file.set_len(16 << 20).unwrap();
     drop(held);
-    refused("TSK-1826", "the same size");
+    refused("TSK-1826", "enlarge the area");
     file.write_all_at(&end, 16 << 20).unwrap();
 
     // Once fixed, it is reopened and resynced automatically.
@@ -134,10 +134,15 @@ fn counts(stage: &MirroredCluster, active: usize) {
         let sectors = line.and_then(|fields| fields.get(9)?.parse::<u64>().ok());
         sectors.map(|sectors| sectors * 512).ok_or_else(|| io::Error::other("there is no such device"))
     };
-    let counted = || {
+    let reported = || {
         let disk = stage.disk()?;
         let bytes = disk["copies"][active]["here"]["counters"]["written_bytes"].as_u64();
         Ok::<_, io::Error>((disk["epoch"].clone(), bytes.unwrap_or_default()))
+    };
+    // The node shows the mirror process's last report. The second new one was taken after this call began.
+    let counted = || {
+        let next = |last| await_some("new counters", || Ok(Some(reported()?).filter(|now| *now != last)));
+        next(next(reported()?)?)
     };
     let counts = await_some("counters of one opening", || {
         // The service keeps writing, so one reading must lie between two readings of the other counter.

@@ -42,6 +42,10 @@ fn a_new_mirror_a_changed_resync_limit_moves_and_a_rebuild_raise_no_error() {
     let cluster = done(Cluster::start(ClusterOptions::with_detect(DETECT).unwrap()));
     done(cluster.await_newest_level());
     let disk = RawDisk::new(&cluster, "planned", cluster.lab().folder());
+    // A resync skips holes and equal blocks.
+    for (server, byte) in [(0, 1), (1, 2)] {
+        std::fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
+    }
 
     done(disk.push(&keys(CRAWL)));
     let is_target = |copy: &Value| copy["link"] == "sync_target";

@@ -231,6 +231,13 @@ fn lose_one_of_two_groups(kills_node: bool) {
     assert_ne!(cluster.activity(0, GROUP, "echo"), Activity::Running);
     assert!(!has_address(&cluster, 0));
     assert_eq!(cluster.activity(0, "patient", "waits"), Activity::Frozen, "{}", cluster.last_words(40));
+    until(&cluster, "unknown state of the waiting group, in status and explain", || {
+        let explained = cluster.tasuki(1, &["explain", "patient", "--json"]).unwrap();
+        let explained: serde_json::Value = serde_json::from_slice(&explained.stdout).unwrap();
+        let listed = group_status(&cluster, "patient");
+        explained[0]["group"]["state"] == "unknown"
+            && listed.is_some_and(|group| group.state() == wire::RunState::Unknown)
+    });
     // Its timer has expired by now, so the shortest thaw would add a tick.
     let ticks = service.ticks("echo", SERVERS[0]);
     reconnect(&cluster, &[0]);

@@ -137,12 +137,56 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
         outages[outages.len() / 2],
         outages[outages.len() - 1],
     );
-    let whole = bench
-        .program(postgres.bin.join("pg_amcheck"), &["--install-missing", "--heapallindexed"])
-        .output()
-        .unwrap();
-    done(succeeded("pg_amcheck", &whole));
+    amcheck(&bench, &postgres);
     both_copies(&stage, &postgres.bin);
+}
+
+/// Follows the backup and the restore of `docs/mirror-snapshots.md`.
+#[test]
+fn r53_a_snapshot_under_pgbench_is_restored_with_every_earlier_commit_and_passes_amcheck() {
+    if let Some(why) = PostgresService::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let postgres = PostgresService::install().unwrap();
+    let stage = done(MirroredCluster::form(Duration::from_secs(4), 256, |mount| Ok(postgres.command(mount))));
+    let _witness = Witness::join(&stage.cluster).unwrap();
+    done(stage.await_whole());
+    done(stage.cluster.await_newest_level());
+    let (lab, address) = (stage.cluster.lab(), stage.cluster.address().to_string());
+    let mut bench =
+        done(await_ready(&stage, || Bench::start(lab.clone(), &address, postgres.directory(), 1)));
+    let primary = done(stage.active());
+    let tasuki = |line: &str| done(stage.must(primary, &line.split(' ').collect::<Vec<_>>()));
+    let sh = |server: usize, line: &str| done(succeeded(line, &done(lab.run(server, &["sh", "-ec", line]))));
+
+    done(bench.wait_for(SOME, LIMIT));
+    let before = bench.acknowledged().unwrap();
+    print!("{}", tasuki(&format!("mirror snapshot {GROUP} --name nightly")));
+    done(bench.wait_for(10 * SOME, LIMIT));
+    tasuki(&format!("mirror snapshot export {GROUP} nightly"));
+    let image = stage.areas.path().join("backup.img").display().to_string();
+    sh(1 - primary, &format!("cp --sparse=always /dev/tasuki/{DISK}@nightly {image}"));
+    tasuki(&format!("mirror snapshot delete {GROUP} nightly"));
+    done(bench.end());
+
+    tasuki(&format!("group maintenance {GROUP}"));
+    let (bin, mount) = (postgres.bin.display(), stage.mount.display());
+    sh(primary, &format!("cd /; runuser -u postgres -- {bin}/pg_ctl -D {mount}/pg -m fast stop"));
+    let restore = format!("mount -o loop {image} /mnt; rm -r {mount}/pg; cp -a /mnt/pg {mount}; umount /mnt");
+    sh(primary, &restore);
+    tasuki(&format!("group maintenance {GROUP} --end"));
+    let found = done(await_ready(&stage, || bench.look()));
+    is_clean(postgres.logs().unwrap().last().unwrap());
+    assert!(found.balanced && found.missing.len() >= SOME, "later commits are not in the snapshot");
+    assert!(before.iter().all(|number| !found.missing.contains(number)), "{:?}", found.missing);
+    amcheck(&bench, &postgres);
+}
+
+fn amcheck(bench: &Bench, postgres: &PostgresService) {
+    let mut check =
+        bench.program(postgres.bin.join("pg_amcheck"), &["--install-missing", "--heapallindexed"]);
+    done(succeeded("pg_amcheck", &check.output().unwrap()));
 }
 
 /// Asserts that the replicas are equal and, once the group has stopped, that each has a clean file system and

@@ -259,7 +259,8 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
     };
     power_off(&mut trio.servers[owner]);
     prometheus.await_alert("TasukiNoQuorum", "cluster=\"watched\"");
-    prometheus.await_alert("TasukiNoLeader", "");
-    prometheus.await_alert("TasukiGroupDown", &format!("group=\"{GROUP}\""));
+    prometheus.await_result("max(tasuki_raft_has_leader) == 0");
+    prometheus.await_result(&format!("max(tasuki_group_state{{group=\"{GROUP}\",state=\"online\"}}) == 0"));
+    prometheus.await_result("absent(ALERTS{alertname=~\"TasukiNoLeader|TasukiGroupDown\"})");
     prometheus.await_alert("TasukiNotScraped", &format!("instance=\"{}\"", targets[owner]));
 }

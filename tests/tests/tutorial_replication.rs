@@ -1,10 +1,10 @@
-//! The agent `ocf:tasuki:postgresql`: its own unit tests, and its tutorial under a client that keeps writing.
+//! The tutorial for PostgreSQL with streaming replication, under a client that keeps writing.
 
 use std::{
     collections::BTreeSet,
     fs::{self, File},
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use tasuki_tests::tutorial::{Page, Site, THREE_SERVERS};
@@ -26,14 +26,6 @@ fn root() -> &'static Path {
 fn sql(site: &Site, server: &str, text: &str) -> String {
     let psql = "setpriv --reuid=postgres --regid=postgres --init-groups /usr/lib/postgresql/15/bin/psql";
     site.on(server).sh(&format!("cd /; {psql} -XAtqc \"{text}\" shop")).unwrap()
-}
-
-#[test]
-fn the_agents_decisions_pass_their_unit_tests() {
-    let mut python = Command::new("python3");
-    python.arg("-B").arg(root().join("tests/agents/postgresql_test.py"));
-    let done = python.env("PYTHONPATH", root().join("deploy/ocf/lib/tasuki/postgresql")).output().unwrap();
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
 #[test]

@@ -196,8 +196,9 @@ fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and
     let mut kiki = bench.boot(0);
     kiki.order(&format!("open 2 {from} {SEED} alone {flushed}")).unwrap();
     let (found, _) = kiki.until(0, "MARK found", 1).unwrap();
-    let (back, _) = kiki.until(found, "MARK back", 1).unwrap();
-    kiki.until(back, "MARK flushed", 2).unwrap();
+    // The rest of the resync may end before the old blocks have been read.
+    let (back, _) = kiki.until(0, "MARK back", 1).unwrap();
+    kiki.until(back.max(found), "MARK flushed", 2).unwrap();
     bench.both_have(kiki, lala, &[(1, flushed)], from);
 }
 

@@ -93,6 +93,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             "tasuki-agents" | "tasuki-render" => uses_at_most(&["app"]),
             "tasuki-telemetry" => uses_at_most(&["app", "net"]),
             "tasuki-rpc" => uses_at_most(&["app", "net", "identity"]),
+            "tasuki-postgresql" => uses_at_most(&["app", "agents", "rpc"]),
             "tasuki-web" => uses_at_most(&["app", "render", "net", "identity"]),
             "tasuki-cli" => uses_at_most(&["app", "rpc", "render", "identity"]),
             "tasuki" => assert!(!inside.contains("tasuki-tests")),

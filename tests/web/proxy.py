@@ -42,7 +42,7 @@ def keeps_the_focus(page: Page, base: str) -> None:
     other.get_by_role("button", name="Stop demo").click()
     other.wait_for_url("**/group/demo")
     other.close()
-    expect(page.get_by_role("link", name="Start demo").first).to_be_visible()
+    expect(page.get_by_role("link", name="Start demo", exact=True).first).to_be_visible()
     assert page.evaluate("document.activeElement.tagName") == "SECTION", "another control has taken the focus"
     seen = page.evaluate(UPDATE)
     assert seen == [["b", "typed", 50, "b", "newupwhyaupwhybdownwhy"], ["b", "typed", 50, "b", "aupwhybupwhy"]], seen

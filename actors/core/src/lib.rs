@@ -15,6 +15,7 @@
 //! | [`placement`] | which server runs which group |
 //! | [`group`] | which resource of a group to start or stop next |
 //! | [`mirror`] | volume replication: which replica may be written, and what to resync from where |
+//! | [`postgresql`] | streaming replication: who may be promoted, rewound or rebuilt |
 //! | [`monitor`] | scheduling of health checks, and their consequences |
 //! | [`recovery`] | escalation after a failure |
 //! | [`names`] | the cluster's DNS names and their addresses |
@@ -46,6 +47,7 @@ pub mod monitor;
 pub mod names;
 pub mod placement;
 pub mod planted;
+pub mod postgresql;
 pub mod reason;
 pub mod recovery;
 pub mod registry;

@@ -142,12 +142,17 @@ pub enum InjectedBug {
     RevokesWithoutTaker = 48,
     /// R48: the guard thaws a resource whose dependency it has stopped.
     ThawsBeforeDependency,
+    /// R47: a resource that only applies a setting is frozen instead of undone.
+    FreezesSetting,
 }
 
 impl InjectedBug {
     /// By their command-line names.
-    pub const ALL: &[(&str, Self)] =
-        &[("R45-taker", Self::RevokesWithoutTaker), ("R48", Self::ThawsBeforeDependency)];
+    pub const ALL: &[(&str, Self)] = &[
+        ("R45-taker", Self::RevokesWithoutTaker),
+        ("R48", Self::ThawsBeforeDependency),
+        ("R47", Self::FreezesSetting),
+    ];
 
     /// Injects it into this process, after [`plant`].
     #[cfg(feature = "injected-bugs")]

@@ -10,8 +10,12 @@ pub use tasuki_core::mirror::events::{
 };
 use tasuki_core::{
     config::MirrorDiskConfig,
-    ids::{Epoch, Generation, Lineage, ServerName, VolumeName},
-    mirror::{handshake::LocalCopy, state::PeerMode},
+    ids::{Epoch, Generation, GroupName, Lineage, ServerName, VolumeName},
+    mirror::{
+        handshake::LocalCopy,
+        report::{ReplicaReport, SnapshotCall},
+        state::PeerMode,
+    },
 };
 use tokio::sync::mpsc;
 
@@ -102,8 +106,18 @@ pub trait VolumePath: Send + Sync + 'static {
     fn repair(&self, peer: &ServerName, source: &ServerName) {
         self.verify(peer, source != peer);
     }
-    /// Applies the settings that need no reopening: the resync rate and the disk's timeout.
+    /// Applies the settings that need no reopening: the resync rate, the disk's timeout and those of snapshots.
     fn set_limits(&self, _config: &MirrorDiskConfig) {}
+    /// Sets the servers with the other replicas, and the group whose volumes stay at one moment (R51). It has an effect
+    /// only where there is a [`Self::report`].
+    fn set_topology(&self, _peers: &BTreeSet<ServerName>, _group: &GroupName) {}
+    /// `None` for the data path of an earlier version.
+    fn report(&self) -> Option<ReplicaReport> {
+        None
+    }
+    async fn snapshot(&self, _call: SnapshotCall) -> Result<(), VolumeError> {
+        Err(VolumeError::Area("this data path takes no snapshots".to_owned()))
+    }
     /// If an earlier node opened it, the parameters that it used (R46).
     fn adopted(&self) -> Option<VolumeSpec> {
         None

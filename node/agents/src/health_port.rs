@@ -3,11 +3,13 @@
 //! On the owner a small process answers, as the resource's program: it outlives the node, and the guard kills it at
 //! lease expiry. On the other servers the node answers 503, which needs no lease.
 
+mod closed;
 mod http;
 mod owner;
 mod standby;
 
 use std::{
+    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
@@ -124,6 +126,11 @@ impl Agent for HealthPorts {
     }
 
     fn connect(&self, node: &Arc<Context>) {
+        self.runtime.spawn(closed::follow(
+            node.registry.subscribe(),
+            node.me().clone(),
+            self.lease_file.clone(),
+        ));
         self.runtime.spawn(self.standby.clone().follow(node.registry.subscribe(), node.me().clone()));
     }
 
@@ -134,6 +141,16 @@ impl Agent for HealthPorts {
 
     async fn clean(&self, _: &GroupName, _: &ResourceName) -> Result<(), AgentError> {
         Ok(())
+    }
+}
+
+/// Answers HTTP probes on all addresses, with 200 while `is_healthy`. Waits for a port that is in use.
+pub async fn answer_probes(port: u16, is_healthy: impl Fn() -> bool + Clone + Send + 'static) -> Infallible {
+    loop {
+        if let Ok(listener) = http::listen(HealthPortConfig::new(port, None, true)) {
+            return http::serve(listener, is_healthy).await;
+        }
+        sleep(CLOSE_TIMEOUT).await;
     }
 }
 

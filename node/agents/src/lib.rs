@@ -63,7 +63,7 @@ use tokio::{
     time::timeout,
 };
 
-pub use self::health_port::{HEALTH_PORT_COMMAND, serve_health_port};
+pub use self::health_port::{HEALTH_PORT_COMMAND, answer_probes, serve_health_port};
 use self::{
     disk::SharedDisks, exec::Programs, floating_ip::Addresses, health_port::HealthPorts, instance::Instances,
     leftovers::Blocked, network::Networks, ocf::Agents, promoted::Promotions, route::Routes,
@@ -451,7 +451,7 @@ pub(crate) fn record_error(error: io::Error) -> AgentError {
 
 #[cfg(test)]
 mod tests {
-    use tasuki_core::types::TYPES;
+    use tasuki_core::types::{POSTGRESQL, TYPES};
 
     use super::*;
 
@@ -462,7 +462,9 @@ mod tests {
         let boot = BootId::new("this");
         let launcher = Programs::new(layout.clone(), boot.clone()).launcher();
         let agents = typed_agents(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
-        let types = TYPES.into_iter().filter(|of| of.facts.by_table).map(|of| of.name);
+        // Requests name `postgresql` by its OCF agent.
+        let types =
+            TYPES.into_iter().filter(|of| of.facts.by_table && of.name != POSTGRESQL).map(|of| of.name);
         assert_eq!(types.collect::<Vec<_>>(), agents);
         Ok(())
     }

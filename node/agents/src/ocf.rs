@@ -18,7 +18,7 @@ use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig},
     group::cleanup::{AgentStop, monitor_command},
     ids::{BootId, GroupName, ResourceName},
-    types::{Call, OCF, OcfCode},
+    types::{Call, OCF, OcfCode, POSTGRESQL_AGENT},
 };
 use tasuki_system::{
     exec::{ExecError, Launcher, Program, add_machine_variables, read_all, run_check},
@@ -121,6 +121,27 @@ impl Agents {
             only_programs: request.kind.has_only_programs(),
         };
         self.records.write(&request.group, &request.resource, request.epoch, undo).map_err(record_error)
+    }
+
+    /// Takes over a running resource. PostgreSQL's supervisor is replaced if another version started it.
+    async fn adopt(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.record(request)?;
+        if request.kind.is_postgresql()
+            && let Err(error) = self.replace_supervisor(request, "upgrade").await
+        {
+            tracing::warn!(resource = %request.resource, %error, "its supervisor stays at the earlier version");
+        }
+        Ok(())
+    }
+
+    /// The new supervisor must begin in the instance's cgroup.
+    async fn replace_supervisor(&self, request: &ResourceRequest, action: &str) -> Result<(), AgentError> {
+        let programs = self.programs(request, Call::Start)?;
+        let command = [POSTGRESQL_AGENT.to_owned(), action.to_owned()];
+        self.launcher
+            .change(program(request, &programs), &command, programs.start_timeout)
+            .await
+            .map_err(failed)
     }
 
     /// Kills the resource's remaining processes and removes its record.
@@ -247,7 +268,7 @@ impl Agent for Agents {
             return self.take_address(request, remarks).await.map(|()| None);
         }
         match self.run_monitor(request).await? {
-            MonitorResult::Up => return self.record(request).map(|()| None),
+            MonitorResult::Up => return self.adopt(request).await.map(|()| None),
             // An earlier start may have half completed.
             MonitorResult::Broken(_) => {
                 self.record(request)?;
@@ -283,7 +304,7 @@ impl Agent for Agents {
             };
         }
         let why = match self.run_monitor(request).await? {
-            MonitorResult::Up => return self.record(request).map(|()| RunStatus::Running(None)),
+            MonitorResult::Up => return self.adopt(request).await.map(|()| RunStatus::Running(None)),
             MonitorResult::Down => return Ok(RunStatus::Stopped),
             MonitorResult::Unfit(_) if !self.has_record(request)? => return Ok(RunStatus::Stopped),
             MonitorResult::Unfit(why) | MonitorResult::Broken(why) => why,
@@ -305,6 +326,10 @@ impl Agent for Agents {
         let changed = changed_parameters(&record.content.environment, &programs.environment);
         if !self.catalog.can_reload(&request.kind.type_name().into(), &changed).await {
             return Ok(Reload::NotTaken);
+        }
+        if request.kind.is_postgresql() {
+            self.replace_supervisor(request, "reload-agent").await?;
+            return self.record(request).map(|()| Reload::Taken);
         }
         let seen = run_action(&programs, &self.base).await.map_err(failed)?;
         if seen.code != 0 {

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
-    config::{ClusterConfig, instances::units},
+    config::{ClusterConfig, GroupConfig, ResourceKind, instances::units},
     group::changes::{ResourceChange, changes, reloadable},
-    ids::GroupName,
+    ids::{GroupName, ResourceName, ServerName},
     registry::State,
 };
 
@@ -55,12 +55,32 @@ pub async fn consequences(
         for (resource, change) in changes(&runs.value, new, owner) {
             let taken = match (asked.get(&resource), new.resources.get(&resource), agents) {
                 (Some(parameters), Some(config), Some(agents)) => {
-                    agents.takes(&config.kind.type_name().into(), parameters).await
+                    agents.takes(&config.kind.clone().into_agent().type_name().into(), parameters).await
                 }
                 _ => false,
             };
+            let taken = taken || only_moves_replicas(&runs.value, new, &resource, owner);
             of(resource.as_str(), if taken { ResourceChange::Reloads } else { change });
         }
     }
     all
+}
+
+/// Whether a mirrored disk changes only in the areas of other servers than its primary, which open them at once.
+fn only_moves_replicas(
+    old: &GroupConfig,
+    new: &GroupConfig,
+    name: &ResourceName,
+    owner: &ServerName,
+) -> bool {
+    let (Some(old), Some(new)) = (old.resources.get(name), new.resources.get(name)) else { return false };
+    let mut moved = old.clone();
+    let (ResourceKind::MirrorDisk(disk), ResourceKind::MirrorDisk(wanted)) = (&mut moved.kind, &new.kind)
+    else {
+        return false;
+    };
+    let has_same_areas = disk.areas(owner) == wanted.areas(owner);
+    (disk.data, disk.metadata) = (wanted.data.clone(), wanted.metadata.clone());
+    disk.per_server.clone_from(&wanted.per_server);
+    has_same_areas && moved == *new && old != new
 }

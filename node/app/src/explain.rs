@@ -13,7 +13,7 @@ use tasuki_core::{
     },
     placement::{
         plan::Input,
-        report::{CandidateStatus, Report, Rule, UnitLocation, report},
+        report::{CandidateStatus, Rejection, Report, Rule, UnitLocation, report},
     },
     registry::{
         Author, Change, Key, State,
@@ -25,7 +25,7 @@ use super::{
     AppError,
     error::Kind,
     history::{units_named, unknown_name},
-    monitors,
+    monitors, postgresql,
     status::{self, GroupStatus},
     wall_now,
 };
@@ -109,6 +109,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let group = status::group_in(state, name, entry);
     let mut because = placement_reasons(state, name, entry, report.as_ref());
     because.extend(super::rules::on_owner(state, name, entry));
+    because.extend(postgresql::records(state, name));
     because.extend(lease_expiry_reasons(state, &group));
     Ok(Explanation {
         group,
@@ -255,6 +256,10 @@ fn explain_other_server(
     let (available, mut because) = match status {
         // Not reached: the owner is filtered out.
         CandidateStatus::Owner => (true, Vec::new()),
+        CandidateStatus::Rejected { why: why @ Rejection::NotFit { resource, .. } } => {
+            let status = postgresql::instance_status(state, resource, server);
+            (false, [why.to_string()].into_iter().chain(status).collect())
+        }
         CandidateStatus::Rejected { why } => (false, vec![why.to_string()]),
         CandidateStatus::Best { by } => {
             let text = "it is the best eligible server";

@@ -7,7 +7,7 @@ use tasuki_core::{
     config::instances::resource_of,
     ids::{GroupName, ServerName},
     membership::lease::takeover,
-    registry::Command,
+    registry::{Command, State},
 };
 
 use super::{
@@ -100,6 +100,7 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
+        self.checkpoint_before_move(by, &group, to.as_ref()).await;
         self.propose_with_reason(by, Command::MoveGroup { group, to, force }, because).await
     }
 
@@ -158,9 +159,9 @@ impl App {
     /// Not allowed, or the name is unknown.
     pub fn explain_named(&self, by: &Caller, name: &str) -> Result<Vec<Explanation>, AppError> {
         by.must_be(Role::Viewer)?;
-        let all = explain::explain_named(&self.state_for_display(), name)?;
-        let (view, node) = (self.node.view(), self.node.status());
-        Ok(all.into_iter().map(|one| one.with_quorum_loss(&view, &node)).collect())
+        let state = self.state_for_display();
+        let all = explain::explain_named(&state, name)?;
+        Ok(all.into_iter().map(|one| self.with_reachability(&state, one)).collect())
     }
 
     /// Explains a group's placement.
@@ -169,7 +170,15 @@ impl App {
     /// Not allowed, or no such group.
     pub fn explain(&self, by: &Caller, group: &GroupName) -> Result<Explanation, AppError> {
         by.must_be(Role::Viewer)?;
-        let explanation = explain::explain(&self.state_for_display(), group)?;
-        Ok(explanation.with_quorum_loss(&self.node.view(), &self.node.status()))
+        let state = self.state_for_display();
+        Ok(self.with_reachability(&state, explain::explain(&state, group)?))
+    }
+
+    /// Corrects an explanation from the registry by which servers this one reaches.
+    fn with_reachability(&self, state: &State, mut explanation: Explanation) -> Explanation {
+        let (view, node) = (self.node.view(), self.node.status());
+        explanation.group =
+            explanation.group.with_wait(state, &status::SilentServers::of(state, &view, &node));
+        explanation.with_quorum_loss(&view, &node)
     }
 }

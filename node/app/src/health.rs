@@ -61,8 +61,9 @@ pub fn health(status: &ClusterStatus) -> Health {
     let warnings =
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
     found.extend(warnings.map(|warning| {
-        let level =
-            if super::drift::is_critical(warning) { HealthLevel::Critical } else { HealthLevel::Warning };
+        let is_critical =
+            super::drift::is_critical(warning) || warning.starts_with(super::postgresql::OBSTRUCTED);
+        let level = if is_critical { HealthLevel::Critical } else { HealthLevel::Warning };
         (level, warning.clone())
     }));
     // Two servers without a tie-break never survive a loss, so do not warn about that.

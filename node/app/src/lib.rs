@@ -51,6 +51,7 @@ mod passwords;
 pub mod plan;
 pub mod pools;
 pub mod ports;
+mod postgresql;
 pub mod profile;
 pub mod registry;
 mod rename;

@@ -5,8 +5,10 @@
 //! them.
 
 mod differences;
+mod io;
 mod remedies;
 mod requests;
+mod snapshots;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -21,6 +23,7 @@ use tasuki_core::{
     ids::{Epoch, Generation, GroupName, ResourceName, ServerName, VolumeName},
     mirror::{
         Colour, DiskState, LinkState, Role as CopyRole,
+        report::{ReplicaReport, SnapshotCall},
         state::{PeerMode, ResyncRequest},
         verification::bounded,
     },
@@ -30,8 +33,10 @@ use tasuki_core::{
 
 pub use self::{
     differences::{Difference, FileFinder, FileSearch, FilesFound},
+    io::ReplicaIo,
     remedies::remedy,
     requests::{CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, needs_repair, not_open},
+    snapshots::{SnapshotPart, SnapshotRequest},
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
 
@@ -67,6 +72,14 @@ pub trait Mirrors: Send + Sync + 'static {
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError>;
     /// Grows the volume to the size that the data areas allow.
     async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError>;
+    /// The local replica's latency, snapshots and growth.
+    fn report(&self, _volume: &VolumeName) -> Option<ReplicaReport> {
+        None
+    }
+    /// Takes, exports or deletes a snapshot of the local replica.
+    async fn snapshot(&self, volume: &VolumeName, _call: SnapshotCall) -> Result<(), MirrorError> {
+        Err(MirrorError::NoSuchVolume(volume.clone()))
+    }
 }
 
 #[async_trait]
@@ -105,6 +118,14 @@ impl Mirrors for MirrorsHandle {
 
     async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
         Self::resize(self, volume).await
+    }
+
+    fn report(&self, volume: &VolumeName) -> Option<ReplicaReport> {
+        Self::report(self, volume)
+    }
+
+    async fn snapshot(&self, volume: &VolumeName, call: SnapshotCall) -> Result<(), MirrorError> {
+        Self::snapshot(self, volume, call).await
     }
 }
 
@@ -458,7 +479,7 @@ fn failed(error: MirrorError) -> AppError {
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
         _ => {
-            let remedy = "`tasuki mirror status` shows which server has it open";
+            let remedy = "`tasuki mirror status` shows its primary, and any resync or verification";
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
     }
@@ -486,7 +507,11 @@ fn merged_status(
     let primary = group.servers.iter().filter_map(own).find(|copy| copy.role == CopyRole::Primary);
     let different = known_differences(state, &name, primary.as_ref());
     let copies = group.servers.iter().map(|server| {
-        let here = own(server);
+        let mut here = own(server);
+        let is_retiring = state.retiring_replica(&group_name) == Some(server);
+        if let Some(copy) = here.as_mut().filter(|copy| is_retiring && copy.problem.is_empty()) {
+            "TSK-1868: it is dropped once its successor is up to date".clone_into(&mut copy.problem);
+        }
         let silent = match of(server) {
             Some(Err(why)) => why.clone(),
             Some(Ok(_)) if here.is_none() => "it has no replica yet".to_owned(),
@@ -498,7 +523,9 @@ fn merged_status(
             // The server responds, but cannot use its replica.
             Some(copy) if copy.disk == DiskState::Diskless && !copy.problem.is_empty() => Colour::Red,
             Some(copy) => match Colour::of(copy.disk, link) {
-                Colour::Green if !different.is_empty() => Colour::Yellow,
+                Colour::Green if !different.is_empty() || copy.problem.starts_with("TSK-1833") => {
+                    Colour::Yellow
+                }
                 colour => colour,
             },
             None => Colour::Grey,

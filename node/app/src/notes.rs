@@ -11,6 +11,8 @@ use super::{App, AppError, Caller, Role};
 
 /// The maximum number of names in a cluster.
 const MAX_NAMES: usize = 1000;
+/// The record and the health of a database name every server.
+const MAX_DATABASE_BYTES: usize = 8192;
 
 impl App {
     /// Sets an attribute of a server or of the cluster. `None` deletes it.
@@ -31,8 +33,13 @@ impl App {
         }
         // Some agents pass the value to a shell.
         let is_forbidden = |c: char| c.is_control() || "\"'`$\\".contains(c);
-        if value.as_ref().is_some_and(|value| value.len() > MAX_BYTES || value.contains(is_forbidden)) {
-            let most = format!("at most {MAX_BYTES} characters, without quotes, `$` or backslashes");
+        let limit = if self.node.watch().borrow().database_of(&name).is_some() {
+            MAX_DATABASE_BYTES
+        } else {
+            MAX_BYTES
+        };
+        if value.as_ref().is_some_and(|value| value.len() > limit || value.contains(is_forbidden)) {
+            let most = format!("at most {limit} characters, without quotes, `$` or backslashes");
             return Err(AppError::Invalid(format!("invalid value for {name}: use {most}")));
         }
         let state = self.node.read().await?;

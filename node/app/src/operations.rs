@@ -39,6 +39,11 @@ const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
         "MirrorAdmin/Order",
         &["mirror rebuild", "mirror verify", "mirror stop", "mirror pause", "mirror resume", "mirror resize"],
     ),
+    ("MirrorIo/Status", &["mirror detail"]),
+    ("MirrorSnapshots/Create", &["mirror snapshot"]),
+    ("MirrorSnapshots/List", &["mirror snapshot"]),
+    ("MirrorSnapshots/Export", &["mirror snapshot"]),
+    ("MirrorSnapshots/Delete", &["mirror snapshot"]),
     ("Registry/History", &["registry history", "history"]),
 ];
 
@@ -71,6 +76,10 @@ const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("config build", "writes a file before there is a cluster; with one, the web manager has the same pages"),
     ("config check", "checks a file before there is a cluster; `config push --dry-run` asks the servers"),
     ("import", "converts files before there is a cluster"),
+    ("postgresql status", "combines `cluster status` with the attributes that `registry list` shows"),
+    ("postgresql restart", "restarts instances and moves a group, as `resource restart` and `group move` do"),
+    ("postgresql promote", "sets an agent attribute, as `Agent/Note` does"),
+    ("postgresql rebuild", "sets an agent attribute, as `Agent/Note` does"),
     ("single init", "creates the server, before its node runs"),
     ("single open", "changes the configuration and pushes it, as `config push` does"),
     ("completion", "prints a script for the shell"),

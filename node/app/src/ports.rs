@@ -42,7 +42,10 @@ use super::{
     caller::Caller,
     clocks::ClockSample,
     error::AppError,
-    mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
+    mirrors::{
+        Difference, LocalReplica, MirrorRequest, MirrorRequestResult, ReplicaIo, SnapshotPart,
+        SnapshotRequest,
+    },
     resources::log::{OutputRequest, ResourceOutput},
     support_bundle::{BundleChunk, CollectRequest, FileChunk},
     types::AttributeView,
@@ -400,6 +403,35 @@ pub trait Fleet: Send + Sync + 'static {
         _by: &Caller,
         _wanted: CollectRequest,
     ) -> Result<BoxStream<'static, Result<BundleChunk, AppError>>, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Fetches the I/O of a server's replica.
+    ///
+    /// # Errors
+    /// When the server is unreachable.
+    async fn mirror_io_there(
+        &self,
+        _server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _volume: &VolumeName,
+    ) -> Result<Vec<ReplicaIo>, String> {
+        Err("cannot be queried".to_owned())
+    }
+
+    /// Forwards this caller's request for the snapshots on a server.
+    ///
+    /// # Errors
+    /// When the server is unreachable or returns an error.
+    async fn snapshots_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _request: &SnapshotRequest,
+    ) -> Result<Vec<SnapshotPart>, AppError> {
         Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 

@@ -1,12 +1,12 @@
-//! Redacts secrets from everyone but administrators: those of fencing devices, agent parameters and
-//! environment variables.
+//! Redacts secrets from everyone but administrators: those of fencing devices, receivers, agent parameters
+//! and environment variables.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tasuki_core::{
-    config::{ClusterConfig, FenceConfig, HIDDEN, hide_passwords, is_secret},
+    config::{ClusterConfig, FenceConfig, HIDDEN, Notify, hide_passwords, is_secret},
     registry::State,
     types::PARAMETER,
 };
@@ -124,6 +124,7 @@ pub fn without(config: &ClusterConfig) -> ClusterConfig {
         *fence = fence.hidden();
     }
     hide_agent_secrets(&mut config);
+    config.settings.notify.hide_secrets();
     config
 }
 
@@ -141,6 +142,7 @@ pub fn hidden(state: &State) -> State {
     let hide = |fence: &mut FenceConfig| *fence = fence.hidden();
     if let Some(settings) = &mut state.settings {
         settings.value.fences.values_mut().for_each(hide);
+        settings.value.notify.hide_secrets();
     }
     if let Some(access) = &mut state.access {
         access.value.passwords.clear();
@@ -153,9 +155,7 @@ pub fn hidden(state: &State) -> State {
     }
     for version in &mut state.versions {
         let version = Arc::make_mut(version);
-        hide_agent_secrets(&mut version.config);
-        version.text = None;
-        version.config.settings.fences.values_mut().for_each(hide);
+        (version.config, version.text) = (without(&version.config), None);
     }
     state
 }
@@ -171,6 +171,12 @@ pub fn hide(value: &mut Value) {
                     for (_, secret) in parameters.iter_mut().filter(|(name, _)| is_secret(name)) {
                         *secret = Value::String(HIDDEN.to_owned());
                     }
+                } else if name == "notify"
+                    && value.is_object()
+                    && let Ok(mut notify) = Notify::deserialize(&*value)
+                {
+                    notify.hide_secrets();
+                    *value = json(&notify);
                 } else if name == "digest" && value.as_str().is_some_and(|digest| digest.starts_with('$')) {
                     // A password hash would allow offline guessing.
                     *value = Value::String(HIDDEN.to_owned());
@@ -221,10 +227,18 @@ mod tests {
             "exec":{"environment":{"PGPASSWORD":"hunter2"},"start":["app","--password=hunter2"],"stop":null,
                 "check":{"command":["sh","-c","PGPASSWORD=hunter2 psql"]}},
             "values":{"parameters.passwd":{"string":"hunter2"},"parameters.ip":{"string":"10.0.0.9"}},
+            "notify":{"ping":{"endpoint":{"url":"https://10.0.0.8?key=hunter2"},"interval":1000},
+                "receivers":{"chat":{"http":{"format":"webhook","endpoint":{"url":"https://10.0.0.7/hunter2/a"},
+                "template":"hunter2","wanted":{"kinds":[]}}}}},
             "passwords":{"mei":{"digest":"$pbkdf2-sha256$i=600000$hunter2$hunter2"}}}"#;
         let mut value: Value = serde_json::from_str(text).unwrap();
         hide(&mut value);
         let shown = value.to_string();
-        assert!(shown.contains("10.0.0.9") && !shown.contains("hunter2"), "{shown}");
+        assert!(
+            shown.contains("10.0.0.9")
+                && shown.contains("https://10.0.0.7/***")
+                && !shown.contains("hunter2"),
+            "{shown}"
+        );
     }
 }

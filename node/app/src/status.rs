@@ -316,6 +316,7 @@ pub(super) fn cluster_with_cache(
             .chain(super::address_conflicts::warnings(state))
             .chain(super::drift::warnings(state))
             .chain(super::rules::warnings(state))
+            .chain(super::postgresql::warnings(state))
             .chain(difference_warnings(state))
             .collect(),
         level: state.level(),

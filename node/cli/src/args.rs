@@ -36,6 +36,7 @@ Errors have stable codes (TSK-nnnn); docs/errors has a page for each.";
 /// High-availability cluster manager for Linux
 #[derive(Debug, Parser)]
 #[command(name = "tasuki", version, after_help = AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
+#[command(subcommands = [crate::postgresql::command()])]
 pub struct CommandLine {
     /// Global options.
     #[command(flatten)]
@@ -151,7 +152,7 @@ pub enum AdminCommand {
     /// Validate, push and roll back the cluster configuration
     #[command(subcommand)]
     Config(ConfigVerb),
-    /// Convert a keepalived, Pacemaker, DRBD or CLUSTERPRO configuration (offline)
+    /// Convert a keepalived, Pacemaker, DRBD, Patroni or CLUSTERPRO configuration (offline)
     Import(ImportArgs),
     /// Inspect, back up and restore the cluster registry and the local registry
     #[command(subcommand)]

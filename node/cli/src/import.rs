@@ -9,9 +9,11 @@ use std::{
 
 use clap::Args;
 use tasuki_app::{AppError, error::Exit};
-use tasuki_import::{Answers, ImportError, Imported, Source, import};
+use tasuki_import::{Answers, ImportError, Source, import_any as import};
 
 use super::{Context, args::parse_attribute, output::exactly};
+
+type Imported = tasuki_import::Imported<&'static str>;
 
 const AFTER_HELP: &str = "\
 The top of the result lists the open questions and everything that has no equivalent. The exit code
@@ -25,7 +27,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct ImportArgs {
-    /// A keepalived.conf, a clp.conf, or a Pacemaker CIB and DRBD .res files
+    /// A keepalived.conf, a clp.conf, a Pacemaker CIB and DRBD .res files, or each member's patroni.yml
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Write the result to this new file (default: standard output)

@@ -40,6 +40,7 @@ pub mod output;
 mod password_prompt;
 pub mod plan;
 pub mod pool;
+mod postgresql;
 mod profile;
 mod recover;
 mod registry;
@@ -66,7 +67,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use clap::ArgMatches;
+use clap::{ArgMatches, FromArgMatches as _};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tasuki_app::{AppError, error::Exit};
@@ -160,13 +161,6 @@ pub fn run_parsed(
     matches: &ArgMatches,
     builder: ConfigBuilder,
 ) -> ExitCode {
-    let out = Output::of(&options);
-    let context = Context { builder, options, out, response_flags: Arc::default() };
-    // One thread is enough: a command waits for one thing at a time.
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
-    };
     let shows_staleness = matches!(
         noun,
         AdminCommand::Status
@@ -174,8 +168,39 @@ pub fn run_parsed(
             | AdminCommand::Group(group::GroupVerb::Status { .. })
             | AdminCommand::Explain { .. }
     );
+    run_command(options, builder, shows_staleness, async |context| perform(context, noun, matches).await)
+}
+
+/// Runs a command that [`AdminCommand`] has no variant for. `None` if `matches` has another.
+#[must_use]
+pub fn run_unlisted(matches: &ArgMatches, builder: ConfigBuilder) -> Option<ExitCode> {
+    let options = || Options::from_arg_matches(matches).ok();
+    if let Some(verb) = matches.subcommand_matches("postgresql") {
+        return Some(run_command(options()?, builder, false, async |context| {
+            postgresql::perform(context, verb).await
+        }));
+    }
+    let (snapshot, options) = (mirror::snapshot::matches_in(matches)?, options()?);
+    Some(run_command(options, builder, false, async |context| {
+        mirror::snapshot::perform(context, snapshot).await
+    }))
+}
+
+fn run_command(
+    options: Options,
+    builder: ConfigBuilder,
+    shows_staleness: bool,
+    command: impl AsyncFnOnce(&Context) -> Result<ExitCode, AppError>,
+) -> ExitCode {
+    let out = Output::of(&options);
+    let context = Context { builder, options, out, response_flags: Arc::default() };
+    // One thread is enough: a command waits for one thing at a time.
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
+    };
     let done = runtime.block_on(async {
-        let done = perform(&context, noun, matches).await;
+        let done = command(&context).await;
         certificate::renew_if_due(&context).await;
         done
     });

@@ -1,7 +1,8 @@
-//! `tasuki mirror status | detail | differences | create | rebuild | verify | stop | pause | resume | resize | force`
+//! `tasuki mirror status | detail | differences | create | rebuild | verify | stop | pause | resume | resize | force | snapshot`
 
 mod differences;
 mod follow;
+pub(super) mod snapshot;
 pub(super) mod tables;
 
 use std::process::ExitCode;
@@ -10,7 +11,7 @@ use clap::Subcommand;
 use serde::Serialize;
 use tasuki_app::{
     AppError,
-    mirrors::{CONFIRM, MirrorRequest, MirrorRequestResult},
+    mirrors::{CONFIRM, MirrorRequest, MirrorRequestResult, ReplicaIo, VolumeStatus},
 };
 use tasuki_core::ids::{GroupName, Revision, ServerName, VolumeName};
 use tasuki_rpc::client::Client;
@@ -23,6 +24,7 @@ use super::{
 };
 /// `tasuki mirror …`
 #[derive(Debug, Subcommand)]
+#[command(subcommands = [snapshot::command()])]
 pub enum MirrorVerb {
     /// Show mirrored disks and the state of each replica
     #[command(visible_alias = "list")]
@@ -115,7 +117,7 @@ pub enum MirrorVerb {
         /// The disk
         volume: String,
     },
-    /// Force an out-of-date replica to be used; writes acknowledged since then are lost
+    /// Force a server's out-of-date replicas of the disk's group to be used; writes acknowledged since then are lost
     Force {
         /// The disk
         volume: String,
@@ -136,6 +138,13 @@ struct RequestResult {
     done: MirrorRequestResult,
 }
 
+#[derive(Serialize)]
+struct Detail {
+    #[serde(flatten)]
+    status: VolumeStatus,
+    io: Vec<ReplicaIo>,
+}
+
 /// The result of `mirror force`.
 #[derive(Serialize)]
 struct ForceResult {
@@ -152,9 +161,16 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             context.out.show(&volumes, |volumes| status(volumes, context.out.color))?;
         }
         MirrorVerb::Detail { volume } => {
-            let volumes = client.mirror_status(Some(VolumeName::new(volume))).await?;
-            context.out.show(&volumes, |volumes| {
-                volumes.iter().map(|volume| detail(volume, context.out.color)).collect::<Vec<_>>().join("\n")
+            let volume = VolumeName::new(volume);
+            // A node of an earlier version has no such call.
+            let (volumes, io) =
+                tokio::join!(client.mirror_status(Some(volume.clone())), client.mirror_io(volume, false));
+            let io = io.unwrap_or_default();
+            let details: Vec<Detail> =
+                volumes?.into_iter().map(|status| Detail { status, io: io.clone() }).collect();
+            context.out.show(&details, |details| {
+                let render = |it: &Detail| tables::detail_with_io(&it.status, &it.io, context.out.color);
+                details.iter().map(render).collect::<Vec<_>>().join("\n")
             })?;
         }
         MirrorVerb::Differences { volume } => {
@@ -205,7 +221,8 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             send_and_report(context, &client, volume, MirrorRequest::Resume, "resumed").await?
         }
         MirrorVerb::Resize { volume } => {
-            let ordered = send_request(&client, volume, MirrorRequest::Resize).await?;
+            let volume = VolumeName::new(volume);
+            let ordered = RequestResult { done: follow::resize(context, &client, &volume).await?, volume };
             context
                 .show_outcome(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
         }

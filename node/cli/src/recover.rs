@@ -10,8 +10,8 @@ use tasuki_app::{
     local::{
         backups::Backup,
         recover::{
-            DiskPlan, GroupPlan, Lock, Outcome, Plan, RecoverError, RecoveryResult, finish, inspect_backup,
-            inspect_survivor, unfinished,
+            DatabasePlan, DiskPlan, GroupPlan, Lock, Outcome, Plan, RecoverError, RecoveryResult, finish,
+            inspect_backup, inspect_survivor, unfinished,
         },
     },
 };
@@ -59,10 +59,18 @@ struct Source {
     server: Option<String>,
 }
 
+#[derive(Serialize)]
+struct WholePlan {
+    #[serde(flatten)]
+    cluster: Plan,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    databases: Vec<DatabasePlan>,
+}
+
 /// The result of a recovery, with its plan.
 #[derive(Serialize)]
 struct RecoveryReport<'a> {
-    plan: Option<&'a Plan>,
+    plan: Option<&'a WholePlan>,
     #[serde(flatten)]
     recovered: &'a RecoveryResult,
 }
@@ -95,11 +103,16 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
     if let Some(bound) = arguments.epochs_above {
         found = found.epochs_above(Epoch(bound));
     }
-    let plan = found.plan(&accepted_losses)?;
+    let whole = WholePlan { cluster: found.plan(&accepted_losses)?, databases: found.databases() };
+    let render = |WholePlan { cluster, databases }: &WholePlan| {
+        render_plan(cluster, context.out.color)
+            + &render_databases(databases, &cluster.server, context.out.color)
+    };
     if arguments.dry_run {
-        return context.out.show(&plan, |plan| render_plan(plan, context.out.color));
+        return context.out.show(&whole, render);
     }
-    context.out.say(&render_plan(&plan, context.out.color));
+    context.out.say(&render(&whole));
+    let plan = &whole.cluster;
     let mut off: BTreeSet<ServerName> =
         arguments.lost_are_off.iter().map(|name| name.trim().into()).collect();
     if off.is_empty() && plan.answer.is_empty() && !plan.given_up.is_empty() {
@@ -115,10 +128,14 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
     let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
     let author = Author::Operator(user.map_or_else(|| "root".to_owned(), |user| user.name));
     let pending = found.prepare(&off, accepted_losses, author)?;
-    show_result(context, Some(&plan), &finish(data, &pending)?)
+    show_result(context, Some(&whole), &finish(data, &pending)?)
 }
 
-fn show_result(context: &Context, plan: Option<&Plan>, recovered: &RecoveryResult) -> Result<(), AppError> {
+fn show_result(
+    context: &Context,
+    plan: Option<&WholePlan>,
+    recovered: &RecoveryResult,
+) -> Result<(), AppError> {
     context.out.show(&RecoveryReport { plan, recovered }, |RecoveryReport { recovered, .. }| {
         let RecoveryResult { cluster, server, kept, votes_missing, .. } = recovered;
         let missing: String = votes_missing
@@ -176,6 +193,30 @@ fn render_plan(plan: &Plan, color: bool) -> String {
     text
 }
 
+fn render_databases(databases: &[DatabasePlan], server: &ServerName, color: bool) -> String {
+    let row = |DatabasePlan { database, up_to_date, position, goes_on, .. }: &DatabasePlan| -> Vec<Cell> {
+        let (replica, outcome) = if *goes_on {
+            let condition =
+                position.as_ref().map(|at| format!(" if its WAL reaches {at}")).unwrap_or_default();
+            (
+                "up to date when last recorded".to_owned(),
+                Cell::new(format!("is promoted{condition}"), Style::Good),
+            )
+        } else {
+            let command = format!("tasuki postgresql promote {database} --server {server} --accept-loss");
+            let outcome = Cell::new(format!("is not promoted; `{command}` does it anyway"), Style::Bad);
+            (format!("outdated: every commit is on {}", join_names(up_to_date)), outcome)
+        };
+        vec![database.as_str().into(), replica.into(), outcome]
+    };
+    let rows: Vec<_> = databases.iter().map(row).collect();
+    if rows.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", table(&["DATABASE", "LOCAL REPLICA", "OUTCOME"], &rows, color))
+    }
+}
+
 fn group_row(plan: &GroupPlan) -> Vec<Cell> {
     let then = match &plan.outcome {
         Outcome::Starts => Cell::new("starts here", Style::Good),
@@ -184,7 +225,7 @@ fn group_row(plan: &GroupPlan) -> Vec<Cell> {
             Cell::new(format!("does not start: it may run on {} only", join_names(servers)), Style::Bad)
         }
         Outcome::WaitsForDisk { disk } => {
-            Cell::new(format!("does not start: disk {disk} has no up-to-date replica here"), Style::Bad)
+            Cell::new(format!("does not start: {disk} has no up-to-date replica here"), Style::Bad)
         }
     };
     vec![plan.group.as_str().into(), then]

@@ -4,8 +4,7 @@ use serde::Serialize;
 
 use crate::{ImportError, Source, xml};
 
-const SUPPORTED: &str =
-    "give a keepalived.conf, a Pacemaker CIB (`cibadmin --query`), DRBD's .res files or a clp.conf";
+const SUPPORTED: &str = "give a keepalived.conf, a Pacemaker CIB (`cibadmin --query`), DRBD's .res files, patroni.yml or a clp.conf";
 const PRINT_CIB: &str = "import the CIB instead: run `cibadmin --query > cib.xml` on one of its nodes";
 
 /// The kind of an input file.
@@ -16,6 +15,17 @@ pub enum Format {
     Pacemaker,
     Drbd,
     Clusterpro,
+}
+
+impl Format {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Keepalived => "keepalived",
+            Self::Pacemaker => "pacemaker",
+            Self::Drbd => "drbd",
+            Self::Clusterpro => "clusterpro",
+        }
+    }
 }
 
 pub(crate) fn detect(source: &Source) -> Result<Format, ImportError> {

@@ -1,13 +1,13 @@
-//! Converts the configurations of keepalived, Pacemaker, DRBD and CLUSTERPRO.
+//! Converts the configurations of keepalived, Pacemaker, DRBD, Patroni and CLUSTERPRO.
 //!
 //! A source fills a `Model` with sections, remarks and questions. The shared code adds servers and networks,
 //! removes passwords, validates the result with `tasuki-config` and writes it. Nothing is run or contacted.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `source`, `decode`, `xml` | read input within limits |
+//! | `source`, `decode`, `xml`, `yaml` | read input within limits |
 //! | `detect` | recognises the format |
-//! | `keepalived`, `pacemaker`, `drbd`, `clusterpro` | the sources |
+//! | `keepalived`, `pacemaker`, `drbd`, `patroni`, `clusterpro` | the sources |
 //! | `model`, `names`, `secrets` | what the sources fill in; valid names; passwords |
 //! | `topology`, `subnet`, `link` | servers, networks, heartbeats and the tie-break |
 //! | `write` | the TOML text and the lists at its top |
@@ -23,6 +23,7 @@ mod link;
 mod model;
 mod names;
 mod pacemaker;
+mod patroni;
 mod secrets;
 mod source;
 mod subnet;
@@ -33,6 +34,7 @@ mod tests;
 mod topology;
 mod write;
 mod xml;
+mod yaml;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -81,8 +83,8 @@ impl Answers {
 /// A converted configuration. Its lists are also in the comment at the top of `text`.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
-pub struct Imported {
-    pub format: Format,
+pub struct Imported<F = Format> {
+    pub format: F,
     /// Whether `text` is valid and has every value. A missing tie-break is only a warning.
     pub complete: bool,
     pub questions: Vec<Question>,
@@ -139,12 +141,43 @@ pub struct Question {
 /// If the input is malformed, too large or not convertible, or an answer is invalid.
 pub fn import(sources: &[Source], answers: &Answers) -> Result<Imported, ImportError> {
     let input = Input::of(sources)?;
-    let mut model = input.convert(answers, false)?;
+    convert(input.format, sources, input.main, answers, |model| input.convert(model))
+}
+
+/// Like [`import`], and also converts Patroni's files, one for each member. The format is given by its name, because
+/// [`Format`] cannot grow.
+///
+/// # Errors
+/// As for [`import`].
+pub fn import_any(sources: &[Source], answers: &Answers) -> Result<Imported<&'static str>, ImportError> {
+    if let Some(first) = sources.first().filter(|_| sources.iter().all(patroni::is_patroni)) {
+        return convert("patroni", sources, first, answers, |model| patroni::convert(sources, model));
+    }
+    let input = Input::of(sources)?;
+    convert(input.format.name(), sources, input.main, answers, |model| input.convert(model))
+}
+
+fn convert<F>(
+    format: F,
+    sources: &[Source],
+    main: &Source,
+    answers: &Answers,
+    fill: impl Fn(&mut Model) -> Result<(), ImportError>,
+) -> Result<Imported<F>, ImportError> {
+    let filled = |with_examples| {
+        let mut model = Model::new(main.line(0), answers, with_examples);
+        model.add_answered_networks()?;
+        fill(&mut model)?;
+        model.complete_topology()?;
+        model.remove_passwords();
+        Ok::<_, ImportError>(model)
+    };
+    let mut model = filled(false)?;
     let body = Body::of(&model.sections);
     // Validation needs every value, so it gets a second conversion with examples for the unknown ones.
     let mut trial = None;
     if body.has_open_values || !model.questions.is_empty() {
-        let mut examples = input.convert(answers, true)?;
+        let mut examples = filled(true)?;
         model.asked.append(&mut examples.asked);
         trial = Some(Body::of(&examples.sections));
     }
@@ -168,7 +201,7 @@ pub fn import(sources: &[Source], answers: &Answers) -> Result<Imported, ImportE
         model.ask_for_tie_break();
     }
     let mut imported = Imported {
-        format: input.format,
+        format,
         complete: trial.is_none() && problems.is_empty(),
         questions: model.questions,
         problems,
@@ -226,17 +259,12 @@ impl<'a> Input<'a> {
         Ok(Self { format, main: &sources[main], drbd })
     }
 
-    fn convert(&self, answers: &Answers, with_examples: bool) -> Result<Model, ImportError> {
-        let mut model = Model::new(self.main.line(0), answers, with_examples);
-        model.add_answered_networks()?;
+    fn convert(&self, model: &mut Model) -> Result<(), ImportError> {
         match self.format {
-            Format::Keepalived => keepalived::convert(self.main, &mut model)?,
-            Format::Pacemaker => pacemaker::convert(self.main, &self.drbd, &mut model)?,
-            Format::Drbd => drbd::convert(&self.drbd, &mut model)?,
-            Format::Clusterpro => clusterpro::convert(self.main, &mut model)?,
+            Format::Keepalived => keepalived::convert(self.main, model),
+            Format::Pacemaker => pacemaker::convert(self.main, &self.drbd, model),
+            Format::Drbd => drbd::convert(&self.drbd, model),
+            Format::Clusterpro => clusterpro::convert(self.main, model),
         }
-        model.complete_topology()?;
-        model.remove_passwords();
-        Ok(model)
     }
 }

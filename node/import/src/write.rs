@@ -51,7 +51,7 @@ impl Body {
 }
 
 /// The comment at the top of the file.
-pub(crate) fn header(files: &[&str], imported: &Imported) -> String {
+pub(crate) fn header<F>(files: &[&str], imported: &Imported<F>) -> String {
     let mut text = String::new();
     let intro = format!("Imported from {}. Validate it with `tasuki config check`.", files.join(", "));
     wrap(&mut text, "# ", "#   ", &intro);

@@ -9,7 +9,7 @@ use hyper::{
     HeaderMap, Request, Response, StatusCode, Uri,
     body::Incoming,
     client::conn::http1,
-    header::{ACCEPT, CONNECTION, HOST, USER_AGENT},
+    header::{ACCEPT, CONNECTION, HOST, RETRY_AFTER, USER_AGENT},
     http::uri::Authority,
 };
 use hyper_util::rt::TokioIo;
@@ -221,7 +221,7 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     let doing = CurrentStep::default();
     // The future is large: pin it here instead of moving it.
     let answer = pin!(fetch(&target, tls, &doing, request.limit));
-    let (status, body) = doing.with_timeout(request.limit, answer).await?;
+    let Reply { status, body, .. } = doing.with_timeout(request.limit, answer).await?;
     target.check_response(status, &body).map(|()| ProbeOutput::default())
 }
 
@@ -230,7 +230,7 @@ pub(crate) async fn fetch(
     tls: Option<Connector>,
     doing: &CurrentStep,
     limit: Duration,
-) -> Result<(StatusCode, Vec<u8>), ProbeError> {
+) -> Result<Reply, ProbeError> {
     let at = target.host_and_port();
     let connected = doing.step(format!("connecting to {at}"), connect(target, limit)).await?;
     let asking = format!("the response from {at}");
@@ -249,6 +249,14 @@ pub(crate) async fn fetch(
     Box::pin(secured).await
 }
 
+pub(crate) struct Reply {
+    pub status: StatusCode,
+    /// As much as the probe needs.
+    pub body: Vec<u8>,
+    /// `Retry-After`, if it is a number of seconds.
+    pub retry_after: Option<Duration>,
+}
+
 async fn connect(target: &Target, limit: Duration) -> Result<Connection, ProbeError> {
     let mut why = ProbeError::NotRun("the name has no address".to_owned());
     for at in sockets::resolve(&target.server, target.port, limit).await? {
@@ -265,7 +273,7 @@ pub(crate) async fn send_request(
     target: &Target,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     shut_down: bool,
-) -> Result<(StatusCode, Vec<u8>), ProbeError> {
+) -> Result<Reply, ProbeError> {
     let failed = |error: hyper::Error| classify(&error);
     let (mut client, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let method = if target.body.is_some() { Request::post(&target.path) } else { Request::get(&target.path) };
@@ -280,6 +288,7 @@ pub(crate) async fn send_request(
     let answered = async {
         let answer = client.send_request(request).await.map_err(failed)?;
         let (status, mut body) = (answer.status(), Vec::new());
+        let seconds = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         if !target.expects(status) {
             // The body is only for the message, so wait briefly.
             let _as_far_as_it_came =
@@ -293,7 +302,7 @@ pub(crate) async fn send_request(
             };
             read_body(answer, &mut body, found).await.map_err(failed)?;
         }
-        Ok::<_, ProbeError>((status, body))
+        Ok::<_, ProbeError>(Reply { status, body, retry_after: seconds.map(Duration::from_secs) })
     };
     // The connection moves only while it is polled, and may end before the answer has been read.
     let moving = async {

@@ -62,7 +62,7 @@ mod wire;
 pub use helper::{HELPER_COMMAND, run_helper};
 pub use nic::NIC;
 pub use pool::ProbePool;
-pub use post::template::check_template;
+pub use post::template::{check_template, check_template_with_secret};
 pub use rights::Rights;
 pub use slots::BlockingSlots;
 pub use table::{Fault, PROBE_TYPES, ProbeType, probe_in_process, probe_type};

@@ -132,8 +132,10 @@ impl Session<'_> {
         let uses_utf8 = !is_ascii && connection.server_info().supports_feature(Extension::SmtpUtfEight);
         let parameters = Vec::from_iter(uses_utf8.then_some(MailParameter::SmtpUtfEight));
         let from = address(mail.text("from"))?;
-        self.step("MAIL", connection.command(Mail::new(Some(from), parameters))).await?;
         let mut receipt = Receipt { nobody_accepted: true, ..Receipt::default() };
+        if let Err(why) = self.submit("MAIL", connection.command(Mail::new(Some(from), parameters))).await? {
+            return Ok(Receipt { refused: vec![why], ..receipt });
+        }
         for to in mail.text("recipients").split(' ') {
             // Servers accept more addresses than the standard does. The configuration allows none that could end
             // the command.
@@ -153,13 +155,39 @@ impl Session<'_> {
                 Err(error) => receipt.refused.push(format!("{to} was refused: {}", self.quote(&error))),
             }
         }
-        if !receipt.nobody_accepted {
-            self.step("DATA", connection.command(Data)).await?;
-            let answer = self.step("the mail", connection.message(&text)).await?;
-            let line = answer.first_line().unwrap_or_default().replace(char::is_control, " ");
-            receipt.response = format!("{} {}", answer.code(), line.chars().take(200).collect::<String>());
+        if receipt.nobody_accepted {
+            return Ok(receipt);
+        }
+        let answer = match self.submit("DATA", connection.command(Data)).await? {
+            Ok(_) => self.submit("the mail", connection.message(&text)).await?,
+            refused => refused,
+        };
+        match answer {
+            Ok(answer) => {
+                let line = answer.first_line().unwrap_or_default().replace(char::is_control, " ");
+                receipt.response =
+                    format!("{} {}", answer.code(), line.chars().take(200).collect::<String>());
+            }
+            Err(why) => receipt.refused.push(why),
         }
         Ok(receipt)
+    }
+
+    /// A step that concerns this mail alone. The inner error is a permanent refusal, which a retry would not change.
+    async fn submit<T>(
+        &self,
+        command: &str,
+        work: impl Future<Output = Result<T, SmtpError>>,
+    ) -> Result<Result<T, String>, ProbeError> {
+        let classified = async {
+            match work.await {
+                Err(error) if error.is_permanent() => {
+                    Ok(Err(format!("the mail was refused: {}", self.quote(&error))))
+                }
+                answer => answer.map(Ok),
+            }
+        };
+        self.step(command, classified).await
     }
 
     async fn step<T>(

@@ -12,8 +12,9 @@ use hyper::{
     },
 };
 use hyper_util::client::legacy::connect::{HttpConnector, proxy::Tunnel};
+use serde::Serialize;
 use tasuki_core::{
-    alerts::requests::Receipt,
+    alerts::requests::{DeliveryFailure, Receipt},
     config::{HttpFormat, TypedConfig, Value},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
@@ -23,7 +24,7 @@ use self::formats::Payload;
 use crate::{
     current_step::CurrentStep,
     dialogue::invalid_setting,
-    http::{self, Target},
+    http::{self, Reply, Target},
     password::{HEADERS, hide},
     rights::Rights,
     slots::BlockingSlots,
@@ -39,13 +40,19 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |request, slots| Box::pin(send(request, slots)),
 };
 
-/// The statuses that refuse the message itself. A retry would fail again, and hold up all later notifications.
-const BAD_CONTENT: [StatusCode; 3] =
-    [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
+/// The statuses with which a retry would fail again, and hold up all later notifications.
+const PERMANENT: [StatusCode; 6] = [
+    StatusCode::BAD_REQUEST,
+    StatusCode::FORBIDDEN,
+    StatusCode::NOT_FOUND,
+    StatusCode::GONE,
+    StatusCode::PAYLOAD_TOO_LARGE,
+    StatusCode::UNPROCESSABLE_ENTITY,
+];
 
-/// A receipt as a probe's result.
-pub(crate) fn output(receipt: &Receipt) -> Result<ProbeOutput, ProbeError> {
-    let first_line = serde_json::to_string(receipt).map_err(|error| ProbeError::NotRun(error.to_string()))?;
+/// A [`Receipt`] or a [`DeliveryFailure`] as a probe's result.
+pub(crate) fn output(result: &impl Serialize) -> Result<ProbeOutput, ProbeError> {
+    let first_line = serde_json::to_string(result).map_err(|error| ProbeError::NotRun(error.to_string()))?;
     Ok(ProbeOutput { code: 0, first_line })
 }
 
@@ -60,7 +67,9 @@ async fn send(mut request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOu
             payloads.map_err(|error| ProbeError::NotRun(error.to_string()))?.into_iter().map(Some).collect()
         }
         (Some(_), template, body) => {
-            let render = move || template::render(&template, &body);
+            let secret = given.text("routing_key").to_owned();
+            let render =
+                move || template::render(&template, &body, Some(secret.as_str()).filter(|it| !it.is_empty()));
             match slots.prepare("rendering the template", request.limit, render).await? {
                 Ok(body) => vec![Some(Payload::json(body))],
                 // A retry would fail again, and hold up all later notifications.
@@ -80,17 +89,19 @@ async fn send(mut request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOu
             match exchange(&request, payload, &slots, &doing).await? {
                 Answer::Accepted(status) => receipt.response = status.to_string(),
                 Answer::Refused(why) => receipt.refused.push(why),
+                Answer::Postponed(failure) => return output(&failure),
             }
         }
-        Ok(receipt)
+        output(&receipt)
     };
-    output(&doing.with_timeout(request.limit, steps).await?)
+    doing.with_timeout(request.limit, steps).await
 }
 
 /// A response that ends a delivery.
 enum Answer {
     Accepted(StatusCode),
     Refused(String),
+    Postponed(DeliveryFailure),
 }
 
 /// Sends one request, which is a `GET` if it has no payload.
@@ -115,7 +126,7 @@ async fn exchange(
     }
     target.headers = headers;
     let (tls, at) = (target.connector(slots, request.limit).await?, target.host_and_port());
-    let (status, body) = match (given.text("proxy"), tls) {
+    let Reply { status, body, retry_after } = match (given.text("proxy"), tls) {
         ("", tls) => http::fetch(&target, tls, doing, request.limit).await?,
         // Proxies commonly allow `CONNECT` only for TLS, and forward a plain request by its absolute URL.
         (proxy, None) => {
@@ -139,16 +150,18 @@ async fn exchange(
             doing.step(format!("the response from {at}"), http::send_request(&target, secured, true)).await?
         }
     };
-    let secret_path = if given.text("url_file").is_empty() { "" } else { path.as_str() };
-    let mut secrets = vec![secret_path, given.text("routing_key")];
+    let mut secrets = vec![path.as_str(), given.text("routing_key")];
     secrets.extend(given.text(HEADERS).lines().filter_map(|line| Some(line.split_once(':')?.1.trim())));
     let body = hide(&String::from_utf8_lossy(&body), &secrets);
-    match target.check_response(status, body.as_bytes()) {
-        Ok(()) => Ok(Answer::Accepted(status)),
-        Err(why) if target.body.is_some() && BAD_CONTENT.contains(&status) => {
-            Ok(Answer::Refused(why.to_string()))
+    let Err(error) = target.check_response(status, body.as_bytes()) else {
+        return Ok(Answer::Accepted(status));
+    };
+    match retry_after {
+        Some(retry_after) => Ok(Answer::Postponed(DeliveryFailure { why: error.to_string(), retry_after })),
+        None if target.body.is_some() && PERMANENT.contains(&status) => {
+            Ok(Answer::Refused(error.to_string()))
         }
-        Err(why) => Err(why),
+        None => Err(error),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Implements the `Volumes` port over the mirror process.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
@@ -20,8 +20,12 @@ use tasuki_actors::{
 };
 use tasuki_core::{
     config::MirrorDiskConfig,
-    ids::{Epoch, Generation, ServerName},
-    mirror::{handshake::LocalCopy, state::PeerMode},
+    ids::{Epoch, Generation, GroupName, ServerName},
+    mirror::{
+        handshake::LocalCopy,
+        report::{ReplicaReport, SnapshotCall},
+        state::PeerMode,
+    },
     registry::State,
 };
 use tasuki_identity::Identity;
@@ -257,6 +261,18 @@ impl VolumePath for RemotePath {
 
     fn set_limits(&self, config: &MirrorDiskConfig) {
         self.cast(Call::SetLimits(Box::new(config.clone())));
+    }
+
+    fn set_topology(&self, peers: &BTreeSet<ServerName>, group: &GroupName) {
+        self.cast(Call::SetTopology(peers.clone(), group.clone()));
+    }
+
+    fn report(&self) -> Option<ReplicaReport> {
+        self.status().report
+    }
+
+    async fn snapshot(&self, call: SnapshotCall) -> Result<(), VolumeError> {
+        self.call(Call::Snapshot(call)).await
     }
 
     fn adopted(&self) -> Option<VolumeSpec> {

@@ -30,7 +30,13 @@ pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnO
         eprintln!("the mirror process is not meant to be run directly: run `tasuki guard`");
         return ExitCode::from(2);
     };
+    // Before the first thread, which inherits it. Two servers that are primary for each other could otherwise wait
+    // for each other in memory reclaim.
+    let io_flusher = tasuki_volume::device::mark_process_as_io_flusher();
     let _log = start_log();
+    if let Err(error) = io_flusher {
+        tracing::warn!(%error, "cannot set PR_SET_IO_FLUSHER, which needs CAP_SYS_RESOURCE; a lack of memory may stall I/O");
+    }
     // The kernel's writeback waits for this process, so it must not wait for paging.
     let locked_memory = scheduling::keep_touched_memory();
     tracing::info!(locked_memory, "the mirror process starts");

@@ -4,7 +4,7 @@
 //! new field has a default, and a request that the mirror process does not know gets an error.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
 };
@@ -14,8 +14,12 @@ use serde_json::Value;
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent, VolumeSpec, VolumeView};
 use tasuki_core::{
     config::MirrorDiskConfig,
-    ids::{Epoch, Generation, NetworkName, ServerName, VolumeName},
-    mirror::{handshake::LocalCopy, state::PeerMode},
+    ids::{Epoch, Generation, GroupName, NetworkName, ServerName, VolumeName},
+    mirror::{
+        handshake::LocalCopy,
+        report::{ReplicaReport, SnapshotCall},
+        state::PeerMode,
+    },
     registry::State,
     timing::Timing,
 };
@@ -82,6 +86,8 @@ pub enum Call {
     BecomeSecondary,
     RememberFailure,
     Close,
+    SetTopology(BTreeSet<ServerName>, GroupName),
+    Snapshot(SnapshotCall),
 }
 
 /// A replica's status precedes every reply and event that concerns it, if it has changed.
@@ -97,6 +103,8 @@ pub enum ToNode {
 pub struct Status {
     pub view: VolumeView,
     pub copy: LocalCopy,
+    #[serde(default)]
+    pub report: Option<ReplicaReport>,
 }
 
 /// Writes messages until their senders or the other side are gone.

@@ -41,8 +41,8 @@ impl Reporter {
         self.send(ToNode::Event(self.id, event));
     }
 
-    fn send_status(&self) {
-        let status = Status { view: self.path.view(), copy: self.path.copy() };
+    pub fn send_status(&self) {
+        let status = Status { view: self.path.view(), copy: self.path.copy(), report: self.path.report() };
         let mut last = self.last_status.lock().unwrap_or_else(PoisonError::into_inner);
         if last.as_ref() != Some(&status) {
             let _the_node_is_gone =
@@ -90,6 +90,8 @@ pub async fn perform(path: &dyn VolumePath, call: Call) -> Result<Value, VolumeE
         Call::Answers => path.answers().await?,
         Call::BecomeSecondary => path.become_secondary().await?,
         Call::RememberFailure => path.remember_failure().await?,
+        Call::SetTopology(peers, group) => path.set_topology(&peers, &group),
+        Call::Snapshot(call) => path.snapshot(call).await?,
         Call::Close => path.close().await,
     }
     Ok(Value::Null)

@@ -139,8 +139,15 @@ impl Server {
             }
             Request::Call(replica, call) => match self.reporter_for(replica, matches!(call, Call::Close)) {
                 Some(reporter) => {
+                    // A snapshot changes the status of other replicas too.
+                    let server = matches!(call, Call::Snapshot(_)).then(|| self.clone());
                     let mut call = Box::pin(async move {
-                        reporter.send(ToNode::Reply(id, perform(&*reporter.path, call).await))
+                        let result = perform(&*reporter.path, call).await;
+                        if let Some(server) = server {
+                            let replicas = lock(&server.replicas);
+                            replicas.values().flat_map(|it| &it.reporter).for_each(|it| it.send_status());
+                        }
+                        reporter.send(ToNode::Reply(id, result));
                     });
                     // The first poll is here, so that calls reach the data path in order.
                     if (&mut call).now_or_never().is_none() {

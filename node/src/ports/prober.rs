@@ -58,6 +58,9 @@ impl Prober for SystemProber {
         let Some(program) = &request.program else { return self.helpers.look(request).await };
         let mut program = program.clone();
         self.agent_dirs.add_to_environment(&mut program.environment);
+        if let Some(answer) = tasuki_postgresql::answer_in_process(&program) {
+            return Ok(answer);
+        }
         self.helpers.look(ProbeRequest { program: Some(program), ..request.clone() }).await
     }
 

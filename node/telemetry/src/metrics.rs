@@ -2,6 +2,7 @@
 
 mod groups;
 mod mirrors;
+mod postgresql;
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,8 @@ use crate::{exposition::Exposition, outages::Totals};
 const SERVER_STATES: [&str; 5] = ["up", "leaving", "unreachable", "down", "not_joined"];
 
 /// `clock_offsets` says how many seconds each peer's clock is ahead.
+pub use mirrors::collect_replica_io;
+
 pub fn collect(seen: &Observation, totals: &Totals, clock_offsets: &BTreeMap<ServerName, f64>) -> Exposition {
     let mut out = Exposition::default();
     let level = seen.state.level().to_string();
@@ -27,6 +30,7 @@ pub fn collect(seen: &Observation, totals: &Totals, clock_offsets: &BTreeMap<Ser
     timing(&mut out, seen);
     groups::collect(&mut out, seen, totals);
     mirrors::collect(&mut out, &seen.replicas);
+    postgresql::collect(&mut out, &seen.state);
     suspensions(&mut out, seen);
     let offsets =
         out.gauge("clock_offset_seconds", "How far the peer's wall clock is ahead of this server's.");

@@ -59,8 +59,11 @@ impl Scraper {
         let offsets = self.clock_offsets(&seen.server, seen.servers.len());
         let totals = lock(&self.totals).clone();
         let cluster = seen.state.settings.as_ref().map_or("", |settings| settings.value.name.as_str());
-        let text =
-            metrics::collect(&seen, &totals, &offsets).into_text(cluster, seen.server.as_str()).ok()?;
+        let mut out = metrics::collect(&seen, &totals, &offsets);
+        let io =
+            seen.replicas.iter().filter_map(|it| Some((it.volume.as_str(), self.app.local_io(&it.volume)?)));
+        metrics::collect_replica_io(&mut out, &io.collect::<Vec<_>>());
+        let text = out.into_text(cluster, seen.server.as_str()).ok()?;
         Some(cache.insert((Instant::now(), text.into())).1.clone())
     }
 

@@ -127,12 +127,14 @@ fn r34_a_device_of_the_user_space_block_driver_waits_for_the_next_process() {
     outlived(&console, "/dev/ublkb");
 }
 
+fn kernel_version(console: &str) -> (u32, u32) {
+    let release = console.split_once("MARK kernel ").unwrap().1;
+    let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap());
+    (numbers.next().unwrap(), numbers.next().unwrap())
+}
+
 /// Checks that the device grew with its volume, and that the new space is usable.
 fn grew(console: &str) {
-    if console.contains("MARK server said TSK-1836") {
-        eprintln!("skipped, because this kernel's driver knows no other size of a device");
-        return;
-    }
     let assert_printed = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
     assert_printed("MARK server said grown to 67108864");
     assert_printed("MARK size 33554432 became 67108864");
@@ -151,7 +153,13 @@ fn a_device_of_the_kernels_nbd_client_grows_with_its_volume() {
 fn a_device_of_the_user_space_block_driver_grows_with_its_volume() {
     let ublk = run("device_grows.sh", "volume_device", "ublk", "bookworm-backports", "ublk_drv");
     let Some(console) = ublk else { return };
-    grew(&console);
+    if kernel_version(&console) >= (6, 16) {
+        return grew(&console);
+    }
+    assert!(console.contains("gets its new size when its group is moved or restarted"), "{console}");
+    assert!(console.contains("MARK size 33554432 became 33554432"), "{console}");
+    assert!(console.contains("MARK detached with 0"), "{console}");
+    eprintln!("skipped in part, because a ublk device cannot grow before Linux 6.16");
 }
 
 /// The same with a mirrored volume: killing its server or the peer causes no I/O error, both replicas end up

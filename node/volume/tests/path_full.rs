@@ -53,6 +53,20 @@ fn a_server_without_its_peer_reports_the_error_and_continues() {
     });
 }
 
+/// Only a replica that shows its failure is reopened when its disk has recovered.
+#[test]
+fn a_replica_whose_metadata_cannot_be_written_has_failed() {
+    run(async {
+        let pair = Pair::new(None);
+        pair.hosts[0].management.watch(|_| Err(io::ErrorKind::StorageFull.into()));
+        let volume = &pair.up(0).volume;
+        volume.store_epoch(Epoch(7)).await.unwrap_err();
+        pair.hosts[0].management.unwatch();
+        assert_eq!(volume.view().disk, DiskState::Failed);
+        assert!(volume.view().failed.unwrap().contains("metadata"));
+    });
+}
+
 #[test]
 fn r27_with_a_peer_the_service_continues_there_and_the_replica_has_failed() {
     run(async {

@@ -78,6 +78,7 @@ fn without_a_common_version_the_primary_goes_on_alone_and_has_the_peer_back_afte
     run(async {
         let mut pair = Pair::new(None);
         install(&mut pair, 0, NEW).await;
+        install(&mut pair, 1, OLD).await;
         let handle = pair.promote(0).await;
         assert_eq!(pair.facts.lock().unwrap().good.len(), 1, "it is put out before the first read (R28)");
         write(&handle, 5 * EXTENT, block(3)).await.unwrap();

@@ -23,6 +23,19 @@ pub trait Area: Debug + Send + Sync + 'static {
     /// When the disk fails, or the range is beyond the end.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
+    /// The first offset from `offset` on that may hold anything but zeroes; its size if there is none.
+    fn next_data(&self, offset: u64) -> u64 {
+        offset
+    }
+
+    /// Reads one block from the medium, to show that it responds.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    fn probe(&self) -> io::Result<()> {
+        self.read_at(&mut [0; 512], 0)
+    }
+
     /// Its descriptor, if that is in direct mode. Callers may then read, write and sync it themselves.
     fn direct_file(&self) -> Option<BorrowedFd<'_>> {
         None

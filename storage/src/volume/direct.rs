@@ -29,22 +29,19 @@ pub struct AlignedBuffer {
 impl AlignedBuffer {
     #[must_use]
     pub fn zeroed(length: usize) -> Self {
-        let mut buffer = Self::with_capacity(length);
-        buffer.memory.resize(buffer.start + length, 0);
-        buffer
+        let mut memory = vec![0; length + ALIGNMENT];
+        let start = memory.as_ptr().addr().wrapping_neg() % ALIGNMENT;
+        memory.truncate(start + length);
+        Self { memory, start }
     }
 
     #[must_use]
     pub fn copy_of(bytes: &[u8]) -> Self {
-        let mut buffer = Self::with_capacity(bytes.len());
-        buffer.memory.extend_from_slice(bytes);
-        buffer
-    }
-
-    fn with_capacity(length: usize) -> Self {
-        let mut memory = Vec::<u8>::with_capacity(length + ALIGNMENT);
+        let mut memory = Vec::<u8>::with_capacity(bytes.len() + ALIGNMENT);
         let start = memory.as_ptr().addr().wrapping_neg() % ALIGNMENT;
-        memory.resize(start, 0);
+        // `resize` writes byte by byte in a build that is optimised for size.
+        memory.extend_from_slice([0; ALIGNMENT].split_at(start).0);
+        memory.extend_from_slice(bytes);
         Self { memory, start }
     }
 }
@@ -72,14 +69,18 @@ impl AsRef<[u8]> for AlignedBuffer {
 /// Reads and writes any range of a file that is in direct mode.
 #[derive(Debug, Default)]
 pub(super) struct DirectIo {
-    /// Held while a partial block is read, changed and written back: another write may change the rest of it.
-    partial_blocks: Mutex<()>,
+    /// Held while a partial block is read, changed and written back: another write may change the rest of it. A block's
+    /// number selects its lock.
+    partial_blocks: [Mutex<()>; 32],
 }
 
 impl DirectIo {
-    /// `None` if the file system has no direct I/O.
+    /// `None` if the file system has no direct I/O, or the disk needs a larger alignment.
     pub(super) fn enable(file: &File) -> Option<Self> {
-        fcntl_setfl(file, OFlags::DIRECT).ok().map(|()| Self::default())
+        fcntl_setfl(file, OFlags::DIRECT).ok()?;
+        let trial = file.read_at(&mut AlignedBuffer::zeroed(ALIGNMENT), 0);
+        let is_refused = trial.is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput);
+        (!is_refused || fcntl_setfl(file, OFlags::empty()).is_err()).then(Self::default)
     }
 
     pub(super) fn read(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
@@ -92,7 +93,10 @@ impl DirectIo {
         if is_aligned(offset, bytes.len()) {
             return file.write_all_at(&AlignedBuffer::copy_of(bytes), offset);
         }
-        let _one_at_a_time = self.partial_blocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = |at: u64| (at / ALIGNMENT as u64) as usize % self.partial_blocks.len();
+        let (first, last) = (slot(offset), slot((offset + bytes.len() as u64).saturating_sub(1)));
+        let lock = |slot: usize| self.partial_blocks[slot].lock().unwrap_or_else(PoisonError::into_inner);
+        let _edges = (lock(first.min(last)), (first != last).then(|| lock(first.max(last))));
         let (mut blocks, skip) = read_blocks(file, offset, bytes.len())?;
         blocks[skip..skip + bytes.len()].copy_from_slice(bytes);
         file.write_all_at(&blocks, offset - skip as u64)

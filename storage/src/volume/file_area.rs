@@ -8,7 +8,7 @@ use std::{
     fs::{self, File, OpenOptions},
     io,
     os::{
-        fd::{AsFd as _, BorrowedFd},
+        fd::{AsFd as _, AsRawFd as _, BorrowedFd},
         unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _},
     },
     path::{Path, PathBuf},
@@ -23,6 +23,7 @@ use rustix::{
 use super::{
     area::Area,
     direct::DirectIo,
+    discard::discard,
     error::AreaError,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
     occupant::occupants,
@@ -30,6 +31,9 @@ use super::{
 
 /// The alignment that `fallocate` needs for zeroing.
 const ZEROING_ALIGNMENT: u64 = 4096;
+const READ_BACK_BYTES: u64 = 1024 * 1024;
+/// As long as the smallest chunk of a thin pool.
+static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
 
 /// A device or file that this process has opened exclusively.
 #[derive(Debug)]
@@ -58,6 +62,10 @@ impl FileArea {
         }
         let mut area = Self::open(path)?;
         area.direct = DirectIo::enable(&area.file);
+        if area.direct.is_none() {
+            let path = path.display();
+            tracing::warn!(%path, "no direct I/O in 4 KiB blocks; a verification may read the page cache");
+        }
         let found = area.size();
         match size {
             Some(size) if size != found && !area.is_device() => {
@@ -138,8 +146,8 @@ impl FileArea {
         self.file.metadata().is_ok_and(|found| found.file_type().is_block_device())
     }
 
-    /// Zeroes the aligned middle with `fallocate` and these flags, and the edges by writing.
-    fn zero_range(&self, offset: u64, length: u64, flags: &[FallocateFlags]) -> io::Result<()> {
+    /// Zeroes the edges of a range, and its aligned middle with `fallocate`. Returns the middle if that is not supported.
+    fn zero_range(&self, offset: u64, length: u64, flags: FallocateFlags) -> io::Result<Option<(u64, u64)>> {
         let end = offset.saturating_add(length);
         if end > self.size() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the end of the area"));
@@ -147,17 +155,29 @@ impl FileArea {
         let (start, stop) =
             (offset.next_multiple_of(ZEROING_ALIGNMENT), end / ZEROING_ALIGNMENT * ZEROING_ALIGNMENT);
         if start >= stop {
-            return self.write_zeroes(offset, length);
+            return self.write_zeroes(offset, length).map(|()| None);
         }
         self.write_zeroes(offset, start - offset)?;
         self.write_zeroes(stop, end - stop)?;
-        for flags in flags {
-            match fallocate(&self.file, *flags | FallocateFlags::KEEP_SIZE, start, stop - start) {
-                Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => {}
-                other => return other.map_err(io::Error::from),
+        match fallocate(&self.file, flags | FallocateFlags::KEEP_SIZE, start, stop - start) {
+            Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => Ok(Some((start, stop - start))),
+            other => other.map(|()| None).map_err(io::Error::from),
+        }
+    }
+
+    /// Writes zeroes only where there is something else, which allocates nothing on a thin volume.
+    fn overwrite_non_zero(&self, offset: u64, length: u64) -> io::Result<()> {
+        let mut buffer = vec![0; length.min(READ_BACK_BYTES) as usize];
+        for at in (offset..offset + length).step_by(READ_BACK_BYTES as usize) {
+            let bytes = &mut buffer[..(offset + length - at).min(READ_BACK_BYTES) as usize];
+            self.read_at(bytes, at)?;
+            for (at, chunk) in (at..).step_by(ZEROES.len()).zip(bytes.chunks(ZEROES.len())) {
+                if *chunk != ZEROES[..chunk.len()] {
+                    self.write_at(&ZEROES[..chunk.len()], at)?;
+                }
             }
         }
-        self.write_zeroes(start, stop - start)
+        Ok(())
     }
 }
 
@@ -189,6 +209,26 @@ impl Area for FileArea {
         match &self.direct {
             Some(direct) => direct.write(&self.file, bytes, offset),
             None => self.file.write_all_at(bytes, offset),
+        }
+    }
+
+    fn next_data(&self, offset: u64) -> u64 {
+        match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)) {
+            Ok(data) => data,
+            Err(Errno::NXIO) => self.size().max(offset),
+            Err(_) => offset,
+        }
+    }
+
+    fn probe(&self) -> io::Result<()> {
+        if self.direct.is_some() {
+            return self.read_at(&mut [0], 0);
+        }
+        // A second descriptor bypasses the page cache.
+        let file = File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
+        match file.ok().filter(|file| DirectIo::enable(file).is_some()) {
+            Some(file) => DirectIo::read(&file, &mut [0], 0),
+            None => self.read_at(&mut [0], 0),
         }
     }
 
@@ -228,11 +268,18 @@ impl Area for FileArea {
     }
 
     fn trim(&self, offset: u64, length: u64) -> io::Result<()> {
-        self.zero_range(offset, length, &[FallocateFlags::PUNCH_HOLE, FallocateFlags::ZERO_RANGE])
+        let Some((offset, length)) = self.zero_range(offset, length, FallocateFlags::PUNCH_HOLE)? else {
+            return Ok(());
+        };
+        if self.is_device() {
+            discard(&self.file, offset, length);
+        }
+        self.overwrite_non_zero(offset, length)
     }
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {
-        self.zero_range(offset, length, &[FallocateFlags::ZERO_RANGE])
+        let rest = self.zero_range(offset, length, FallocateFlags::ZERO_RANGE)?;
+        rest.map_or(Ok(()), |(offset, length)| self.write_zeroes(offset, length))
     }
 }
 

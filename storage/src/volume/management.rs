@@ -6,6 +6,7 @@
 //!
 //! The three parts have separate locks, so the log never waits for a map.
 
+mod checkpoint;
 mod log;
 mod maps;
 mod open;
@@ -42,6 +43,7 @@ pub struct Management {
     maps: Mutex<[maps::Pages; PEERS]>,
     active_at_open: ActiveRegions,
     write_error: OnceLock<String>,
+    checkpoint: Mutex<Option<checkpoint::Checkpoint>>,
 }
 
 #[derive(Debug)]
@@ -85,6 +87,14 @@ impl Management {
     /// When the area fails.
     pub fn store_epoch(&self, epoch: Epoch) -> Result<(), AreaError> {
         self.store(|superblock| superblock.epoch = superblock.epoch.max(epoch))
+    }
+
+    /// Reads one block from the medium, to show that it responds.
+    ///
+    /// # Errors
+    /// When the area fails.
+    pub fn probe(&self) -> Result<(), AreaError> {
+        self.area.probe().map_err(|error| self.error("read", error))
     }
 
     /// The error of the first failed write, after which nothing is written.

@@ -7,6 +7,7 @@
 //! | [`memory`] | an in-memory area with fault injection, for tests |
 //! | [`occupant`] | detects devices that are in use, or must not be used for a volume |
 //! | [`direct`] | direct I/O, and its aligned buffers |
+//! | `discard` | discards on drives that have no command to write zeroes |
 //! | [`content`] | detects existing content, such as a file system |
 //! | [`superblock`] | a replica's identity and state |
 //! | [`binding`] | the identity and the sampled checksums of the data area |
@@ -22,6 +23,7 @@ pub mod binding;
 mod block;
 pub mod content;
 pub mod direct;
+mod discard;
 pub mod error;
 pub mod file_area;
 mod layout;

@@ -15,6 +15,7 @@ use tasuki_tests::{
     client::{Answer, Client, Pace},
     hosts::{
         LIMIT, SERVERS, await_some, await_true,
+        cost::cpu_time,
         replicated::{ReplicatedDatabase, UnderPatroni, UnderTasuki},
     },
     network::Network,
@@ -99,8 +100,11 @@ pub fn print_replicated(selection: &[String], rounds: u64) -> io::Result<()> {
         "| | switchover: min | median | max | power lost: min | median | max |\n|---|---|---|---|---|---|---|"
     );
     let is_selected = |name: &str| selection.is_empty() || selection.iter().any(|word| word == name);
+    let mut idle = None;
     if is_selected("tasuki") {
-        println!("| Tasuki | {} |", outages(&mut UnderTasuki::start()?, commit_at_virtual_ip, rounds)?);
+        let mut database = UnderTasuki::start()?;
+        idle = Some(idle_cost(&database)?);
+        println!("| Tasuki | {} |", outages(&mut database, commit_at_virtual_ip, rounds)?);
     }
     for (name, times) in
         [("patroni", UnderPatroni::LOWEST_TIMES), ("patroni-default", UnderPatroni::DEFAULT_TIMES)]
@@ -114,7 +118,43 @@ pub fn print_replicated(selection: &[String], rounds: u64) -> io::Result<()> {
             println!("| Patroni | skipped, because patroni or etcd is not installed |");
         }
     }
+    if let Some(rows) = idle {
+        println!("\n| idle, % of a core | Tasuki's supervisor | PostgreSQL |\n|---|---|---|\n{rows}");
+    }
     Ok(())
+}
+
+/// A table row for each server. PostgreSQL's share includes the agent's queries and test commits.
+fn idle_cost(database: &UnderTasuki) -> io::Result<String> {
+    /// Keeps the work that follows a start out of the figure. No event marks its end.
+    const SETTLING_TIME: Duration = Duration::from_secs(10);
+    /// The interval over which CPU time is measured.
+    const SPAN: Duration = Duration::from_secs(30);
+    let primary = await_some("synchronous standbys", || database.settled_primary())?;
+    let used = |server: usize| -> io::Result<[Duration; 2]> {
+        let all = database.lab().processes(server, &[])?;
+        let of = |part: &str| {
+            let named =
+                all.iter().filter(|process| process.words.iter().take(2).any(|word| word.contains(part)));
+            named.filter_map(|process| cpu_time(process.pid).ok()).sum::<Duration>()
+        };
+        let supervisor = of("__postgresql");
+        Ok([supervisor, of("postgres").saturating_sub(supervisor)])
+    };
+    std::thread::sleep(SETTLING_TIME);
+    let before = (0..SERVERS.len()).map(used).collect::<io::Result<Vec<_>>>()?;
+    std::thread::sleep(SPAN);
+    let row = |(server, before): (usize, &[Duration; 2])| {
+        let after = used(server)?;
+        let share = |part: usize| after[part].saturating_sub(before[part]).div_duration_f64(SPAN) * 100.0;
+        Ok(format!(
+            "| {} | {:.2} | {:.2} |\n",
+            if server == primary { "primary" } else { "standby" },
+            share(0),
+            share(1)
+        ))
+    };
+    before.iter().enumerate().map(row).collect()
 }
 
 fn outages(

@@ -1,13 +1,16 @@
 //! Small models of the safety properties, checked exhaustively: votes with leases, lease bounds, new boots,
-//! isolation, exempt groups, the mirror and its process. Each safety rule in a model can be disabled, and the
+//! isolation, exempt groups, the mirror, its process and PostgreSQL. Each safety rule in a model can be disabled, and the
 //! checker must then find a violation. Each model's head comment says what it leaves out.
 
 pub mod boots;
+pub mod consistency;
+pub mod containment;
 pub mod exemption;
 pub mod isolation;
 pub mod lease_bounds;
 pub mod mirror;
 pub mod mirror_process;
+pub mod postgresql;
 pub mod restoration;
 pub mod votes;
 pub mod walk;

@@ -2,6 +2,7 @@
 //! guard isolates it. Disabling any one rule gives a group two owners.
 
 use tasuki_models::{
+    containment::{self, Containment},
     exemption::{self, Exemption},
     isolation::{Isolation, Rules},
     restoration::{self, Restoration},
@@ -67,6 +68,21 @@ fn r45_no_grant_hides_a_revocation() {
     ] {
         missed(name, walk(name, isolation(rules), MOST));
     }
+}
+
+#[test]
+fn r47_nothing_acts_outside_a_frozen_cgroup() {
+    let without = |disable: fn(&mut containment::Rules)| {
+        let mut rules = containment::Rules::ALL;
+        disable(&mut rules);
+        walk("containment", Containment(rules), MOST)
+    };
+    holds(&without(|_| ()));
+    missed("R47, recording first", without(|rules| rules.records_stop_first = false));
+    missed("R47, the guard's search", without(|rules| rules.guard_searches = false));
+    missed("R47, recording instances", without(|rules| rules.records_instances = false));
+    missed("R47, an empty cgroup", without(|rules| rules.stops_if_empty = false));
+    missed("R47, a failed stop", without(|rules| rules.failed_stop_is_leftover = false));
 }
 
 #[test]

@@ -75,3 +75,17 @@ fn further() {
         assert_eq!(walk.broken, None, "{name}");
     }
 }
+
+#[test]
+fn r51_the_secondary_keeps_one_moment_of_a_group() {
+    use tasuki_models::consistency::{ConsistencyGroup, Rules};
+    let without = |disable: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        disable(&mut rules);
+        let walk = tasuki_models::walk::walk("a consistency group", ConsistencyGroup(rules), 1_000_000);
+        (walk.broken.map(|(what, _)| what), walk.never.is_empty())
+    };
+    assert_eq!(without(|_| ()), (None, true));
+    assert_eq!(without(|rules| rules.fall_behind_together = false).0, Some("one moment"));
+    assert_eq!(without(|rules| rules.end_together = false).0, Some("one moment"));
+}

@@ -1,9 +1,11 @@
 //! A takeover waits until the old owner cannot act, also while the timing changes and when a second machine
-//! claims to be the same server. Disabling any one rule gives a group two owners.
+//! claims to be the same server. Disabling any one rule gives a group two owners. A database is taken over
+//! only by a replica with every commit.
 
 use tasuki_models::{
     boots::{self, Boots},
     lease_bounds::{self, LeaseBounds},
+    postgresql::{self, Replication},
     walk::{Walk, walk},
 };
 
@@ -48,5 +50,37 @@ fn r5_a_new_boot_proves_no_stop_while_the_old_one_holds_a_lease() {
         ("R12, an admission", boots::Rules { admission_names_presence: false, ..all }),
     ] {
         missed(name, walk(name, model(rules), MOST));
+    }
+}
+
+#[test]
+fn r54_only_a_replica_with_every_acknowledged_commit_is_promoted() {
+    holds(&walk("postgresql", Replication(postgresql::Rules::ALL), MOST));
+    let lost = "no acknowledged commit is lost";
+    type Disable = fn(&mut postgresql::Rules);
+    let mutants: [(&str, Disable, &str); 6] = [
+        ("R54, recording", |rules| rules.records_after_catch_up = false, lost),
+        ("R54, releasing", |rules| rules.releases_after_record = false, lost),
+        ("R54, the position", |rules| rules.checks_position = false, lost),
+        ("R54, catching up", |rules| rules.catches_up = false, lost),
+        (
+            "R54, the timeline",
+            |rules| rules.reserves_timeline = false,
+            "a standby follows only its own history",
+        ),
+        (
+            "R54, the holders",
+            |rules| rules.keeps_holders = false,
+            "a promotion that fails leaves the former primary eligible",
+        ),
+    ];
+    for (name, disable, property) in mutants {
+        let mut rules = postgresql::Rules::ALL;
+        disable(&mut rules);
+        assert_eq!(
+            walk(name, Replication(rules), MOST).broken.map(|(what, _)| what),
+            Some(property),
+            "without {name}"
+        );
     }
 }

@@ -39,7 +39,8 @@ pub struct Isolation {
     stopped: BTreeSet<ResourceKey>,
 }
 
-/// A group whose resource [`FRONT`] depends on [`BACK`], which an isolation stops.
+/// A group whose resource [`FRONT`] depends on [`BACK`]. That is a setting without a process, so a freeze leaves it in
+/// effect (R47).
 pub(crate) const STACK: &str = "stack";
 pub(crate) const BACK: &str = "back";
 pub(crate) const FRONT: &str = "front";
@@ -62,8 +63,9 @@ impl State {
             machine.running.keys().chain(machine.isolation.frozen.keys()).cloned().collect();
         for which in machine.running.keys().cloned().collect::<Vec<_>>() {
             let (machine, action) = (&mut self.machines[at], policy.action(&which));
-            let Some(run) = (action != AtLeaseEnd::RunOn).then(|| machine.running.remove(&which)).flatten()
-            else {
+            let is_unaffected =
+                action == AtLeaseEnd::RunOn || action == AtLeaseEnd::Freeze && which.1.as_str() == BACK;
+            let Some(run) = (!is_unaffected).then(|| machine.running.remove(&which)).flatten() else {
                 continue;
             };
             if action == AtLeaseEnd::Freeze {

@@ -42,7 +42,7 @@ const fn of(
 
 /// The limits are about four times the observed counts, because any change to the nodes' messages changes the
 /// run that a seed produces.
-pub const MUTATIONS: [Mutation; 47] = [
+pub const MUTATIONS: [Mutation; 48] = [
     of("R1", 3, "none", "unanswered", 1, Some(8)),
     of("R2", 3, "none", "mixed", 1, Some(10)),
     of("R2a-ack", 3, "none", "quorum-checks", 1, Some(4)),
@@ -89,6 +89,7 @@ pub const MUTATIONS: [Mutation; 47] = [
     of("R44", 3, "none", "isolation", 1, Some(8)),
     of("R45", 3, "none", "isolation", 1, Some(8)),
     of("R45-taker", 3, "none", "ride-through", 1, Some(8)),
+    of("R47", 3, "none", "isolation", 1, Some(8)),
     of("R48", 3, "none", "isolation", 1, Some(8)),
 ];
 

@@ -278,6 +278,7 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
         }
     });
     cluster.disks().install(&lala(), WireVersions { oldest: 2, newest: 3 });
+    cluster.disks().install(&kiki(), WireVersions::only(1));
     cluster.boot(&kiki()).await;
     let refused = |kind: &str, text: &str| {
         let parts = ["TSK-1830", "versions 2 to 3", "kiki version 1: upgrade kiki"];
@@ -401,6 +402,43 @@ async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
     cluster.kill_machine(&lala()).await;
     cluster.until_online("web", &[kiki()]).await;
     client.check();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_good_replica_serves_again_when_its_disk_recovers() {
+    let (cluster, client) = served().await;
+    cluster.disks().fail_disk(&lala(), VOLUME);
+    cluster.kill_machine(&lala()).await;
+    until_good(&cluster, &["kiki"]).await;
+    cluster.disks().fail_disk(&kiki(), VOLUME);
+    until("the device is gone", || cluster.disks().devices(VOLUME).is_empty()).await;
+    cluster.disks().recover_disk(&kiki(), VOLUME);
+    until("the device is back", || cluster.disks().devices(VOLUME) == [kiki()]).await;
+    client.await_progress().await;
+    client.check();
+}
+
+/// The primary is lost at any moment of a move, and an up-to-date replica always takes over.
+#[tokio::test(start_paused = true)]
+async fn r52_a_primary_that_is_lost_during_a_replica_move_has_a_successor() {
+    for delay in [0, 5, 20, 100, 500, 5000].map(Duration::from_millis) {
+        let (cluster, client) = served().await;
+        let mut config = mirrored(3, 3, |_| {});
+        let newcomer = config.groups.get_mut(&"web".into()).unwrap().servers.swap_remove(2);
+        config.groups.get_mut(&"web".into()).unwrap().servers[1] = newcomer.clone();
+        propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+        tokio::time::sleep(delay).await;
+        assert!(volume(&cluster.newest()).unwrap().good.len() >= 2, "after {delay:?}");
+        cluster.kill_machine(&kiki()).await;
+        cluster.until_online("web", &[lala(), newcomer.clone()]).await;
+        client.await_progress().await;
+        client.check();
+        cluster.boot(&kiki()).await;
+        until_good(&cluster, &["kiki", newcomer.as_str()]).await;
+        cluster.until_online("web", &[kiki(), newcomer]).await;
+        client.await_progress().await;
+        client.check();
+    }
 }
 
 /// A replica's server changes its address while the volume is open, and is reached at the new one.

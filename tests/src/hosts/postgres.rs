@@ -9,9 +9,12 @@ use std::{
 
 use super::{await_some, mirrored::MirroredCluster};
 
-/// The directory of PostgreSQL's server binaries.
+/// The directory of PostgreSQL's server binaries: `TASUKI_PG_BINDIR`, or the newest of Debian's.
 #[must_use]
 pub fn programs() -> Option<PathBuf> {
+    if let Some(directory) = std::env::var_os("TASUKI_PG_BINDIR") {
+        return Some(directory.into());
+    }
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path().join("bin"));
     versions.filter(|bin| bin.join("initdb").is_file()).max()
 }

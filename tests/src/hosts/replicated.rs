@@ -4,7 +4,7 @@ use std::{
     fs, io,
     net::IpAddr,
     os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command, Output, Stdio},
 };
 
@@ -45,39 +45,75 @@ impl UnderTasuki {
 
     /// Clients need no password.
     pub fn start() -> io::Result<Self> {
-        let cluster = Cluster::prepare(ClusterOptions::automatic()?)?;
-        (0..SERVERS.len()).try_for_each(|server| install_agent(cluster.lab(), server))?;
-        let all = Self { cluster: cluster.form()?, dir: shared_directory()? };
-        all.cluster.await_whole()?;
-        let password = all.dir.path().join("password");
-        fs::write(&password, "unused")?;
-        fs::set_permissions(&password, fs::Permissions::from_mode(0o600))?;
-        all.cluster.push(0, &(all.cluster.config() + &all.config(&password)?))?;
+        let all = Self::form(ClusterOptions::automatic()?)?;
+        all.configure("", |_| String::new())?;
         await_some("synchronous standbys", || all.settled_primary())?;
-        for server in 0..SERVERS.len() {
-            let hba = all.directory(server).join("data/pg_hba.conf");
-            fs::write(&hba, fs::read_to_string(&hba)? + "host all all 10.77.0.0/24 trust\n")?;
-            all.sql(server, "SELECT pg_reload_conf()")?;
-        }
         all.cluster.await_least_detect()?;
         Ok(all)
     }
 
-    fn config(&self, password: &Path) -> io::Result<String> {
-        let per_server = SERVERS.iter().enumerate().map(|(server, name)| {
+    /// A cluster that has no database yet.
+    pub fn form(options: ClusterOptions) -> io::Result<Self> {
+        let all = Self { cluster: Cluster::prepare(options)?.form()?, dir: shared_directory()? };
+        all.cluster.await_whole()?;
+        let password = all.dir.path().join("password");
+        fs::write(&password, "unused")?;
+        fs::set_permissions(&password, fs::Permissions::from_mode(0o600))?;
+        Ok(all)
+    }
+
+    #[must_use]
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// Pushes the configuration, with more keys for the resource and for each server's table.
+    pub fn configure(&self, keys: &str, own_keys: impl Fn(usize) -> String) -> io::Result<()> {
+        let resource = format!(
+            "type = \"postgresql\"\n{}\npg_hba = \"host all all 10.77.0.0/24 trust\"\n{}\n{keys}",
+            self.common_keys()?.join("\n"),
+            self.per_server(|server, paths| format!("{} {paths}", own_keys(server))),
+        );
+        self.push(&resource)
+    }
+
+    /// Pushes the configuration in the form that every release understands.
+    pub fn configure_as_ocf(&self) -> io::Result<()> {
+        self.push(&format!(
+            "type = \"ocf:tasuki:postgresql\"\npromotable = true\ncheck_interval = \"1s\"\nparameters = {{ {} }}\n{}",
+            self.common_keys()?.join(", "),
+            self.per_server(|_, paths| format!("parameters = {{ {paths} }}")),
+        ))
+    }
+
+    fn common_keys(&self) -> io::Result<[String; 4]> {
+        Ok([
+            format!("bindir = \"{}\"", bindir()?.display()),
+            format!("password_file = \"{}\"", self.dir.path().join("password").display()),
+            "network = \"interconnect\"".to_owned(),
+            "require_standby = true".to_owned(),
+        ])
+    }
+
+    /// `keys` gets each server, and the keys for its paths.
+    fn per_server(&self, keys: impl Fn(usize, String) -> String) -> String {
+        let tables = SERVERS.iter().enumerate().map(|(server, name)| {
             let own = self.directory(server).display().to_string();
-            format!("{name} = {{ parameters = {{ directory = \"{own}\", socket_directory = \"{own}\" }} }}")
+            format!(
+                "{name} = {{ {} }}",
+                keys(server, format!("directory = \"{own}\", socket_directory = \"{own}\""))
+            )
         });
-        Ok(format!(
+        format!("per_server = {{ {} }}", tables.collect::<Vec<_>>().join(", "))
+    }
+
+    fn push(&self, resource: &str) -> io::Result<()> {
+        let sections = format!(
             r#"
 [[resource]]
 name = "pg"
-type = "ocf:tasuki:postgresql"
 cardinality = "uniform"
-promotable = true
-check_interval = "1s"
-parameters = {{ bindir = "{}", network = "interconnect", password_file = "{}", require_standby = true }}
-per_server = {{ {} }}
+{resource}
 
 [[group]]
 name = "db"
@@ -102,11 +138,9 @@ type = "health_port"
 port = 8008
 protocol = "http"
 "#,
-            bindir()?.display(),
-            password.display(),
-            per_server.collect::<Vec<_>>().join(", "),
             Self::address()
-        ))
+        );
+        self.cluster.push(0, &(self.cluster.config() + &sections))
     }
 }
 
@@ -136,16 +170,8 @@ impl ReplicatedDatabase for UnderTasuki {
     }
 
     fn power_on(&mut self, server: usize) -> io::Result<()> {
-        self.lab().power_on(server)?;
-        install_agent(self.lab(), server)?;
-        self.cluster.start_guard(server)
+        self.cluster.power_on(server)
     }
-}
-
-/// Mounts the repository's agents in place of the host's, on one machine.
-fn install_agent(lab: &Lab, server: usize) -> io::Result<()> {
-    let agents = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ocf");
-    succeeded("mount", &lab.run(server, &["mount", "--bind", agents, "/usr/lib/ocf"])?)
 }
 
 /// Each server runs Patroni and a member of etcd. There is no virtual IP.

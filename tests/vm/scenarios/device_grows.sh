@@ -1,6 +1,7 @@
 # A device that grows while it is used: what is new can be written and read.
 # /order has the way to a device, /image is the volume.
 mark() { echo "MARK $* $(cut -d' ' -f1 /proc/uptime)"; }
+mark kernel "$(uname -r)"
 cp /image /tmp/volume
 mkfifo /tmp/orders
 volume_device "$(cat /order)" /tmp/volume /dev/tasuki /run/tasuki < /tmp/orders > /tmp/said 2>&1 &

@@ -7,6 +7,7 @@ use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
     ids::{Revision, ServerName},
     incidents::local::Gap,
+    postgresql::health::Health,
     reason::Reason,
     registry::{
         Author, Change, Key, Level, State,
@@ -178,6 +179,24 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 FencingState::Requested => return,
             };
             emit("fence-failed", server, format!("server/{server}"), text);
+        }
+        Key::Note(name) if state.level() >= Level::POSTGRESQL => {
+            let Some(resource) = state.database_of(name) else { return };
+            let Some(record) = state.records(resource).next() else { return };
+            let (primary, object) = (&record.primary, format!("database/{resource}"));
+            if *name == Health::name(resource) {
+                let text = match state.database_health(resource).and_then(|health| health.obstacle) {
+                    Some(obstacle) => Ok(format!("{resource} does not commit on {primary}: {obstacle}")),
+                    None => Err(format!("{resource} commits again on {primary}")),
+                };
+                emit("commits-wait", primary, object, text);
+            } else if *name == record.name(resource) && record.is_confirmed() {
+                let text = match record.standbys.is_empty() {
+                    true => Ok(format!("{resource} has no synchronous standby, so it cannot fail over")),
+                    false => Err(format!("{resource} has a synchronous standby again")),
+                };
+                emit("no-standby", primary, object, text);
+            }
         }
         Key::Volume(volume) => {
             let Some(item) = state.volumes.get(volume).filter(|item| is_now(item.modified)) else { return };

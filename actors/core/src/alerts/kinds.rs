@@ -90,6 +90,8 @@ pub const KINDS: &[Kind] = &[
     registry_condition("monitor-degraded", Warning, "TSK-1912", true),
     registry_condition("copy-behind", Warning, "TSK-1906", false),
     registry_condition("replicas-differ", Error, "TSK-1911", true),
+    registry_condition("no-standby", Warning, "TSK-1963", false),
+    registry_condition("commits-wait", Error, "TSK-1968", true),
     registry_condition("fence-failed", Error, "TSK-1736", true),
     registry_condition("leftover", Error, "TSK-1506", true),
     path_condition("path-lost", "path-normal", "TSK-1907"),

@@ -9,6 +9,7 @@
 //! | [`schedule`] | which notification the leader owes a receiver |
 //! | [`progress`] | the registry's record of what each receiver has been told |
 //! | [`outbox`] | what one server owes by itself: messages about its lack of quorum, and deferred mail |
+//! | [`takeover`] | when a follower delivers in the leader's place |
 //! | [`requests`] | the probe requests that deliver a notification |
 //! | [`delivery`] | retries |
 
@@ -21,6 +22,7 @@ pub mod outbox;
 pub mod progress;
 pub mod requests;
 pub mod schedule;
+pub mod takeover;
 
 // Former names.
 #[doc(hidden)]

@@ -18,7 +18,7 @@ use super::{
     schedule::Schedule,
 };
 use crate::{
-    config::{HttpFormat, Receiver},
+    config::Receiver,
     ids::ServerName,
     incidents::{Incident, local::is_planned},
     membership::view::View,
@@ -112,8 +112,13 @@ impl QuorumTimer {
         }
         let heard =
             view.peers.iter().filter(|(_, peer)| !peer.is_silent() && peer.heard_only_on().is_empty());
-        let is_sender = is_sender(state, me, &heard.map(|(name, _)| name).collect(), wall);
-        QuorumState::Lost { incident: Box::new(incident), is_sender }
+        let heard: BTreeSet<_> = heard.map(|(name, _)| name).collect();
+        let voters = state.servers.iter().filter(|(_, entry)| entry.config.value.role.may_vote());
+        let missing = voters.map(|(name, _)| name).filter(|name| *name != me && !heard.contains(name));
+        QuorumState::Lost {
+            incident: Box::new(incident.with_missing(missing)),
+            is_sender: is_sender(state, me, &heard, wall),
+        }
     }
 }
 
@@ -168,10 +173,7 @@ impl Outbox {
             (QuorumState::Held { since }, Some(known)) => {
                 let mut told =
                     schedule.progress().into_iter().flat_map(|progress| progress.incidents.values());
-                // The leader cannot know of this server's message, and makes Alertmanager fire for what is over.
-                let still_fires = schedule.receiver.format() == Some(HttpFormat::Alertmanager);
-                let leader_has_sent =
-                    told.any(|told| told.key == known.key && (told.open.is_some() || !still_fires));
+                let leader_has_sent = told.any(|told| told.key == known.key);
                 let sender = (schedule.state, schedule.me, schedule.now);
                 let resolution =
                     || Notification::of_regained_quorum(sender, (known.since, *since), known.thread());
@@ -201,6 +203,17 @@ impl Outbox {
             self.deferred.remove(0);
         }
         self.deferred.push(mail);
+    }
+
+    /// Drops the deferred resolutions that a later message of the same thread contradicts. Returns whether there were any.
+    pub fn supersede(&mut self, receiver: &str, later: &Notification) -> bool {
+        let before = self.deferred.len();
+        self.deferred.retain(|DeferredMail { receiver: of, notification, .. }| {
+            of != receiver
+                || notification.key != later.key
+                || notification.status != NotificationStatus::Resolved
+        });
+        self.deferred.len() < before
     }
 
     /// Forgets the receivers and recipients that are no longer configured. Returns whether there were any.

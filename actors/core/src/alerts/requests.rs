@@ -40,6 +40,20 @@ impl Receipt {
     }
 }
 
+/// A delivery that a retry may complete. A probe returns it as JSON if the receiver has named a time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveryFailure {
+    pub why: String,
+    /// The receiver's `Retry-After`, or zero.
+    pub retry_after: Duration,
+}
+
+impl From<String> for DeliveryFailure {
+    fn from(why: String) -> Self {
+        Self { why, retry_after: Duration::ZERO }
+    }
+}
+
 type Values = Vec<(&'static str, Value)>;
 
 impl Receiver {

@@ -10,7 +10,7 @@ use std::{
 use super::{
     derived::of_event,
     notification::{Notification, NotificationStatus as Status},
-    outbox::{Outbox, QuorumState, QuorumTimer, is_sender},
+    outbox::{DeferredMail, Outbox, QuorumState, QuorumTimer, is_sender},
     schedule::Schedule,
 };
 use crate::{
@@ -238,6 +238,33 @@ fn an_incident_that_ends_before_its_first_message_is_one_message() {
 }
 
 #[test]
+fn no_resolution_follows_a_later_failure_of_the_same_service() {
+    let mut history = History::at(Level::PAGING, webhook(NotifyFilter::default()));
+    history.crash();
+    assert_eq!(statuses(&history.pass(30)), [Status::Open]);
+    history.report("kiki", 1, GroupState::Online);
+    assert_eq!(history.pass(5), []);
+    history.lose("kiki");
+    let changes = history.state.history.len();
+    let got = history.pass(600);
+    assert_eq!((statuses(&got), got[0].incident), (vec![Status::Open], Some(2)));
+    assert_eq!(history.state.history.len(), changes, "a delivery is no event");
+    history.fail_over();
+    assert!(history.pass(600).iter().any(|one| (one.status, one.incident) == (Status::Resolved, Some(1))));
+}
+
+#[test]
+fn a_deferred_resolution_is_dropped_when_its_incident_reopens() {
+    let [open, resolved, _] = <[Notification; 3]>::try_from(Notification::examples("a")).unwrap();
+    let mut outbox = Outbox::default();
+    for notification in [open.clone(), resolved] {
+        outbox.defer(DeferredMail { receiver: "mail".to_owned(), to: "full".to_owned(), notification });
+    }
+    assert!(!outbox.supersede("other", &open) && outbox.supersede("mail", &open));
+    assert_eq!(outbox.deferred.iter().map(|mail| &mail.notification).collect::<Vec<_>>(), [&open]);
+}
+
+#[test]
 fn a_long_outage_is_corrected_when_the_service_runs_again() {
     let mut history = History::new();
     history.lose("kiki");
@@ -367,6 +394,7 @@ fn the_leader_resolves_the_message_of_a_server_without_quorum() {
         (statuses(&got), got[0].text.as_str()),
         (vec![Status::Open], "kiki has no quorum: web is down there")
     );
+    assert!(got[0].details.contains("; it does not reach lala, momo"), "{}", got[0].details);
     history.regain_quorum(since);
     got.extend(history.pass(600));
     assert_eq!((statuses(&got), &got[1].key), (vec![Status::Open, Status::Resolved], &got[0].key));
@@ -380,7 +408,7 @@ fn alertmanager_gets_the_end_of_the_alert_that_a_server_without_quorum_sent() {
     let key = history.pass(60)[0].key.clone();
     history.regain_quorum(since);
     let last = history.pass(60).pop().unwrap();
-    assert_eq!((last.status, last.first, last.key), (Status::Resolved, false, key));
+    assert_eq!((last.status, last.key), (Status::Resolved, key));
 }
 
 #[test]

@@ -207,7 +207,9 @@ impl<'a> Schedule<'a> {
         let is_settled = incident
             .resolved
             .zip(incident.settles_at())
-            .is_some_and(|(resolved, settles)| !(resolved..settles).contains(&self.now));
+            .is_some_and(|(resolved, settles)| !(resolved..settles).contains(&self.now))
+            // The message would say that a service runs which a later fault has taken down.
+            && !incident.groups.iter().any(|group| self.state.incidents.has_failed(group));
         let is_steady = || !self.is_within(self.last_change(incident), GATHER);
         let Some(open) = known.and_then(|known| known.open.as_ref()) else {
             let reopenings = incident.reopened.saturating_sub(known.map_or(0, |known| known.reopened));

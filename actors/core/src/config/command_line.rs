@@ -43,6 +43,23 @@ pub fn hide_passwords(command: &mut Vec<String>) {
     *command = mask_arguments(command.iter().map(String::as_str));
 }
 
+/// The passwords that [`hide_passwords`] masks.
+#[must_use]
+pub fn passwords_in(command: &[String]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (arg, masked) in command.iter().zip(mask_arguments(command.iter().map(String::as_str))) {
+        let mut shown = masked.split(HIDDEN);
+        let mut rest = shown.next().and_then(|first| arg.strip_prefix(first));
+        for after in shown {
+            let split = rest
+                .and_then(|rest| if after.is_empty() { Some((rest, "")) } else { rest.split_once(after) });
+            found.extend(split.map(|(password, _)| password.trim_matches(['"', '\'']).to_owned()));
+            rest = split.map(|(_, rest)| rest);
+        }
+    }
+    found
+}
+
 /// Whether a command's passwords have been masked, so that it cannot work.
 #[must_use]
 pub fn lacks_passwords(command: &[String]) -> bool {

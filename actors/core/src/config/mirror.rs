@@ -69,7 +69,7 @@ pub struct MirrorDiskConfig {
     /// The interval of scheduled verifications. Needs feature level 13.
     #[serde(default, with = "millis::optional", skip_serializing_if = "Option::is_none")]
     pub verify_every: Option<Duration>,
-    /// A request to the primary's own disk that takes longer counts as a disk failure, if the peer is in sync.
+    /// A disk that takes longer for a request hangs. On the primary that is a disk failure, if the peer is in sync.
     /// Zero waits for ever. Any but the default needs feature level 13.
     #[serde(
         default = "default_disk_timeout",
@@ -80,6 +80,30 @@ pub struct MirrorDiskConfig {
     /// The device's logical sector size in bytes. Any but the default needs feature level 16.
     #[serde(default = "default_sector_size", skip_serializing_if = "is_default_sector_size")]
     pub sector_size: u32,
+    /// Any but the default needs feature level 17.
+    #[serde(default, skip_serializing_if = "SnapshotConfig::is_default")]
+    pub snapshots: SnapshotConfig,
+}
+
+/// How a mirrored disk's snapshots are taken and stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SnapshotConfig {
+    /// The directory of the built-in store; by default the data directory.
+    pub directory: Option<PathBuf>,
+    /// The most bytes in one snapshot's store.
+    pub limit: Option<u64>,
+    /// A program that takes the snapshot in place of the built-in store.
+    pub command: Option<PathBuf>,
+    /// The target of a resync keeps a snapshot until it is consistent again.
+    pub before_resync: bool,
+}
+
+impl SnapshotConfig {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The default of [`MirrorDiskConfig::sector_size`]. Smaller writes need a read of the surrounding block.
@@ -207,6 +231,7 @@ impl MirrorDiskConfig {
             verify_every: None,
             disk_timeout: DISK_TIMEOUT,
             sector_size: SECTOR_SIZE,
+            snapshots: SnapshotConfig::default(),
         }
     }
 

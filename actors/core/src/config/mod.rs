@@ -40,7 +40,7 @@ mod votes;
 mod web;
 
 pub use agent_metadata::{AgentMetadata, AgentParameter};
-pub use command_line::{hide_passwords, lacks_passwords, without_secrets};
+pub use command_line::{hide_passwords, lacks_passwords, passwords_in, without_secrets};
 pub use definition::{Cardinality, InstanceOf, PlacementPolicy, ResourceDefinition};
 pub use dependency::{DependencyTarget, StartDependency, StartKind, StopDependency};
 pub use exec::{CheckConfig, ENVIRONMENT_FILE, ExecConfig, ProgramLimits};
@@ -49,7 +49,7 @@ pub use fencing::{FenceConfig, FenceKind, HIDDEN, is_secret};
 pub use group::{Automatic, Exclusive, GroupConfig, Placement, Startup};
 pub use mirror::{
     Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorAreas, MirrorDiskConfig, MountUsers,
-    OnDiskFailure, mirror_disks, mirror_monitors,
+    OnDiskFailure, SnapshotConfig, mirror_disks, mirror_monitors,
 };
 pub use monitor::{MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget};
 pub use network::AddressExtras;

@@ -9,6 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use super::HIDDEN;
 use crate::{
     registry::{Level, alerts::Severity},
     time::millis,
@@ -16,6 +17,9 @@ use crate::{
 
 /// The default interval of reminders.
 pub const REMIND_INTERVAL: Duration = Duration::from_secs(4 * 3600);
+
+/// The paths that hold no token: the root, and those of the APIs of Alertmanager and PagerDuty.
+const PUBLIC_PATHS: [&str; 3] = ["/", "/api/v2/alerts", "/v2/enqueue"];
 
 /// A receiver that has a section of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -106,7 +110,7 @@ pub struct HttpReceiver {
     pub endpoint: HttpEndpoint,
     /// Replaces the body of [`HttpFormat::Webhook`].
     pub template: Option<String>,
-    /// The file with PagerDuty's integration key, on every server.
+    /// The file with PagerDuty's integration key, or with a template's `secret`, on every server.
     pub routing_key_file: Option<PathBuf>,
     pub wanted: NotifyFilter,
 }
@@ -248,7 +252,10 @@ impl Notify {
     /// The feature level that it needs.
     #[must_use]
     pub fn level(&self) -> Level {
-        if !self.receivers.is_empty()
+        let has_secret = |receiver: &Receiver| matches!(receiver, Receiver::Http(http) if http.template.is_some() && http.routing_key_file.is_some());
+        if self.receivers.values().any(has_secret) {
+            Level::PAGING
+        } else if !self.receivers.is_empty()
             || self.ping.is_some()
             || self.remind.is_some()
             || self.web_url.is_some()
@@ -258,6 +265,25 @@ impl Notify {
             Level::BASE
         } else {
             Level::SHARED
+        }
+    }
+
+    /// Masks the templates, and the paths and queries of URLs. Services take their tokens in any of these.
+    pub fn hide_secrets(&mut self) {
+        let mut urls = Vec::new();
+        for receiver in self.receivers.values_mut() {
+            let Receiver::Http(HttpReceiver { endpoint, template, .. }) = receiver else { continue };
+            template.iter_mut().for_each(|template| HIDDEN.clone_into(template));
+            urls.push(&mut endpoint.url);
+        }
+        urls.extend(self.webhook.as_mut().map(|webhook| &mut webhook.url));
+        urls.extend(self.ping.as_mut().map(|ping| &mut ping.endpoint.url));
+        for url in urls.into_iter().flatten() {
+            let host = url.find("://").map_or(0, |scheme| scheme + "://".len());
+            let path = url[host..].find(['/', '?']).map(|at| host + at);
+            if let Some(path) = path.filter(|path| !PUBLIC_PATHS.contains(&&url[*path..])) {
+                url.replace_range(path.., &format!("/{HIDDEN}"));
+            }
         }
     }
 

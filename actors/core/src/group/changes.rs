@@ -101,7 +101,7 @@ pub fn reloadable(
 
 /// A resource's configuration for one server, without the overrides for others.
 fn for_server(kind: &ResourceKind, server: &ServerName) -> ResourceKind {
-    let mut kind = kind.on(server);
+    let mut kind = kind.on(server).into_agent();
     if let ResourceKind::FloatingIp(address) = &mut kind {
         address.per_server.clear();
         address.extras.devices.clear();

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailure, tracker::Tracker};
 use crate::{
-    config::{MonitorConfig, RecoveryTarget},
+    config::{MonitorConfig, MonitorKind, RecoveryTarget},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     reason::Reason,
-    registry::state::{
-        FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent, Target,
-        Vacate,
+    registry::{
+        Level,
+        state::{
+            FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent,
+            Target, Vacate,
+        },
     },
     time::WallTime,
 };
@@ -138,6 +141,7 @@ impl Tracker<'_> {
             self.count_restart(id);
         }
         match current_report(entry) {
+            Some(GroupReport { state: GroupState::Online, .. }) if self.has_passed(group) == Some(false) => {}
             Some(GroupReport { state: GroupState::Online, server, .. }) => {
                 self.end_outage(group, Some(Phase { at: self.now, server: server.clone() }));
             }
@@ -145,6 +149,40 @@ impl Tracker<'_> {
             Some(GroupReport { state: GroupState::Unknown, .. }) => {}
             _ if was_serving => drop(self.begin_outage(group, last_server(entry))),
             _ => {}
+        }
+    }
+
+    /// For an outage that a health check of the group began: whether that check no longer objects on its owner. A
+    /// restart alone does not show that the service works.
+    fn has_passed(&self, group: &GroupName) -> Option<bool> {
+        let state = Some(self.state).filter(|state| state.level() >= Level::PAGING)?;
+        let Cause::CheckFailed { monitor, .. } = &self.log.get(self.incident_of(group)?)?.cause else {
+            return None;
+        };
+        let Some(entry) = state.monitors.get(monitor) else { return Some(true) };
+        let (config, owner) = (&entry.config.value, state.groups.get(group)?.ownership.value.owner.as_ref()?);
+        // A start proves as much as a `pid` monitor does.
+        let kind = &config.kind;
+        let checks_service = self.watches(config, group)
+            && !(*kind == MonitorKind::Pid || kind.is_of_mirror() || kind.is_outside());
+        let runs = (config.servers.is_empty() || config.servers.contains(owner))
+            && entry.suspended.is_none()
+            && !state.pauses_monitor(config, owner);
+        let passes =
+            entry.reports.get(owner).is_some_and(|report| report.value.state == MonitorState::Normal);
+        Some(passes || !runs || !checks_service)
+    }
+
+    /// Ends the outages of the online groups whose check has now passed, or will not run.
+    pub(super) fn on_monitors_changed(&mut self) {
+        let passed =
+            self.log.down.keys().filter(|group| self.has_passed(group) == Some(true)).filter_map(|group| {
+                let entry = self.state.groups.get(group).filter(|entry| is_serving(entry))?;
+                let owner = last_server(entry).filter(|owner| !self.log.is_away(owner))?;
+                Some((group.clone(), Phase { at: self.now, server: owner.clone() }))
+            });
+        for (group, online) in passed.collect::<Vec<_>>() {
+            self.end_outage(&group, Some(online));
         }
     }
 

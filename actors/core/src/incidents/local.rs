@@ -112,6 +112,15 @@ impl LeaseLog {
     }
 }
 
+impl Incident {
+    /// Adds the servers that the server of a local incident does not reach.
+    pub(crate) fn with_missing<'a>(mut self, servers: impl Iterator<Item = &'a ServerName>) -> Self {
+        let absence = Absence { since: self.since, lost: None, back: None, gap: None, heard: false };
+        self.servers.extend(servers.map(|server| (server.clone(), absence.clone())));
+        self
+    }
+}
+
 /// Whether a server is meant to be without a lease: it is shutting down, was shut down, or has announced a pause.
 #[must_use]
 pub fn is_planned(state: &State, server: &ServerName, now: WallTime) -> bool {

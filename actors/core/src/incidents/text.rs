@@ -32,7 +32,9 @@ pub struct Description {
 
 #[must_use]
 pub fn describe(state: &State, incident: &Incident, now: WallTime) -> Description {
-    if let Some(me) = incident.servers.keys().next().filter(|_| incident.id == 0) {
+    if let Some((me, _)) =
+        incident.servers.iter().find(|(_, absence)| incident.id == 0 && absence.gap.is_some())
+    {
         return describe_local(incident, me, now);
     }
     let down: Vec<&Outage> =
@@ -84,10 +86,12 @@ fn describe_local(incident: &Incident, me: &ServerName, now: WallTime) -> Descri
         _ => format!("{me} has no quorum: {groups} are down there"),
     };
     let did = (incident.affected > 0).then(|| format!("froze or stopped {groups} on {me}"));
+    let missing = list(incident.servers.keys().filter(|server| *server != me));
+    let missing = if missing.is_empty() { missing } else { format!("; it does not reach {missing}") };
     Description {
         headline,
         cause: format!(
-            "{me} has had no lease from a majority of the servers for {}",
+            "{me} has had no lease from a majority of the servers for {}{missing}",
             span(between(incident.since, now))
         ),
         did: did.into_iter().collect(),

@@ -104,6 +104,19 @@ pub(crate) fn follow(state: &mut State, proposal: &Proposal, before: Before, key
                 _ => {}
             }
         }
+        let concerns_monitors = |key: &Key| {
+            matches!(
+                key,
+                Key::MonitorReports(_)
+                    | Key::MonitorSuspension(_)
+                    | Key::MonitorConfig(_)
+                    | Key::Maintenance(_)
+                    | Key::Mode
+            )
+        };
+        if keys.iter().any(concerns_monitors) {
+            tracker.on_monitors_changed();
+        }
     });
 }
 

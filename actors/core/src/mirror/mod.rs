@@ -13,11 +13,14 @@
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
 //! | `verification` | the schedule of verifications, and the differences that are stored |
+//! | `consistency` | keeps the replicas of a group's volumes at one moment |
+//! | `report` | latency, snapshots and the rest of a replica's own report |
 //! | `mutant` | rules that mutation tests disable |
 //! | `geometry` | extents and regions |
 //! | `events` | the data path's events and status |
 
 pub mod activity;
+pub mod consistency;
 pub mod dirty_map;
 pub mod events;
 pub mod evidence;
@@ -25,6 +28,7 @@ pub mod geometry;
 pub mod handshake;
 pub mod history;
 pub(crate) mod mutant;
+pub mod report;
 pub mod resync;
 pub mod state;
 mod states;

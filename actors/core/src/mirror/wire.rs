@@ -21,7 +21,7 @@ pub struct WireVersions {
 
 impl WireVersions {
     /// The versions that this program supports.
-    pub const OURS: Self = Self::only(FIRST);
+    pub const OURS: Self = Self { oldest: FIRST, newest: QUERIES };
 
     #[must_use]
     pub const fn only(version: u32) -> Self {
@@ -52,6 +52,8 @@ impl fmt::Display for WireVersions {
 
 /// The first protocol version, whose layout the handshake messages keep.
 pub const FIRST: u32 = 1;
+/// Adds queries for holes, and for zeroing the new range before a volume grows.
+pub const QUERIES: u32 = 2;
 
 /// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]

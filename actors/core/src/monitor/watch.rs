@@ -331,8 +331,7 @@ impl Watch {
         self.run_due(now, &mut actions);
         let already_reported = self.reported.as_ref().is_some_and(|before| {
             // An Error is reported once, with its first detail. A Caution's detail tracks progress.
-            let once = matches!(self.state, MonitorState::Error | MonitorState::Unused);
-            before.state == self.state && (once || before.detail == self.detail)
+            before.state == self.state && (self.state == MonitorState::Error || before.detail == self.detail)
         });
         if !already_reported {
             let report = MonitorReport { state: self.state, detail: self.detail.clone() };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     board::Board,
     candidate::Rank,
+    constraint::Rejection,
     decision::Decision,
     dependency::{DependencyStart, Reach, StartBlocker},
     related::RelatedUnits,
@@ -186,6 +187,9 @@ pub(super) fn verdict(
         return Verdict::NoServer;
     }
     let chosen = vacated.and_then(|vacated| vacated.to.as_ref());
+    if let Some(resource) = awaited_agent(board, reach, unit) {
+        return Verdict::After(resource);
+    }
     // A restart waits for its dependencies on its own server, unless they cannot return there.
     let restarts = vacated.is_some_and(|vacated| matches!(vacated.reason, Reason::OperatorRestarted { .. }));
     let own = chosen.filter(|_| restarts).and_then(|chosen| board.snapshot.server(chosen));
@@ -233,6 +237,20 @@ pub(super) fn verdict(
     }
     let by = |(_, on): &&(UnitId, Option<ServerId>)| on.is_none_or(|on| on == server);
     Verdict::Goes { server, pulled_by: pulled.iter().find(by).map(|(by, _)| *by) }
+}
+
+/// The resource that is not yet promotable on the server which an operator has named. Another server must not overtake
+/// that one by reporting first, because its promotion would discard a restore there.
+fn awaited_agent(board: &Board<'_>, reach: &Reach, unit: UnitId) -> Option<DependencyTarget> {
+    let vacated = board.snapshot.units[unit].entry.ownership.value.vacated.as_ref()?;
+    let named = vacated.to.as_ref().filter(|_| matches!(vacated.reason, Reason::OperatorStarted { .. }))?;
+    let server = board.snapshot.server(named)?;
+    match board.check_eligible(unit, server) {
+        Err(Rejection::NotFit { resource, .. }) if reach.dependencies_may_hold(board, unit, server) => {
+            Some(DependencyTarget::Resource(resource.as_str().into()))
+        }
+        _ => None,
+    }
 }
 
 /// Whether more units can run if this one stays unplaced.

@@ -1,6 +1,6 @@
 //! Whether another server could take each group of a silent server now (R45).
 //!
-//! The answer errs towards yes. Promotion scores, pools and attributes may change only once that server is declared
+//! That answer errs towards yes. Promotion scores, pools and attributes may change only once that server is declared
 //! dead, so they are no obstacle here.
 
 use std::{collections::BTreeMap, fmt};
@@ -15,7 +15,7 @@ use crate::{
     ids::{GroupName, ServerName},
     registry::{
         State,
-        state::{ClusterMode, ServerMode, Target},
+        state::{ClusterMode, ServerMode, StartEvent, Target},
     },
 };
 
@@ -65,6 +65,17 @@ pub(crate) fn prospects<'a>(state: &'a State, server: &ServerName) -> BTreeMap<&
     });
     let prospect = |id| Prospect { obstacle: obstacle(&board, id, silent), needs: needs(&board, id, silent) };
     units.map(|(id, unit)| (unit.name, prospect(id))).collect()
+}
+
+/// Whether another server would take a group over at once if it failed on its owner. This answer errs towards no.
+#[must_use]
+pub fn can_fail_over(state: &State, group: &GroupName) -> bool {
+    let board = Board::new(state, None);
+    let Some(unit) = board.snapshot.unit(group) else { return false };
+    let Some(owner) = board.snapshot.units[unit].owner else { return false };
+    let mut others = board.candidates(unit, StartEvent::Failover).into_iter().map(|(server, _)| server);
+    obstacle(&board, unit, owner).is_none()
+        && others.any(|other| other != owner && board.dependencies_hold(unit, other).is_ok())
 }
 
 fn obstacle(board: &Board<'_>, unit: UnitId, silent: ServerId) -> Option<TakeoverObstacle> {

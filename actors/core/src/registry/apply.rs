@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Command, Key, Proposal, Refusal, Reply, State, access::IssuedCertificate, admission::JoinCredentials,
-    level,
+    Command, Key, Level, Proposal, Refusal, Reply, State, access::IssuedCertificate,
+    admission::JoinCredentials, alerts::AlertCommand, level,
 };
 use crate::{
     ids::RaftId,
@@ -40,6 +40,7 @@ mod ownership;
 mod passwords;
 mod pools;
 mod rename;
+mod replica_moves;
 mod reports;
 mod restore;
 mod roles;
@@ -83,6 +84,10 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         return if state.parts.add(*of, *number, text) { Ok(kept) } else { Err(Refusal::NotWhole) };
     }
     let (timing, level) = (state.timing(), state.level());
+    let is_frequent = matches!(proposal.command, Command::Claim { .. } | Command::Session { .. })
+        || matches!(proposal.command, Command::Alerts { command: AlertCommand::Delivered { .. } })
+            && level >= Level::PAGING
+        || state.only_advances(&proposal.command);
     let before = incidents::Before::of(state, proposal);
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
@@ -91,7 +96,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     let Change { keys, raft_id, .. } = change;
     state.revision = state.revision.next();
     let revision = state.revision;
-    if let Command::Claim { .. } | Command::Session { .. } = proposal.command {
+    if is_frequent {
         return Ok(Reply::Applied { revision, raft_id }); // too frequent for the history
     }
     incidents::follow(state, proposal, before, &keys);

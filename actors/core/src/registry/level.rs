@@ -65,11 +65,18 @@ impl Level {
     pub const INCIDENTS: Self = Self(15);
     /// Health ports, routed addresses, and groups that prefer a healthy server.
     pub const RECIPES: Self = Self(16);
+    /// A replaced replica stays until its successor is up to date; the snapshot keys of a mirrored disk.
+    pub const REPLICAS: Self = Self(17);
+    /// The `postgresql` type. The registry orders the records of a replicated database, and raises its alerts.
+    pub const POSTGRESQL: Self = Self(18);
+    /// An outage after a failed health check lasts until that check passes; deliveries stay out of the history; a
+    /// template's `secret_file`.
+    pub const PAGING: Self = Self(19);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::RECIPES;
+pub const KNOWN: Level = Level::PAGING;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -27,6 +27,7 @@ pub mod member_certificates;
 pub mod mirror;
 pub mod parts;
 pub mod passwords;
+pub mod postgresql;
 pub mod query;
 pub mod refusal;
 mod renames;

@@ -118,7 +118,9 @@ impl State {
             groups: self
                 .groups
                 .iter()
-                .filter_map(|(n, g)| Some((n.clone(), g.config.as_ref()?.value.clone())))
+                .filter_map(|(n, g)| {
+                    Some((n.clone(), self.awaited_config(n).unwrap_or(&g.config.as_ref()?.value).clone()))
+                })
                 .filter(|(_, group)| group.instance.is_none())
                 .collect(),
             types: self.types.iter().map(|(n, item)| (n.clone(), item.value.clone())).collect(),

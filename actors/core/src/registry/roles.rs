@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    State,
+    Level, State,
     state::{GroupEntry, ResourceState},
 };
 use crate::{
     config::ResourceKind,
-    ids::{ResourceName, ServerName},
+    ids::{GroupName, ResourceName, ServerName},
+    postgresql::promotion,
     types::with_agent,
 };
 
@@ -73,7 +74,9 @@ impl State {
     /// A server's promotion score for a resource; `None` until its agent has set one.
     #[must_use]
     pub fn promotion_score(&self, resource: &str, server: &ServerName) -> Option<i64> {
-        score(&self.notes.get(&score_name(resource))?.value.servers.get(server)?.value)
+        let reported = score(&self.notes.get(&score_name(resource))?.value.servers.get(server)?.value)?;
+        let record = self.newest_record(resource).filter(|_| self.level() >= Level::POSTGRESQL);
+        Some(record.map_or(reported, |record| promotion::current_score(&record, server, reported)))
     }
 
     /// The servers on which an instance of a resource is up, and those on which it is promoted.
@@ -101,6 +104,17 @@ impl State {
         (up, promoted)
     }
 
+    /// The group of a promotable resource's instance that a server owns.
+    #[must_use]
+    pub fn instance_on(&self, resource: &str, server: &ServerName) -> Option<(&GroupName, &GroupEntry)> {
+        let name = ResourceName::from(resource);
+        self.groups.iter().find(|(_, entry)| {
+            let member = entry.config.as_ref().and_then(|config| config.value.resources.get(&name));
+            member.is_some_and(|member| member.kind.is_promotable())
+                && entry.ownership.value.owner.as_ref() == Some(server)
+        })
+    }
+
     /// Whether this member of a group is a promoted instance.
     #[must_use]
     pub fn is_promoted(&self, group: &GroupEntry, name: &ResourceName) -> bool {
@@ -111,7 +125,7 @@ impl State {
     }
 
     /// A resource as it is run: one that promotes an instance takes the agent's parameters from that
-    /// instance's resource.
+    /// instance's resource, and `postgresql` becomes its agent.
     #[must_use]
     pub fn as_run(&self, kind: ResourceKind, server: &ServerName) -> ResourceKind {
         let of = kind.promotes().and_then(|of| self.definitions.get(&ResourceName::from(of)));
@@ -119,7 +133,7 @@ impl State {
             (ResourceKind::Typed(typed), Some(ResourceKind::Typed(of))) => {
                 ResourceKind::Typed(with_agent(typed, &of.on(server)))
             }
-            _ => kind,
+            _ => kind.into_agent(),
         }
     }
 
@@ -142,13 +156,6 @@ impl State {
         let list = |servers: Vec<&str>| if servers.is_empty() { " ".to_owned() } else { servers.join(" ") };
         let others = list(up.difference(&promoted).map(|server| server.as_str()).collect());
         let promoted = list(promoted.iter().map(|server| server.as_str()).collect());
-        let instance = self.groups.iter().find(|(_, entry)| {
-            let config = entry.config.as_ref().map(|config| &config.value);
-            let is_one = config.is_some_and(|config| {
-                config.resources.get(&ResourceName::from(of)).is_some_and(|one| one.kind.is_promotable())
-            });
-            is_one && entry.ownership.value.owner.as_ref() == Some(server)
-        });
         let able = self.servers.values().filter(|entry| entry.config.value.role.runs_groups()).count();
         let all = self.definitions.values().any(|one| one.value.resource.kind.promotes() == Some(of));
         let most = if all { able } else { 1 }.to_string();
@@ -163,7 +170,8 @@ impl State {
             ("notify_unpromoted_uname", others),
         ];
         let meta = meta.into_iter().map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_{name}"), value));
-        meta.chain(instance.map(|(group, _)| (INSTANCE.to_owned(), group.to_string()))).collect()
+        meta.chain(self.instance_on(of, server).map(|(group, _)| (INSTANCE.to_owned(), group.to_string())))
+            .collect()
     }
 }
 

@@ -86,6 +86,15 @@ impl HealthPortConfig {
         let ports = groups.filter(|group| group.servers.contains(server)).flat_map(health_ports);
         ports.filter_map(|(_, typed)| Self::of(&typed.on(server))).filter(|config| config.http).collect()
     }
+
+    /// The ports on `server` whose group has a database that does not commit.
+    #[must_use]
+    pub fn obstructed(state: &State, server: &ServerName) -> BTreeSet<Self> {
+        let groups =
+            state.obstructed_groups(server).filter_map(|group| state.groups.get(group)?.config.as_ref());
+        let ports = groups.flat_map(|config| health_ports(&config.value));
+        ports.filter_map(|(_, typed)| Self::of(&typed.on(server))).collect()
+    }
 }
 
 impl ResourceKind {

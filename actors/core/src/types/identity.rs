@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use super::{Call, OcfAgent, PARAMETER, disk, ocf};
+use super::{Call, OcfAgent, PARAMETER, disk, ocf, postgresql};
 use crate::{
     config::{ResourceKind, TypedConfig, Value},
     ids::{ResourceName, TypeName},
@@ -46,6 +46,7 @@ impl ResourceIdentity {
     }
 
     fn of_typed(name: &ResourceName, typed: TypedConfig) -> Self {
+        let typed = postgresql::as_agent(&typed).unwrap_or(typed);
         let settings = |selects: &dyn Fn(&str, &Value) -> bool| {
             let values = typed.values.iter().filter(|(key, value)| selects(key, value));
             let values = values.map(|(key, value)| (key.clone(), value.to_string()));

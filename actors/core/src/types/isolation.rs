@@ -27,6 +27,7 @@ impl ResourceKind {
     /// its `stop` command undoes it (R47).
     pub(crate) fn cannot_be_frozen(&self) -> bool {
         match self {
+            _ if crate::planted::InjectedBug::FreezesSetting.is_active() => false,
             Self::Exec(exec) => exec.only_configures && exec.stop.is_some(),
             Self::Typed(typed) => typed.name.as_str() == ROUTE || typed.flag("only_configures"),
             Self::FloatingIp(_) | Self::MirrorDisk(_) => false,

@@ -1,10 +1,10 @@
 //! The properties of a resource that cluster logic needs, for every kind of resource.
 
-use std::{path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use super::{
-    EXEC, FLOATING_IP, MIRROR_DISK, PARAMETER, Rank, ResourceType, RunsAs, SCRIPT, TypeProperties, facts_of,
-    find,
+    EXEC, FLOATING_IP, MIRROR_DISK, PARAMETER, POSTGRESQL, Rank, ResourceType, RunsAs, SCRIPT,
+    TypeProperties, facts_of, find,
 };
 use crate::{
     config::{
@@ -153,6 +153,30 @@ impl ResourceKind {
         }
     }
 
+    /// Keeps the overrides that a server had in an earlier configuration.
+    pub(crate) fn inherit(&mut self, before: &Self, server: &ServerName) {
+        fn copy<T: Clone>(
+            to: &mut BTreeMap<ServerName, T>,
+            from: &BTreeMap<ServerName, T>,
+            server: &ServerName,
+        ) {
+            to.extend(from.get(server).map(|value| (server.clone(), value.clone())));
+        }
+        match (self, before) {
+            (Self::FloatingIp(now), Self::FloatingIp(before)) => {
+                copy(&mut now.per_server, &before.per_server, server);
+                copy(&mut now.extras.devices, &before.extras.devices, server);
+            }
+            (Self::MirrorDisk(now), Self::MirrorDisk(before))
+                if now.areas(server) != before.areas(server) =>
+            {
+                now.per_server.insert(server.clone(), before.areas(server));
+            }
+            (Self::Typed(now), Self::Typed(before)) => copy(&mut now.per_server, &before.per_server, server),
+            _ => {}
+        }
+    }
+
     /// Masks the secrets in its parameters, environment and commands.
     pub fn hide_secrets(&mut self) {
         if let Self::Exec(exec) = self {
@@ -177,11 +201,13 @@ impl ResourceKind {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
+            _ if self.typed(POSTGRESQL).is_some() => Level::POSTGRESQL,
             _ if self.is_health_port() || self.sets_moves_address() => Level::RECIPES,
             Self::Exec(exec) if exec.environment_file.is_some() => Level::ACCESS,
             Self::Exec(exec) if !exec.limits.is_none() || exec.recover.is_some() => Level::SET_ASIDE,
             Self::Exec(exec) if exec.only_configures => Level::PATIENCE,
             Self::FloatingIp(address) if !address.extras.is_none() || address.is_labelled() => Level::ROLES,
+            Self::MirrorDisk(disk) if !disk.snapshots.is_default() => Level::REPLICAS,
             Self::MirrorDisk(disk) if disk.has_small_sectors() => Level::RECIPES,
             Self::MirrorDisk(disk) if disk.has_integrity_keys() => Level::INTEGRITY,
             Self::MirrorDisk(disk) if disk.mount_users != MountUsers::default() => Level::PATIENCE,

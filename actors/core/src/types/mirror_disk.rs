@@ -88,8 +88,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "disk_timeout",
             DURATION,
-            "A request to the primary's own disk that takes longer counts as a disk failure, if the peer is in \
-             sync; 0 waits for ever.",
+            "A disk that takes longer for a request hangs, and is not used if the other replica is in sync; 0 \
+             waits for ever.",
         )
         .default(Preset::Seconds(30))
         .range(0, DAY_MS),
@@ -121,6 +121,15 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "Also exports the volume over NBD with TLS, on this TCP port of the mirror network.",
         )
         .range(1, 65_535),
+        attribute("snapshot_directory", STRING, "The directory that stores snapshots; by default the data directory."),
+        attribute(
+            "snapshot_limit",
+            STRING,
+            "The most that one snapshot stores, such as `10 GiB`; by default a quarter of the free space.",
+        ),
+        attribute("snapshot_command", STRING, "A program that takes snapshots in place of the built-in store."),
+        attribute("snapshot_before_resync", BOOLEAN, "Whether the target of a resync keeps a snapshot meanwhile.")
+            .default(Preset::Flag(false)),
         attribute("device", STRING, "An additional name for its device, besides /dev/tasuki/NAME."),
         attribute(
             "per_server",

@@ -21,6 +21,7 @@
 //!   ├ script            an Oracle Clusterware action script
 //!   ├ lsb               an init script
 //!   ├ ocf               an OCF resource agent
+//!   ├ postgresql        PostgreSQL with streaming replication
 //!   └ promoted          the promoted role of a promotable OCF agent
 //! ```
 //!
@@ -43,6 +44,7 @@ mod mount_source;
 mod moved_address;
 mod network;
 mod ocf;
+mod postgresql;
 mod program;
 mod promoted;
 mod route;
@@ -64,6 +66,9 @@ pub use self::{
     mount_source::block_device,
     network::NETWORK,
     ocf::{OCF, OcfAgent, OcfCode, PARAMETER, REASON, changed_parameters, parameters},
+    postgresql::{
+        POSTGRESQL, POSTGRESQL_AGENT, PostgresqlParameter, postgresql_metadata, postgresql_parameters,
+    },
     program::Call,
     promoted::{PROMOTED, dependencies as of_promoted},
     route::{ROUTE, RouteConfig},
@@ -78,7 +83,7 @@ use crate::{
 };
 
 /// Every built-in type, each after its base.
-pub const TYPES: [&ResourceType; 20] = [
+pub const TYPES: [&ResourceType; 21] = [
     &common::ROOT_TYPE,
     &common::LOCAL_TYPE,
     &common::CLUSTER_TYPE,
@@ -91,6 +96,7 @@ pub const TYPES: [&ResourceType; 20] = [
     &script::TYPE,
     &lsb::TYPE,
     &ocf::TYPE,
+    &postgresql::TYPE,
     &promoted::TYPE,
     &vip::VIP_TYPE,
     &vip::SCAN_VIP_TYPE,

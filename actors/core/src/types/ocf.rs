@@ -14,6 +14,7 @@ use super::{
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, INTEGER, Preset, attribute},
     block_device, disk, isolation,
     moved_address::{MOVES_ADDRESS, local_stop},
+    postgresql::POSTGRESQL_AGENT,
     program::Call,
 };
 use crate::{
@@ -90,7 +91,7 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
 }
 
 /// An agent cannot be left frozen or running once the guard has killed the node.
-fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
+pub(super) fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
     given.group.on_quorum_loss.spares_programs().then(|| Fault {
         attribute: "parameters",
         message: format!("{} has to be stopped by its agent when its server has lost its lease", given.name),
@@ -118,9 +119,12 @@ impl<'a> OcfAgent<'a> {
         (fits(provider) && fits(name)).then_some(Self { provider, name })
     }
 
-    /// The path of its executable.
+    /// The path of its executable, or the name of a built-in one in the agents' `PATH`.
     #[must_use]
     pub fn program(self) -> String {
+        if self.is_postgresql() {
+            return POSTGRESQL_AGENT.to_owned();
+        }
         format!("{OCF_ROOT}/resource.d/{}/{}", self.provider, self.name)
     }
 
@@ -170,7 +174,7 @@ impl<'a> OcfAgent<'a> {
     /// Whether the resource is fully stopped once its processes have exited. `pgsqlms` refuses to stop or
     /// demote a crashed instance.
     pub(super) fn has_only_programs(self) -> bool {
-        self.name == "pgsqlms" || (self.provider, self.name) == ("tasuki", "postgresql")
+        self.name == "pgsqlms" || self.is_postgresql()
     }
 }
 
@@ -182,13 +186,14 @@ pub(super) fn device(typed: &TypedConfig) -> Option<PathBuf> {
 
 /// The configured parameters, as the agent receives them.
 pub fn parameters(typed: &TypedConfig) -> impl Iterator<Item = (&str, String)> {
-    typed.values.iter().filter_map(|(name, value)| {
-        let text = match value {
-            Value::Boolean(yes) => yes.to_string(),
-            other => other.to_string(),
-        };
-        Some((name.strip_prefix(PARAMETER)?, text))
-    })
+    typed.values.iter().filter_map(|(name, value)| Some((name.strip_prefix(PARAMETER)?, text_of(value))))
+}
+
+pub(super) fn text_of(value: &Value) -> String {
+    match value {
+        Value::Boolean(yes) => yes.to_string(),
+        other => other.to_string(),
+    }
 }
 
 /// The parameters that changed, if nothing else did. The agent may be able to reload them.

@@ -3,7 +3,9 @@
 
 use std::borrow::Cow;
 
-use super::{OcfCode, PROMOTED, SCRIPT, init_script, lsb, ocf, promoted, promoted::AGENT, script};
+use super::{
+    OcfCode, PROMOTED, SCRIPT, init_script, lsb, ocf, postgresql, promoted, promoted::AGENT, script,
+};
 use crate::{
     config::{ExecConfig, ResourceKind, TypedConfig},
     ids::ResourceName,
@@ -42,7 +44,10 @@ impl ResourceKind {
                 promoted::program(typed, call).map(Cow::Owned)
             }
             Self::Typed(typed) => {
-                ocf::program(typed, resource, call).or_else(|| lsb::program(typed)).map(Cow::Owned)
+                let agent = postgresql::as_agent(typed);
+                ocf::program(agent.as_ref().unwrap_or(typed), resource, call)
+                    .or_else(|| lsb::program(typed))
+                    .map(Cow::Owned)
             }
             Self::FloatingIp(_) | Self::MirrorDisk(_) => None,
         }
@@ -93,13 +98,15 @@ impl ResourceKind {
     pub fn has_only_programs(&self) -> bool {
         let Self::Typed(typed) = self else { return false };
         let agent = if self.promotes().is_some() { typed.text(AGENT) } else { typed.name.as_str() };
-        ocf::OcfAgent::of(agent).is_some_and(ocf::OcfAgent::has_only_programs)
+        self.is_postgresql() || ocf::OcfAgent::of(agent).is_some_and(ocf::OcfAgent::has_only_programs)
     }
 
     /// Whether an OCF agent runs it.
     #[must_use]
     pub fn has_agent(&self) -> bool {
         let of_agent = |typed: &TypedConfig| ocf::OcfAgent::of(typed.name.as_str()).is_some();
-        self.promotes().is_some() || matches!(self, Self::Typed(typed) if of_agent(typed))
+        self.promotes().is_some()
+            || self.is_postgresql()
+            || matches!(self, Self::Typed(typed) if of_agent(typed))
     }
 }

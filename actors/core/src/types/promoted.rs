@@ -11,6 +11,7 @@ use super::{
     CLUSTER, Fault, PARAMETER, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY_MS, DURATION, Preset, STRING, attribute},
     ocf::{self, PROMOTABLE},
+    postgresql::{POSTGRESQL, as_agent},
     program::Call,
 };
 use crate::{
@@ -38,7 +39,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute("of", STRING, "The `[[resource]]` to promote: an OCF agent with `promotable`.").required(),
+        attribute(
+            "of",
+            STRING,
+            "The `[[resource]]` to promote: `postgresql`, or an OCF agent with `promotable`.",
+        )
+        .required(),
         attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
             .range(1000, DAY_MS),
@@ -125,7 +131,8 @@ pub fn dependencies(of: &str) -> ([StartDependency; 2], StopDependency) {
 impl ResourceKind {
     #[must_use]
     pub fn is_promotable(&self) -> bool {
-        matches!(self, Self::Typed(typed) if typed.flag(PROMOTABLE) && typed.name.as_str() != PROMOTED)
+        self.typed(POSTGRESQL).is_some()
+            || matches!(self, Self::Typed(typed) if typed.flag(PROMOTABLE) && typed.name.as_str() != PROMOTED)
     }
 
     /// The resource of which it promotes an instance.
@@ -140,6 +147,8 @@ impl ResourceKind {
 
 /// Adds the agent's type and parameters, which are configured on the promotable resource `of`.
 pub(crate) fn with_agent(typed: &TypedConfig, of: &TypedConfig) -> TypedConfig {
+    let agent = as_agent(of);
+    let of = agent.as_ref().unwrap_or(of);
     let parameters = of.values.iter().filter(|(name, _)| name.starts_with(PARAMETER));
     let mut values = typed.values.clone();
     values.extend(parameters.map(|(name, value)| (name.clone(), value.clone())));

@@ -1,4 +1,4 @@
-//! Sends notifications: the cluster's while this server leads, and its own while it has no quorum.
+//! Sends notifications: the cluster's while this server leads or the leader's deliveries stall, and its own while it has no quorum.
 //!
 //! Started by the events' supervisor; owns the retry schedules, whose failure counts a restart loses. The
 //! leader's progress is in the registry, so the next leader continues from there. This server's outbox is in the
@@ -18,6 +18,7 @@ use tasuki_core::{
         delivery::{Action, DeliveryQueue, Event},
         outbox::{Outbox, QuorumState, QuorumTimer},
         schedule::{REFRESH_INTERVAL, Schedule},
+        takeover::DeliveryTakeover,
     },
     config::{HttpFormat, Receiver},
     registry::State as Registry,
@@ -26,7 +27,7 @@ use tasuki_core::{
 use tasuki_storage::journal;
 use tokio::sync::watch;
 
-use self::deliver::{Job, PING};
+use self::deliver::{Job, PING, Sender};
 pub use self::deliver::{test_receivers, try_all};
 use crate::{context::Context, follow::TaskGuard, task};
 
@@ -69,6 +70,9 @@ pub struct State {
     /// When a lane last began a periodic request, unless that has failed.
     repeated: BTreeMap<Lane, Timestamp>,
     timer: QuorumTimer,
+    takeovers: BTreeMap<Lane, DeliveryTakeover>,
+    /// The lanes whose last delivery was in the leader's place.
+    substituting: BTreeSet<Lane>,
     /// Deliveries change it when they succeed.
     outbox: Arc<watch::Sender<Outbox>>,
     /// Lanes with a delivery in flight.
@@ -96,6 +100,8 @@ impl Actor for NoticeActor {
             queues: BTreeMap::new(),
             repeated: BTreeMap::new(),
             timer: QuorumTimer::default(),
+            takeovers: BTreeMap::new(),
+            substituting: BTreeSet::new(),
             outbox,
             busy: BTreeSet::new(),
             _tasks: tasks,
@@ -123,9 +129,16 @@ impl State {
         if outcome.is_err() {
             self.repeated.remove(lane);
         }
+        let is_substitute = self.substituting.remove(lane);
+        if let Some(takeover) = self.takeovers.get_mut(lane).filter(|_| is_substitute && outcome.is_ok()) {
+            takeover.on_delivered();
+        }
         let queue = self.queues.entry(lane.clone()).or_default();
         let event = outcome.map_or_else(Event::Failed, |()| Event::Sent);
-        if let Some(Action::SayTrouble(why)) = queue.on(event, Duration::ZERO, now) {
+        // A follower that cannot reach a receiver either has nothing to add to the leader's alert.
+        if let Some(Action::SayTrouble(why)) = queue.on(event, Duration::ZERO, now)
+            && !is_substitute
+        {
             deliver::report_failure(&self.context, lane, &why);
         }
         let registry = self.context.state();
@@ -146,8 +159,11 @@ impl State {
             if queue.on(Event::Looked { waits: true }, Duration::ZERO, now) != Some(Action::Send) {
                 continue;
             }
-            if matches!(job, Job::Ping(_) | Job::Refresh { .. }) {
+            if matches!(job, Job::Ping(_) | Job::Refresh(_) | Job::RefreshOwn(..)) {
                 self.repeated.insert(lane.clone(), now);
+            }
+            if matches!(job, Job::Registry(Sender::Follower) | Job::Refresh(Sender::Follower)) {
+                self.substituting.insert(lane.clone());
             }
             self.busy.insert(lane.clone());
             let (context, outbox, me) = (self.context.clone(), self.outbox.clone(), me.clone());
@@ -173,18 +189,27 @@ impl State {
         let repeats =
             |lane: &Lane, interval| self.repeated.get(lane).is_none_or(|last| now.since(*last) >= interval);
         let outbox = self.outbox.borrow();
+        let mut takeovers = std::mem::take(&mut self.takeovers);
         for name in notify.names() {
             let Some(schedule) = Schedule::of(registry, context.me(), name, wall) else { continue };
             let (lane, receiver) = (Lane::Receiver(name.to_owned()), schedule.receiver.clone());
+            let mut takeover = takeovers.remove(&lane).filter(|_| !leads).unwrap_or_default();
+            let follows = !leads && lease.is_none();
+            let substitutes = follows && takeover.is_due(&schedule, now);
+            let refreshes = follows && takeover.has_delivered();
+            self.takeovers.insert(lane.clone(), takeover);
             let job = if let Some(step) = outbox.due(&schedule, &quorum) {
                 Job::Quorum { receiver, step: Box::new(step) }
             } else if leads && schedule.due().is_some() {
-                Job::Registry
+                Job::Registry(Sender::Leader)
+            } else if substitutes {
+                Job::Registry(Sender::Follower)
             } else if receiver.format() == Some(HttpFormat::Alertmanager) && repeats(&lane, REFRESH_INTERVAL)
             {
                 match outbox.active(&schedule, &quorum) {
-                    Some(own) => Job::Refresh { own: Some((receiver, Box::new(own))) },
-                    None if leads => Job::Refresh { own: None },
+                    Some(own) => Job::RefreshOwn(receiver, Box::new(own)),
+                    None if leads => Job::Refresh(Sender::Leader),
+                    None if refreshes => Job::Refresh(Sender::Follower),
                     None => continue,
                 }
             } else {

@@ -11,6 +11,7 @@ use tasuki_core::{
     ids::{Epoch, GroupName, ServerName, VolumeName},
     mirror::{
         DiskState, LinkState, Role,
+        report::{ReplicaReport, SnapshotCall},
         state::{Event, PromoteError, ResyncRequest},
     },
     registry::mirror::Volume,
@@ -25,6 +26,7 @@ use super::{
 use crate::{
     context::Context,
     ports::volumes::{VerifyReport, VolumeError, VolumePath, VolumeView},
+    task,
 };
 
 /// How often to check whether the reconciler has seen a new volume.
@@ -340,9 +342,40 @@ impl MirrorsHandle {
     /// # Errors
     /// When this server is not the primary, or the data path refuses.
     pub async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
-        let size = self.primary(volume)?.resize().await?;
-        self.volume_slot(volume)?.slot.cast(MirrorMsg::Event(Event::Resized { size }));
-        Ok(size)
+        let (path, volume_slot) = (self.primary(volume)?, self.volume_slot(volume)?);
+        let (send, answer) = oneshot::channel();
+        let is_first = {
+            let mut inner = volume_slot.inner();
+            inner.growing.push(send);
+            inner.growing.len() == 1
+        };
+        // In its own task, because zeroing the new range may take longer than its caller waits.
+        if is_first {
+            task::spawn(async move {
+                let size = path.resize().await.map_err(MirrorError::from);
+                if let Ok(size) = size {
+                    volume_slot.slot.cast(MirrorMsg::Event(Event::Resized { size }));
+                }
+                for waiting in std::mem::take(&mut volume_slot.inner().growing) {
+                    let _gone = waiting.send(size.clone());
+                }
+            });
+        }
+        answer.await.map_err(|_| MirrorError::Closed)?
+    }
+
+    /// `None` if the replica is not open, or its data path is of an earlier version.
+    #[must_use]
+    pub fn report(&self, volume: &VolumeName) -> Option<ReplicaReport> {
+        self.path(volume).ok()?.report()
+    }
+
+    /// Takes, exports or deletes a snapshot of the local replica. [`Self::report`] shows the result.
+    ///
+    /// # Errors
+    /// When the replica is not open, or the data path refuses.
+    pub async fn snapshot(&self, volume: &VolumeName, call: SnapshotCall) -> Result<(), MirrorError> {
+        Ok(self.path(volume)?.snapshot(call).await?)
     }
 }
 
@@ -358,6 +391,7 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
         .remove(volume)
         .map(|it| registry.current_name(&it.rules.group).clone());
     let mut path = volume_slot.path().map(|path| path.view());
+    let reported = volume_slot.path().and_then(|path| path.report()?.problem());
     let inner = volume_slot.inner();
     let seen = path.iter_mut().flat_map(|path| &mut path.peers);
     for peer in seen.filter(|peer| inner.apart.contains(&peer.server)) {
@@ -375,7 +409,7 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
         disk: path.as_ref().map_or(DiskState::Diskless, |path| DiskState::of(path.disk, good)),
         facts,
         path,
-        problem: inner.problem.clone().or(failed),
+        problem: inner.problem.clone().or(failed).or(reported),
         verified: inner.verified.clone(),
     }
 }

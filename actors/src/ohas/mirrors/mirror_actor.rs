@@ -105,6 +105,8 @@ pub struct State {
     timers: BTreeMap<Wake, JoinHandle<()>>,
     /// The disk failure is recorded, or being recorded.
     failure_recorded: bool,
+    /// The failed disk has been reopened for the start that is waiting.
+    is_disk_retried: bool,
     /// The open in progress reinitialises a failed disk.
     repairing: bool,
     /// Consecutive failures to open.
@@ -156,6 +158,7 @@ impl Actor for MirrorActor {
             liveness_task: None,
             timers: BTreeMap::new(),
             failure_recorded: false,
+            is_disk_retried: false,
             repairing: false,
             open_failures: 0,
             listen_addresses: Vec::new(),
@@ -243,7 +246,9 @@ impl State {
             return; // if it is still being opened, waiters are answered afterwards
         }
         match (self.phase, wanted) {
+            (Phase::Closed, Some(_)) if self.must_retry_disk() => self.retry_disk(),
             (Phase::Closed, Some(group_epoch)) => {
+                self.is_disk_retried = false;
                 self.set_phase(Phase::Opening(group_epoch));
                 if let (Some(machine), Some(path)) = (&mut self.machine, self.volume_slot.path()) {
                     // A primary may have changed the replica since it was opened.

@@ -97,6 +97,8 @@ pub struct Inner {
     pub verification_active: Option<Timestamp>,
     /// The replica is open, but the actor has not yet decided what becomes of its device.
     pub adopting: bool,
+    /// Callers waiting for the growth in progress.
+    pub growing: Vec<oneshot::Sender<Result<u64, MirrorError>>>,
     /// Closed permanently.
     pub closed: bool,
 }

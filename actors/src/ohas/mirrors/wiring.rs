@@ -21,17 +21,22 @@ pub struct ReplicaConfig {
 }
 
 impl ReplicaConfig {
-    /// Whether the two differ only in settings that apply while the replica is open.
+    /// Whether the two differ only in other servers' areas, and in settings that apply while the replica is open.
     pub(super) fn opens_like(&self, other: &Self) -> bool {
+        let has_same_areas = self.disk.areas(&self.rules.me) == other.disk.areas(&self.rules.me);
         let MirrorDiskConfig { resync_floor, resync_ceiling, disk_timeout, verify_every, .. } = other.disk;
         let disk = MirrorDiskConfig {
             resync_floor,
             resync_ceiling,
             disk_timeout,
             verify_every,
+            data: other.disk.data.clone(),
+            metadata: other.disk.metadata.clone(),
+            per_server: other.disk.per_server.clone(),
+            snapshots: other.disk.snapshots.clone(),
             ..self.disk.clone()
         };
-        self.rules == other.rules && disk == other.disk
+        has_same_areas && self.rules == other.rules && disk == other.disk
     }
 }
 

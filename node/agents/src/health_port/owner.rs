@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
     ffi::OsString,
     io::{self, Write as _},
-    path::Path,
+    path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
     time::Duration,
@@ -15,7 +15,7 @@ use tasuki_core::{ids::BootId, types::HealthPortConfig};
 use tasuki_system::guard::LeaseReader;
 use tokio::time::sleep;
 
-use super::http;
+use super::{closed, http};
 
 /// The hidden command of the binary that calls [`serve_health_port`] with the arguments after it.
 pub const HEALTH_PORT_COMMAND: &str = "__health-port";
@@ -36,40 +36,47 @@ pub(super) fn command(lease_file: &Path, boot: &BootId, port: HealthPortConfig) 
     command
 }
 
-fn parse(arguments: impl Iterator<Item = OsString>) -> Option<(HealthPortConfig, LeaseReader)> {
+fn parse(arguments: impl Iterator<Item = OsString>) -> Option<(HealthPortConfig, LeaseReader, PathBuf)> {
     let arguments: Vec<String> =
         arguments.map(|argument| argument.into_string().ok()).collect::<Option<_>>()?;
     let [port, protocol, lease_file, boot, listen @ ..] = arguments.as_slice() else { return None };
     let listen = listen.first().map(|address| address.parse()).transpose().ok()?;
     let port = HealthPortConfig::new(port.parse().ok()?, listen, protocol == "http");
-    Some((port, LeaseReader::at(lease_file.into(), BootId::new(boot.as_str()))))
+    Some((
+        port,
+        LeaseReader::at(lease_file.into(), BootId::new(boot.as_str())),
+        closed::marker(lease_file.as_ref(), port),
+    ))
 }
 
 /// Serves until it is killed.
 pub fn serve_health_port(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let run = || -> io::Result<Infallible> {
-        let (port, lease) = parse(arguments).ok_or(io::ErrorKind::InvalidInput)?;
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(port, lease))
+        let (port, lease, closed) = parse(arguments).ok_or(io::ErrorKind::InvalidInput)?;
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(serve(port, lease, closed))
     };
     let Err(error) = run();
     let _nobody_may_read = writeln!(io::stderr(), "{error}");
     ExitCode::FAILURE
 }
 
-async fn serve(port: HealthPortConfig, lease: LeaseReader) -> io::Result<Infallible> {
+async fn serve(port: HealthPortConfig, lease: LeaseReader, closed: PathBuf) -> io::Result<Infallible> {
     let lease = Arc::new(lease);
     // A read that a renewal has torn counts as no lease.
-    let has_lease = move || lease.is_valid() || lease.is_valid();
+    let is_serving = move || (lease.is_valid() || lease.is_valid()) && !closed.exists();
     if port.http {
-        match http::serve(http::listen(port)?, has_lease).await {}
+        match http::serve(http::listen(port)?, is_serving).await {}
     }
     // The handshake is the answer, so the port is open only under a lease.
     loop {
-        until(&has_lease).await;
+        until(&is_serving).await;
         let listener = http::listen(port)?;
         tokio::select! {
-            never = http::serve(listener, has_lease.clone()) => match never {},
-            () = until(|| !has_lease()) => {}
+            never = http::serve(listener, is_serving.clone()) => match never {},
+            () = until(|| !is_serving()) => {}
         }
     }
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::{
+    os::unix::process::CommandExt,
     process::Command,
     sync::{Arc, Mutex},
 };
@@ -227,12 +228,36 @@ async fn users_of_a_mount_are_named_and_killed() {
     let mut other = Command::new("sleep").arg("600").current_dir(&beside).spawn().unwrap();
     let (ended, stopped) = bench.disks.stop(&request, config).await;
     stopped.unwrap();
-    assert!(matches!(&ended[..], [one] if one.contains(&format!("sh (process {})", user.id()))), "{ended:?}");
+    // The mount namespace of a concurrent test may have had a copy of the mount, which is reported next.
+    assert!(ended[0].contains(&format!("sh (process {})", user.id())), "{ended:?}");
     assert_eq!(mounts::at(&mount).unwrap(), None);
     assert!(!user.wait().unwrap().success());
     assert!(other.try_wait().unwrap().is_none(), "it runs on");
     other.kill().unwrap();
     other.wait().unwrap();
+}
+
+#[tokio::test]
+async fn a_disk_whose_users_are_restarted_from_outside_is_cut_off() {
+    let Some(bench) = bench() else { return };
+    let (config, request) = (&bench.config, make_request(&bench.config));
+    let _ended = bench.disks.start(&request, config).await.unwrap();
+    let mount = config.mount.clone().unwrap();
+    // The loop itself does not use the mount, and replaces each user that is killed.
+    let script = "while :; do (cd mnt && touch ready && exec sleep 600); done";
+    let mut command = Command::new("sh");
+    let mut spawner =
+        command.args(["-c", script]).current_dir(bench.dir.path()).process_group(0).spawn().unwrap();
+    while !mount.join("ready").exists() {
+        std::thread::yield_now();
+    }
+    let (remarks, stopped) = bench.disks.stop(&request, config).await;
+    run("sh", &["-c", &format!("kill -s KILL -- -{}", spawner.id())]);
+    spawner.wait().unwrap();
+    stopped.unwrap();
+    assert!(remarks.iter().any(|remark| remark.contains("its device is cut off")), "{remarks:?}");
+    assert_eq!(mounts::at(&mount).unwrap(), None);
+    assert_eq!(bench.mirror.device(&"md".into()), None);
 }
 
 #[tokio::test]

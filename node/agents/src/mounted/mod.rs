@@ -10,6 +10,8 @@ mod users;
 
 use std::{
     collections::BTreeMap,
+    fs::File,
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -21,6 +23,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName},
 };
 use tasuki_system::{confinement::Confinement, isolation::IsolationLock, layout::Layout};
+use tasuki_volume::device::isolated::run_isolated;
 use tokio::{
     sync::OwnedMutexGuard,
     time::{Instant, timeout_at},
@@ -117,6 +120,7 @@ impl Mounts {
         let (grace_period, name) = ((limit / 2).min(KILL_GRACE), disk.mount.unwrap_or(disk.device));
         let (mut signalled_at, mut holders, mut is_first): (Option<Instant>, Vec<User>, _) =
             (None, Vec::new(), true);
+        let mut process_seen_at = Instant::now();
         loop {
             let (mut release, device) = (Release::new(disk.device, disk.mount), disk.device.to_owned());
             let is_removed_next = disk.is_removed_next;
@@ -148,6 +152,18 @@ impl Mounts {
                 return Ok(());
             }
             let names = |users: &[User]| users.iter().map(User::to_string).collect::<Vec<_>>().join(", ");
+            let persistent_holder = if holders.is_empty() {
+                (process_seen_at.elapsed() >= grace_period).then(|| "the kernel".to_owned())
+            } else {
+                process_seen_at = Instant::now();
+                // Killing has not helped for a grace period: something starts new users.
+                signalled_at.filter(|at| at.elapsed() >= 2 * grace_period).map(|_| names(&holders[..1]))
+            };
+            let may_cut_off = disk.is_removed_next && users == MountUsers::End;
+            if let Some(holder) = persistent_holder.filter(|_| may_cut_off) {
+                ended.push(format!("{holder} still holds {}: its device is cut off", name.display()));
+                return detach_busy(disk, until).await;
+            }
             if Instant::now() + UNMOUNT_RETRY_INTERVAL >= until {
                 let users =
                     if holders.is_empty() { "an unknown process".to_owned() } else { names(&holders) };
@@ -180,6 +196,20 @@ impl Mounts {
     }
 }
 
+/// Syncs a file system that cannot be released, as with a loop device or a swap file on it, and detaches its mounts.
+async fn detach_busy(disk: Disk<'_>, until: Instant) -> Result<(), AgentError> {
+    let (device, mount) = (disk.device.to_owned(), disk.mount.map(Path::to_owned));
+    let detached = tokio::task::spawn_blocking(move || {
+        if let Some(mount) = mount {
+            run_isolated(&[], move || Ok::<_, io::Error>(nix::unistd::syncfs(File::open(mount)?)?))??;
+        }
+        mounts::take_off(&device)
+    });
+    let detached =
+        timeout_at(until, detached).await.map_err(|_| failed("TSK-1814", "the last sync has timed out"))?;
+    detached.map_err(io::Error::other).and_then(|it| it).map_err(|error| failed("TSK-1814", error))
+}
+
 /// Resolves with the reason when a mounted disk becomes unusable.
 pub(super) async fn until_unusable(device: PathBuf, mount: PathBuf, options: Vec<String>) -> String {
     let disk = Arc::new((device, mount, options));
@@ -194,11 +224,13 @@ pub(super) async fn until_unusable(device: PathBuf, mount: PathBuf, options: Vec
     }
 }
 
-/// Thaws a mounted disk if it is frozen.
+/// Thaws a disk if it is frozen.
 pub(super) fn thaw_in_background(device: PathBuf, mount: PathBuf) {
     tokio::task::spawn_blocking(move || {
-        if mounts::at(&mount).is_ok_and(|source| source == Some(device)) {
+        if mounts::at(&mount).is_ok_and(|source| source.as_ref() == Some(&device)) {
             freeze::thaw(&mount);
+        } else {
+            freeze::thaw_detached(&device);
         }
     });
 }

@@ -109,6 +109,10 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
 /// Lazily unmounts a dead device, even if files on it are open.
 pub fn take_off(device: &Path) -> io::Result<()> {
     for entry in table::with_descendants(&table::own()?, |entry| entry.source == device) {
+        // Its writers could never be killed, and no path would lead to it afterwards.
+        if entry.source == device {
+            super::freeze::thaw(&entry.point);
+        }
         match nix::mount::umount2(&entry.point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
             Ok(()) => tracing::info!(mount = %entry.point.display(), "detached the mount of a dead device"),
             Err(Errno::EINVAL | Errno::ENOENT) => {}

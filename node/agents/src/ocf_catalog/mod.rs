@@ -18,7 +18,7 @@ use tasuki_app::{
 use tasuki_core::{
     config::{AgentMetadata, AgentParameter, ExecConfig, GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName, TypeName},
-    types::{Call, OcfAgent, OcfCode, PARAMETER, REASON},
+    types::{Call, OcfAgent, OcfCode, PARAMETER, POSTGRESQL_AGENT, REASON, postgresql_metadata},
 };
 use tasuki_system::{
     agent_metadata,
@@ -74,11 +74,11 @@ impl AgentDirs {
         fs::write(mark, boot.as_str())
     }
 
-    /// Links this binary under the names of the commands that it emulates.
+    /// Links this binary under the names of the commands that it emulates, and of its built-in agent.
     fn link_shims(&self) -> io::Result<()> {
         fs::create_dir_all(&self.shim_dir)?;
         let program = std::env::current_exe()?;
-        for name in shim::NAMES {
+        for name in shim::NAMES.into_iter().chain([POSTGRESQL_AGENT]) {
             let link = self.shim_dir.join(name);
             if fs::read_link(&link).is_ok_and(|there| there == program) {
                 continue;
@@ -149,6 +149,9 @@ impl OcfAgents {
     async fn metadata(&self, name: &TypeName) -> Result<AgentMetadata, MetadataError> {
         let silence = |why| MetadataError { why, tolerable: false };
         let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
+        if agent.is_postgresql() {
+            return agent_metadata::parse(&postgresql_metadata()).map_err(|error| silence(error.to_string()));
+        }
         let typed = TypedConfig { name: name.clone(), values: BTreeMap::new(), per_server: BTreeMap::new() };
         let kind = ResourceKind::Typed(typed);
         let programs = kind.programs(&"metadata".into(), Call::Probe);
@@ -175,7 +178,8 @@ impl OcfAgents {
 
     /// The agent's objection to a resource, from `validate-all`.
     async fn validation_error(&self, of: &OcfResource<'_>) -> Option<String> {
-        let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
+        let mut programs =
+            ResourceKind::Typed(of.typed.clone()).programs(of.name, Call::Validate)?.into_owned();
         self.dirs.add_to_environment(&mut programs.environment);
         let check = programs.check?;
         let program = check_program(&check.command, check.timeout.min(QUERY_TIMEOUT), &programs.environment);
@@ -209,7 +213,7 @@ impl OcfAgents {
             let (mut found, hints) = match metadata_by_type.get(&one.typed.name) {
                 Some(Ok(metadata)) => {
                     let declared = to_views(&one.typed.name, metadata);
-                    (missing(&declared, one.typed), mismatches(&declared, one.typed))
+                    (missing(&declared, &one.typed), mismatches(&declared, &one.typed))
                 }
                 Some(Err(silence)) if !silence.tolerable => (vec![silence.why.clone()], Vec::new()),
                 _ => (Vec::new(), Vec::new()),
@@ -272,16 +276,15 @@ pub(super) fn error_message(output: &str) -> &str {
 /// A resource with an OCF agent.
 struct OcfResource<'a> {
     name: &'a ResourceName,
-    kind: &'a ResourceKind,
-    typed: &'a TypedConfig,
+    typed: TypedConfig,
     group_has_storage: bool,
 }
 
 fn ocf_resources(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
     let beside_a_disk = group.resources.values().any(|other| other.kind.is_storage());
-    group.resources.iter().filter_map(move |(name, resource)| match &resource.kind {
+    group.resources.iter().filter_map(move |(name, resource)| match resource.kind.clone().into_agent() {
         ResourceKind::Typed(typed) if OcfAgent::of(typed.name.as_str()).is_some() => {
-            Some(OcfResource { name, kind: &resource.kind, typed, group_has_storage: beside_a_disk })
+            Some(OcfResource { name, typed, group_has_storage: beside_a_disk })
         }
         _ => None,
     })

@@ -20,7 +20,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
             "if another replica is up to date, zero the first 10 MB of the metadata area to start a full resync; if this is the last one, see `docs/errors/TSK-1824.md`"
         }
         "TSK-1825" => "install the newer version of Tasuki here too",
-        "TSK-1826" => "make both data areas the same size, or correct `size`",
+        "TSK-1826" => "enlarge the area, or correct `size`; it is retried automatically",
         "TSK-1827" => {
             "check the path; `docs/errors/TSK-1827.md` explains how to continue without its former content"
         }
@@ -28,6 +28,8 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         "TSK-1829" => "use a dedicated partition or file",
         "TSK-1831" => "check the path and the mount; it is resynced once another replica is primary",
         "TSK-1832" => "check the path; `tasuki mirror rebuild` overwrites that device",
+        "TSK-1833" => "check the drive and its path; the replica returns to normal by itself",
+        "TSK-1834" => "nothing, if those disks are being resynced; otherwise bring back their replicas",
         "TSK-1862" => {
             "check the other server's disk; with a `peer_timeout` other than `0s`, writes continue without it"
         }

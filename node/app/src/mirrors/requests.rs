@@ -1,19 +1,28 @@
 //! Operators' requests for mirrored disks: rebuild, verify, repair, resize, create and force.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
     mirror::{DiskState, state::ResyncRequest},
-    registry::{Command, Key, State, mirror::VolumeCommand},
+    registry::{
+        Command, Key, State,
+        mirror::{VolumeCommand, volumes_of},
+    },
 };
+use tokio::time::timeout;
 
 use super::{LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
 pub const CONFIRM: &str = "may lose data";
+
+/// Shorter than the timeout of a forwarded request.
+const RESIZE_WAIT: Duration = Duration::from_secs(5);
 
 /// A request to the data path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,6 +215,11 @@ impl App {
                     self.repair_failed_replica(by, state, volume, peer).await?;
                     let resync = ResyncRequest::Rebuild { peer: peer.clone(), full, discard };
                     mirrors.wish(volume, resync).map_err(failed)?;
+                    // R51: this resync waits for those of the group's other disks.
+                    for other in volumes_of(group).filter(|other| other != volume) {
+                        let resync = ResyncRequest::Rebuild { peer: peer.clone(), full: false, discard };
+                        let _it_may_be_stopped = mirrors.wish(&other, resync);
+                    }
                 }
                 done.copies = copies;
             }
@@ -229,7 +243,9 @@ impl App {
             MirrorRequest::Pause => mirrors.wish(volume, ResyncRequest::Pause).map_err(failed)?,
             MirrorRequest::Resume => mirrors.wish(volume, ResyncRequest::Resume).map_err(failed)?,
             MirrorRequest::Resize => {
-                done.size = mirrors.resize(volume).await.map_err(failed)?;
+                let grown = timeout(RESIZE_WAIT, mirrors.resize(volume)).await;
+                let progress = || mirrors.report(volume).and_then(|report| report.growth);
+                done.size = grown.map_err(|_| still_growing(volume, progress()))?.map_err(failed)?;
                 if state.volumes.get(volume).is_some_and(|item| done.size <= item.value.size) {
                     return Err(not_grown(volume, done.size));
                 }
@@ -269,8 +285,8 @@ impl App {
         .await
     }
 
-    /// Declares a replica up to date, whatever the others contain. The history records the operator's
-    /// decision.
+    /// Declares a replica up to date, whatever the others contain, and with it the group's other replicas on that
+    /// server. The history records the operator's decision.
     ///
     /// # Errors
     /// Not allowed, not confirmed, no such disk or replica, the volume is open, no quorum.
@@ -296,14 +312,30 @@ impl App {
                 Exit::Refused,
             ));
         }
-        let key = Key::Volume(volume.clone());
-        let read = vec![(key.clone(), state.revision_of(&key))];
-        let command = Command::Volume {
-            volume: volume.clone(),
-            command: VolumeCommand::Force { server: server.clone() },
-        };
-        Ok(self.propose_if_unchanged(by, command, read).await?.revision)
+        let is_outdated =
+            |other: &VolumeName| state.volumes.get(other).is_some_and(|it| !it.value.good.contains(server));
+        // R51: the group starts only once all its disks are up to date there, so none is opened in between.
+        let others = volumes_of(&group).filter(|other| other != volume && is_outdated(other));
+        let mut revision = state.revision;
+        for volume in std::iter::once(volume.clone()).chain(others) {
+            let key = Key::Volume(volume.clone());
+            let read = vec![(key.clone(), state.revision_of(&key))];
+            let command =
+                Command::Volume { volume, command: VolumeCommand::Force { server: server.clone() } };
+            revision = self.propose_if_unchanged(by, command, read).await?.revision;
+        }
+        Ok(revision)
     }
+}
+
+fn still_growing(volume: &VolumeName, progress: Option<(u64, u64)>) -> AppError {
+    let far = progress.map(|(done, total)| format!(": {} of {} MiB are zeroed", done >> 20, total >> 20));
+    coded(
+        "TSK-1865",
+        format!("{volume} is still growing{}", far.unwrap_or_default()),
+        "it continues while the disk is in use; repeat the request to wait for it",
+        Exit::Failed,
+    )
 }
 
 fn refusal(message: String, remedy: &str) -> AppError {

@@ -90,7 +90,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
 #[must_use]
 pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupStatus {
     let mut plain = crate::drift::add_to_group(state, group(name, entry).with_lease_expiry(state, entry));
-    let replication = replication_status(entry, &plain);
+    let replication = replication_status(state, entry, &plain);
     for one in plain.resources.iter_mut().filter(|one| one.detail.is_empty()) {
         if state.is_promoted(entry, &one.name) {
             one.detail = PROMOTED.to_owned();
@@ -113,11 +113,13 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
 
 /// The status that the agent of a running promotable instance reports, such as its lag. It says more than the reason
 /// for the instance's placement, unless its server is gone.
-fn replication_status(entry: &GroupEntry, group: &GroupStatus) -> Option<String> {
+fn replication_status(state: &State, entry: &GroupEntry, group: &GroupStatus) -> Option<String> {
     let [instance] = group.resources.as_slice() else { return None };
     let is_promotable = entry.config.as_ref()?.value.resources.get(&instance.name)?.kind.is_promotable();
     let is_current = group.state == GroupState::Online && !group.releasing && group.retained_on.is_none();
-    (is_promotable && is_current && !instance.detail.is_empty()).then(|| instance.detail.clone())
+    let detail = (is_promotable && is_current && !instance.detail.is_empty()).then_some(&instance.detail)?;
+    let position = crate::postgresql::position(state, instance.name.as_str(), group.server.as_ref()?);
+    Some(position.map_or_else(|| detail.clone(), |position| format!("{detail} ({position})")))
 }
 
 /// The operator's reason for the request that led to the group's current placement.

@@ -9,7 +9,7 @@ use tasuki_core::{
     membership::{
         fencing::is_guarded,
         lease::takeover::{GroupWait, failover_delay, has_lost_lease, pause_left, waits},
-        view::View,
+        view::{GossipState, View},
     },
     placement::survivors::{is_exempt, lease_expiry_actions},
     registry::{
@@ -21,7 +21,13 @@ use tasuki_core::{
 use super::{GroupStatus, wall_now};
 
 /// The servers that are up in the registry and that this one does not hear, with the waits of their groups.
-pub(crate) struct SilentServers<'a>(BTreeMap<&'a ServerName, BTreeMap<&'a GroupName, GroupWait>>);
+pub(crate) struct SilentServers<'a>(BTreeMap<&'a ServerName, SilentServer<'a>>);
+
+struct SilentServer<'a> {
+    waits: BTreeMap<&'a GroupName, GroupWait>,
+    /// No other member reaches it either.
+    is_dead: bool,
+}
 
 impl<'a> SilentServers<'a> {
     pub(crate) fn of(state: &'a State, view: &View, node: &NodeStatus) -> Self {
@@ -29,7 +35,14 @@ impl<'a> SilentServers<'a> {
             **server != node.server && view.peers.get(*server).is_none_or(|peer| peer.is_silent())
         };
         let silent = state.servers.keys().filter(is_silent).filter(|_| node.raft.leader.is_some());
-        Self(silent.map(|server| (server, waits(state, server))).collect())
+        let is_dead = |server| view.peers.get(server).is_some_and(|peer| peer.gossip == GossipState::Dead);
+        Self(
+            silent
+                .map(|server| {
+                    (server, SilentServer { waits: waits(state, server), is_dead: is_dead(server) })
+                })
+                .collect(),
+        )
     }
 }
 
@@ -51,15 +64,17 @@ impl GroupStatus {
     /// Adds whether it waits for an owner that this server does not hear. Without a leader nothing fails over.
     pub(crate) fn with_wait(mut self, state: &State, silent: &SilentServers<'_>) -> Self {
         let (Some(owner), Some(delay)) = (&self.server, self.failover_delay_ms) else { return self };
-        let Some(waits) = silent.0.get(owner) else { return self };
+        let Some(SilentServer { waits, is_dead }) = silent.0.get(owner) else { return self };
         let obstacle = waits.get(&self.name).and_then(|wait| wait.obstacle.as_ref());
-        self.waits_for_server = obstacle.is_some()
-            || delay > 0
-            || is_guarded(state, owner)
-            || !pause_left(state, owner, wall_now()).is_zero();
-        if let Some(obstacle) = obstacle.filter(|_| has_lost_lease(state, owner)) {
-            (self.state, self.reason) =
-                (GroupState::Unknown, Some(format!("not taken over, because {obstacle}")));
+        let is_paused = !pause_left(state, owner, wall_now()).is_zero();
+        self.waits_for_server = obstacle.is_some() || delay > 0 || is_guarded(state, owner) || is_paused;
+        let obstacle = obstacle.filter(|_| has_lost_lease(state, owner));
+        if let Some(obstacle) = obstacle {
+            self.reason = Some(format!("not taken over, because {obstacle}"));
+        }
+        // Its owner's last report says nothing about the time since.
+        if obstacle.is_some() || self.waits_for_server && *is_dead && !is_paused {
+            self.state = GroupState::Unknown;
             self.resources.iter_mut().for_each(|resource| resource.state = ResourceState::Unknown);
         }
         self

@@ -1,11 +1,11 @@
-//! Waits for a resync or a verification, with a progress bar.
+//! Waits for a resync, a verification or a growth, with a progress bar.
 
 use std::{process::ExitCode, time::Duration};
 
 use tasuki_app::{
     AppError,
     error::Exit,
-    mirrors::{CopyStatus, LocalReplica, MirrorRequestResult, VerifyResult, VolumeStatus},
+    mirrors::{CopyStatus, LocalReplica, MirrorRequest, MirrorRequestResult, VerifyResult, VolumeStatus},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
@@ -168,6 +168,34 @@ pub(super) async fn wait_until_up_to_date(
 /// because waiting does not end it.
 fn is_up_to_date(copy: &CopyStatus) -> bool {
     copy.here.as_ref().is_some_and(|here| Colour::of(here.disk, copy.link) == Colour::Green)
+}
+
+/// Repeats the request for as long as the new range is being zeroed.
+pub(super) async fn resize(
+    context: &Context,
+    client: &Client,
+    volume: &VolumeName,
+) -> Result<MirrorRequestResult, AppError> {
+    let (mut line, mut has_waited) = (ProgressLine::new(context.out.json), false);
+    let result = loop {
+        match client.mirror_order(volume, &MirrorRequest::Resize).await {
+            Err(AppError::Coded { code, message, .. }) if code == "TSK-1865" => line.show(&message),
+            result => break result,
+        }
+        has_waited = true;
+    };
+    line.end();
+    match result {
+        // It has finished between two requests.
+        Err(error) if has_waited && error.code() == "TSK-1864" => {
+            let status = client.mirror_status(Some(volume.clone())).await?.pop();
+            let done = |it: VolumeStatus| {
+                Some(MirrorRequestResult { server: it.owner?, copies: Vec::new(), size: it.size })
+            };
+            status.and_then(done).ok_or(error)
+        }
+        result => result,
+    }
 }
 
 /// Waits for the result of a verification or repair.

@@ -1,6 +1,6 @@
 //! Renders the status of mirrored disks.
 
-use tasuki_app::mirrors::{CopyStatus, ProgressView, VolumeStatus, remedy};
+use tasuki_app::mirrors::{CopyStatus, ProgressView, ReplicaIo, VolumeStatus, remedy};
 use tasuki_core::mirror::{Colour, DiskState, LinkState, Role};
 use tasuki_render::mirror::{amount, repair_advice};
 pub use tasuki_render::mirror::{bytes, verdict};
@@ -112,6 +112,10 @@ fn colour_cell(colour_cell: Colour) -> Cell {
 /// Renders all details of one disk.
 #[must_use]
 pub fn detail(volume: &VolumeStatus, color: bool) -> String {
+    detail_with_io(volume, &[], color)
+}
+
+pub(super) fn detail_with_io(volume: &VolumeStatus, io: &[ReplicaIo], color: bool) -> String {
     let mut text = String::new();
     let mut line = |key: &str, value: String| {
         if !value.is_empty() {
@@ -157,8 +161,20 @@ pub fn detail(volume: &VolumeStatus, color: bool) -> String {
     for copy in &volume.copies {
         text += &format!("\n{}\n", Style::Bold.paint(copy.server.as_str(), color));
         text += &copy_detail(copy, color);
+        text.extend(io.iter().find(|io| io.server == copy.server.as_str()).map(io_detail));
     }
     text
+}
+
+fn io_detail(io: &ReplicaIo) -> String {
+    let time = |what: &str, micros: Option<u64>| Some(format!("{what} {:.2} ms", micros? as f64 / 1000.0));
+    let device = io.device_backend.as_ref().map(|backend| format!("device {backend}"));
+    let line = |key: &str, parts: [Option<String>; 2]| {
+        let value = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        if value.is_empty() { value } else { format!("  {key:<12} {value}\n") }
+    };
+    line("backend", [Some(format!("disk {}", io.disk_backend)), device])
+        + &line("latency", [time("disk", io.disk_latency_us), time("peer", io.peer_latency_us)])
 }
 
 fn copy_detail(copy: &CopyStatus, color: bool) -> String {

@@ -19,12 +19,16 @@
 //! | `resync` | The minimum and maximum resync rate per second: `{ floor, ceiling }` | 10 MiB, no limit |
 //! | `on_disk_failure` | If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group | `diskless` |
 //! | `peer_timeout` | A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up | `10s` |
-//! | `disk_timeout` | A request to the primary's own disk that takes longer counts as a disk failure, provided the peer is in sync. `0s` waits for ever. Needs feature level 13 | `30s` |
+//! | `disk_timeout` | A disk that takes longer for a request [hangs](mirror-drives.md#slow-and-hung-drives), and is not used if the other replica is in sync. `0s` waits for ever. Needs feature level 13 | `30s` |
 //! | `verify_every` | The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`. Needs feature level 13 | never |
 //! | `compression` | One of `none`, `lz4` and `zstd` | `none` |
 //! | `backend` | The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop` | `auto` |
 //! | `sector_size` | The device's logical sector size in bytes. Use 512 for [data that was created on such a disk](mirror.md#keep-existing-data). Needs feature level 16 | 4096 |
 //! | `export_port` | Also exports the volume over NBD with TLS, on this port of the replication network | not exported |
+//! | `snapshot_directory` | The directory that stores [snapshots](mirror-snapshots.md). This and the next three need feature level 17 | the data directory |
+//! | `snapshot_limit` | The most that one snapshot stores; beyond that it ends | a quarter of the free space |
+//! | `snapshot_command` | A program that takes snapshots in place of the built-in store, for LVM, ZFS or reflinks | none |
+//! | `snapshot_before_resync` | The target of a resync keeps a snapshot until it is consistent again | `false` |
 //! | `mount_users` | For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain | `end` |
 //! | `start_timeout`, `stop_timeout` | The timeout for opening, checking and mounting; the timeout for unmounting | `5m`, `1m` |
 
@@ -33,6 +37,7 @@ use std::{path::PathBuf, time::Duration};
 use tasuki_core::{
     config::{
         Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorDiskConfig, MountUsers, OnDiskFailure,
+        SnapshotConfig,
     },
     types,
 };
@@ -105,6 +110,7 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
             .map_or(default.compression, Spanned::into_inner),
         backend: section.choice("backend", &BACKENDS).map_or(default.backend, Spanned::into_inner),
         sector_size: sector_size(section).unwrap_or(default.sector_size),
+        snapshots: snapshots(section),
         start_timeout: time("start_timeout", default.start_timeout),
         stop_timeout: time("stop_timeout", default.stop_timeout),
         mount_users: section
@@ -125,6 +131,15 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
         export_port: tcp_port(section, "export_port"),
         span: section.span.clone(),
     }
+}
+
+fn snapshots(section: &Section<'_>) -> SnapshotConfig {
+    let mut config = SnapshotConfig::default();
+    config.directory = keys::path(section, "snapshot_directory").map(Spanned::into_inner);
+    config.limit = section.size("snapshot_limit").map(Spanned::into_inner);
+    config.command = keys::path(section, "snapshot_command").map(Spanned::into_inner);
+    config.before_resync = section.boolean("snapshot_before_resync").is_some_and(Spanned::into_inner);
+    config
 }
 
 fn device(section: &Section<'_>) -> Option<PathBuf> {

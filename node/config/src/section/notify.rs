@@ -37,6 +37,7 @@
 //! | `proxy` | An HTTP proxy, as `"http://HOST:PORT"` | none |
 //! | `headers_file` | A file on every server with one `Name: value` on each line; `Proxy-Authorization` goes to the proxy | none |
 //! | `template` | For a webhook: a Jinja template that produces the JSON body | Tasuki's own format |
+//! | `secret_file` | For a `template`: a file on every server whose first line is the variable `secret` | none |
 //! | `interval` | For the ping: the time between requests, at least `"1s"` | `"1m"` |
 //!
 //! | key of `[notify.programs]` | meaning | default |
@@ -54,11 +55,12 @@ use std::{
 use tasuki_core::{
     alerts::kinds::KINDS,
     config::{
-        HttpEndpoint, HttpFormat, HttpReceiver, MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter,
-        PingNotice, ProgramNotice, Receiver, WebhookNotice,
+        HIDDEN, HttpEndpoint, HttpFormat, HttpReceiver, MailNotice, MailTls, Notify, NotifyChannel,
+        NotifyFilter, PingNotice, ProgramNotice, Receiver, WebhookNotice,
     },
     registry::alerts::Severity,
 };
+use tasuki_probes::{check_template, check_template_with_secret};
 use toml::Spanned;
 
 use crate::{problem::Code, reader::Section};
@@ -239,6 +241,8 @@ fn http(section: Section<'_>, format: HttpFormat) -> Option<HttpReceiver> {
     let routing_key_file = if is_pagerduty {
         section.require("routing_key_file", "routing_key_file = \"/etc/tasuki/pagerduty.key\"");
         absolute_path(&section, "routing_key_file")
+    } else if format == HttpFormat::Webhook && section.has_key("template") {
+        absolute_path(&section, "secret_file")
     } else {
         None
     };
@@ -249,7 +253,8 @@ fn http(section: Section<'_>, format: HttpFormat) -> Option<HttpReceiver> {
 
 fn template(section: &Section<'_>) -> Option<String> {
     let template = section.string("template")?;
-    let Err(why) = tasuki_probes::check_template(template.get_ref()) else {
+    let check = if section.has_key("secret_file") { check_template_with_secret } else { check_template };
+    let Err(why) = check(template.get_ref()) else {
         return Some(template.into_inner());
     };
     let problem = section
@@ -290,6 +295,10 @@ fn endpoint(section: &Section<'_>, default_url: Option<&str>) -> Option<HttpEndp
             refuse(section, "url_file", "conflicts with `url`", "one of them", "remove one of them")
         }
         _ => {}
+    }
+    if url.as_ref().is_some_and(|url| url.ends_with(&format!("/{HIDDEN}"))) {
+        let remedy = "get the file with `tasuki config show` as an administrator";
+        refuse(section, "url", "has a redacted path", "the whole URL", remedy);
     }
     if section.has_key("ca") && url.as_ref().is_some_and(|url| url.starts_with("http://")) {
         refuse(section, "ca", "is never used: `url` begins with `http://`", "`https://`", "remove `ca`");
@@ -408,6 +417,7 @@ mod tests {
             ("proxy = \"http://proxy:3128\"", true),
             ("headers_file = \"/etc/headers\"", true),
             ("template = '{\"content\": {{ subject }}}'", true),
+            ("template = '{{ secret }}'\nsecret_file = \"/etc/token\"", true),
             ("[notify]\nremind = \"0s\"", true),
             ("[notify]\nweb_url = \"https://shop/\"", true),
             ("[notify.ping]\nurl_file = \"/etc/ping\"", true),
@@ -428,6 +438,8 @@ mod tests {
             ("template = '{\"content\": \"{{ subject }}\"}'".to_owned(), "does not produce JSON"),
             ("proxy = \"http://me:secret@proxy:3128\"".to_owned(), "`proxy` of [notify.webhook] is invalid"),
             ("proxy = \"socks5://proxy:1080\"".to_owned(), "`proxy` of [notify.webhook] is invalid"),
+            ("template = '{{ secret }}'".to_owned(), "undefined"),
+            ("[notify.ping]\nurl = \"https://example.com/***\"".to_owned(), "has a redacted path"),
             ("[notify]\nremind = \"5s\"".to_owned(), "is too short"),
             (receiver("webhook", ntfy), "is that of another receiver"),
             (receiver("programs", ntfy), "is that of another receiver"),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tasuki_core::{
     config::{TypedConfig, Value},
     ids::ServerName,
-    types::{AttributeKind, BuiltIn, LSB, OCF, PARAMETER, ResourceType},
+    types::{AttributeKind, BuiltIn, LSB, OCF, PARAMETER, POSTGRESQL, ResourceType},
 };
 use toml::{Spanned, de::DeValue};
 
@@ -20,7 +20,7 @@ use crate::{
 
 pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
     let of = known.built_in;
-    let Rows { values, spans, complete } = rows(section, of.attributes);
+    let Rows { values, spans, complete } = rows_of(section, of.attributes, of.name);
     // These resources keep the name of their agent or script as their type.
     let name = if [OCF, LSB].contains(&of.name) { known.name.get_ref().as_str() } else { of.name };
     let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
@@ -45,6 +45,11 @@ pub(crate) struct Rows {
 
 /// Reads the keys of a table.
 pub(crate) fn rows(section: &Section<'_>, table: &'static [BuiltIn]) -> Rows {
+    rows_of(section, table, "")
+}
+
+/// `of` is the type whose table it is.
+fn rows_of(section: &Section<'_>, table: &'static [BuiltIn], of: &str) -> Rows {
     let mut values = BTreeMap::new();
     let mut spans = BTreeMap::new();
     for row in table {
@@ -53,7 +58,7 @@ pub(crate) fn rows(section: &Section<'_>, table: &'static [BuiltIn]) -> Rows {
         }
         if row.kind == AttributeKind::Parameters {
             spans.insert(row.name, section.key_span(row.name));
-            values.extend(parameters(section, row.name));
+            values.extend(parameters(section, row.name, of));
             continue;
         }
         let given = value(section, row);
@@ -87,7 +92,7 @@ fn per_server(section: &Section<'_>, of: &ResourceType) -> Vec<(Name, BTreeMap<S
         };
         let inside = Section::new(section.reading, what, server.span(), inside);
         let given = rows.iter().flat_map(|row| match row.kind {
-            AttributeKind::Parameters => parameters(&inside, row.name),
+            AttributeKind::Parameters => parameters(&inside, row.name, of.name),
             _ => value(&inside, row)
                 .map(|value| (row.name.to_owned(), value.into_inner()))
                 .into_iter()
@@ -101,7 +106,7 @@ fn per_server(section: &Section<'_>, of: &ResourceType) -> Vec<(Name, BTreeMap<S
 }
 
 /// Reads an agent's parameters, each as a separate value.
-fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
+fn parameters(section: &Section<'_>, key: &str, of: &str) -> Vec<(String, Value)> {
     let Some(table) = section.table(key, "a table { NAME = VALUE, … }") else { return Vec::new() };
     let mut found = Vec::new();
     for (name, given) in table.entries() {
@@ -111,7 +116,9 @@ fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
             let _: Option<()> = table.wrong_type(given, &label, "text in quotes, a whole number, or `true`");
             continue;
         };
-        let plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+        // The settings of PostgreSQL's extensions have a dot, and are no variables of the environment.
+        let plain =
+            |c: char| c.is_ascii_alphanumeric() || c == '_' || c == if of == POSTGRESQL { '.' } else { '-' };
         let wanted = if parameter.is_empty() || !parameter.chars().all(plain) {
             "a name of letters, digits and `_`"
         } else if parameter.starts_with("CRM_meta") {

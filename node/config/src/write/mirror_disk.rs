@@ -83,6 +83,17 @@ pub(super) fn write(section: &mut TomlSection, disk: &MirrorDiskConfig) {
     if let Some(port) = disk.export_port {
         section.pair_unless_default("", "export_port", port.to_string());
     }
+    let snapshots = &disk.snapshots;
+    for (key, value) in [
+        ("snapshot_directory", snapshots.directory.as_deref().map(path)),
+        ("snapshot_limit", snapshots.limit.map(|limit| quoted(&format_size(limit)))),
+        ("snapshot_command", snapshots.command.as_deref().map(path)),
+        ("snapshot_before_resync", snapshots.before_resync.then(|| "true".to_owned())),
+    ] {
+        if let Some(value) = value {
+            section.pair_unless_default("", key, value);
+        }
+    }
     section.time_unless_default(default.start_timeout, "start_timeout", disk.start_timeout);
     section.time_unless_default(default.stop_timeout, "stop_timeout", disk.stop_timeout);
     let users = |users| quoted(keyword_for(&MOUNT_USERS, users));

@@ -65,7 +65,8 @@ fn write_receiver(section: &mut TomlSection, receiver: &Receiver) {
                 &http.endpoint,
                 (http.format == HttpFormat::Pagerduty).then_some(PAGERDUTY_URL),
             );
-            path(section, "routing_key_file", http.routing_key_file.as_ref());
+            let key = if http.format == HttpFormat::Pagerduty { "routing_key_file" } else { "secret_file" };
+            path(section, key, http.routing_key_file.as_ref());
             section.optional_text("template", http.template.as_deref().unwrap_or_default());
         }
         Receiver::Program(programs) => {

@@ -78,7 +78,12 @@ pub(super) fn put_on(mut config: ClusterConfig, disks: Vec<Disk>) -> ClusterConf
         let (floor, ceiling, limited, tcp) = disk.rates;
         let path = |prefix: &str| PathBuf::from(format!("/{prefix}/{number} \"disk\""));
         let areas = MirrorAreas { data: path("other"), metadata: path("elsewhere") };
+        let mut snapshots = tasuki_core::config::SnapshotConfig::default();
+        (snapshots.directory, snapshots.command) =
+            (named.then(|| path("store")), single.then(|| path("bin")));
+        (snapshots.limit, snapshots.before_resync) = (size.map(|mebibytes| mebibytes << 20), tcp);
         let value = MirrorDiskConfig {
+            snapshots,
             size: size.map(|mebibytes| mebibytes << 20),
             per_server: if single {
                 BTreeMap::from([(group.servers[0].clone(), areas)])

@@ -107,6 +107,7 @@ async fn talk(
         received.lock().unwrap().push_str(&line);
         let repeated = format!("535 5.7.3 {} is wrong", line.trim_end());
         let next = match line.trim_end() {
+            "." if received.lock().unwrap().contains("lottery") => "554 5.7.1 content rejected",
             "." => "250 2.0.0 Ok: queued as 4F2A",
             _ if in_data => "",
             line if answer == "334 UGFzc3dvcmQ6" && line == STANDARD.encode(PASSWORD) => "235 2.7.0 Ok",
@@ -165,6 +166,12 @@ async fn deferred_and_refused_recipients_are_named() {
     let server = MailServer::start(Tls::Refused).await;
     assert!(server.send(&[("recipients", text("full@example.com"))]).await.unwrap().nobody_accepted);
     assert!(!server.received().contains("DATA"));
+}
+
+#[tokio::test]
+async fn a_mail_that_is_refused_for_good_is_no_error_to_retry() {
+    let receipt = MailServer::start(Tls::Refused).await.send(&[("text", text("lottery"))]).await.unwrap();
+    assert!(matches!(&receipt.refused[..], [why] if why.contains("554")), "{receipt:?}");
 }
 
 #[tokio::test]

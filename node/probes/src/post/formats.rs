@@ -13,7 +13,7 @@ use tasuki_core::{
 /// Alertmanager resolves an active alert that is not sent again within this time, in milliseconds. It is long,
 /// because nothing is sent again while the cluster has no leader.
 const ACTIVE_ALERT_LIFETIME: u64 = 3_600_000;
-/// How long an alert fires that reports something past. Alertmanager passes on only what has fired.
+/// How long an alert fires that reports a single event. Alertmanager passes on only what has fired.
 const PAST_ALERT_LIFETIME: u64 = 300_000;
 
 /// The variable parts of one `POST` request.
@@ -102,7 +102,7 @@ fn teams(notification: &Notification) -> Value {
     json!({"type": "message", "attachments": [attachment]})
 }
 
-/// Events API v2. It ignores the resolution of an unknown key, so a trigger precedes the first one.
+/// Events API v2. It ignores the resolution of an unknown key, so an incident that is already over pages no one.
 fn pagerduty(notification: &Notification, routing_key: &str) -> Vec<Value> {
     let key = cut(&notification.key, 255);
     let is_over = matches!(notification.status, Status::Resolved | Status::Test);
@@ -122,7 +122,7 @@ fn pagerduty(notification: &Notification, routing_key: &str) -> Vec<Value> {
         },
     });
     let resolve = json!({"routing_key": routing_key, "event_action": "resolve", "dedup_key": key});
-    (notification.first || !is_over)
+    (notification.status != Status::Resolved)
         .then_some(trigger)
         .into_iter()
         .chain(is_over.then_some(resolve))
@@ -151,8 +151,8 @@ fn alertmanager(notification: &Notification) -> Value {
     };
     let lifetime = match notification.status {
         Status::Open | Status::Reminder => ACTIVE_ALERT_LIFETIME,
-        Status::Resolved if !notification.first => 0,
-        Status::Resolved | Status::Event | Status::Test => PAST_ALERT_LIFETIME,
+        Status::Resolved => 0,
+        Status::Event | Status::Test => PAST_ALERT_LIFETIME,
     };
     let superseded = notification.earlier_severity.map(|severity| alert(severity, now));
     superseded.into_iter().chain([alert(notification.severity, WallTime(now.0 + lifetime))]).collect()

@@ -16,17 +16,29 @@ const MAX_OUTPUT_BYTES: usize = 256 << 10;
 /// # Errors
 /// The problem, worded to follow "the template".
 pub fn check_template(template: &str) -> Result<(), String> {
+    check(template, None)
+}
+
+/// Like [`check_template`], for a receiver that has a `secret_file`.
+///
+/// # Errors
+/// The problem, worded to follow "the template".
+pub fn check_template_with_secret(template: &str) -> Result<(), String> {
+    check(template, Some("example"))
+}
+
+fn check(template: &str, secret: Option<&str>) -> Result<(), String> {
     if template.len() > MAX_TEMPLATE_BYTES {
         return Err(format!("is longer than {MAX_TEMPLATE_BYTES} bytes"));
     }
     for example in Notification::examples("a \"quoted\" text\nwith a \\ and a second line") {
-        render(template, &serde_json::to_string(&example).map_err(|error| error.to_string())?)?;
+        render(template, &serde_json::to_string(&example).map_err(|error| error.to_string())?, secret)?;
     }
     Ok(())
 }
 
 /// `notification` is the JSON that a webhook gets without a template.
-pub(super) fn render(template: &str, notification: &str) -> Result<String, String> {
+pub(super) fn render(template: &str, notification: &str, secret: Option<&str>) -> Result<String, String> {
     let variables: serde_json::Value =
         serde_json::from_str(notification).map_err(|error| error.to_string())?;
     let mut environment = Environment::new();
@@ -34,6 +46,9 @@ pub(super) fn render(template: &str, notification: &str) -> Result<String, Strin
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.set_auto_escape_callback(|_| AutoEscape::Json);
     environment.remove_filter("safe");
+    if let Some(secret) = secret {
+        environment.add_global("secret", secret);
+    }
     let mut output = BoundedOutput(Vec::new());
     let compiled = environment.template_from_named_str("template", template);
     let compiled = compiled.map_err(|error| format!("cannot be read: {error}"))?;

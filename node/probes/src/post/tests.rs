@@ -92,6 +92,10 @@ async fn answer(
         let (status, body) = match rules(&request) {
             Some(()) => ("202 Accepted", String::new()),
             None if request.line.ends_with("/moved") => ("404 Not Found", String::new()),
+            None if request.line.ends_with("/broken") => ("500 Internal Server Error", String::new()),
+            None if request.line.ends_with("/busy") => {
+                ("429 Too Many Requests\r\nRetry-After: 120", String::new())
+            }
             None => {
                 let (target, login) =
                     (request.line.replace('/', "&#x2F;"), request.headers.get("authorization"));
@@ -126,6 +130,10 @@ impl Service {
     }
 
     async fn ask(&self, values: &[(&str, &str)]) -> Result<Receipt, String> {
+        self.ask_for(values).await
+    }
+
+    async fn ask_for<T: serde::de::DeserializeOwned>(&self, values: &[(&str, &str)]) -> Result<T, String> {
         let url = format!("http://{}/hook", self.at);
         let usual = [("url", url.as_str())];
         let values: Vec<_> = usual.iter().chain(values).map(|(name, value)| (*name, text(value))).collect();
@@ -149,6 +157,10 @@ impl Service {
         }
         got
     }
+}
+
+fn already_over() -> Notification {
+    Notification { first: true, ..Notification::examples("a").remove(1) }
 }
 
 fn is_json_post(request: &Request) -> Option<()> {
@@ -206,7 +218,7 @@ async fn teams_gets_an_adaptive_card_without_markdown() {
 }
 
 #[tokio::test]
-async fn pagerduty_gets_a_trigger_before_each_resolution_with_the_same_key() {
+async fn pagerduty_gets_no_trigger_for_what_is_over() {
     let rules: Rules = |request| {
         let body = request.json();
         require(body["routing_key"].as_str()?.len() == 32 && request.body.len() < 512_000)?;
@@ -219,9 +231,11 @@ async fn pagerduty_gets_a_trigger_before_each_resolution_with_the_same_key() {
         }
         is_json_post(request)
     };
-    let got = Service::start(rules).await.send_examples("pagerduty").await;
+    let service = Service::start(rules).await;
+    let mut got = service.send_examples("pagerduty").await;
+    got.extend(service.send("pagerduty", &already_over()).await);
     let actions: Vec<Json> = got.iter().map(|request| request.json()["event_action"].clone()).collect();
-    assert_eq!(actions, ["trigger", "resolve", "trigger", "resolve"]);
+    assert_eq!(actions, ["trigger", "resolve", "trigger", "resolve", "resolve"]);
     assert_eq!(got[0].json()["dedup_key"], got[1].json()["dedup_key"]);
 }
 
@@ -247,6 +261,8 @@ async fn alertmanager_gets_alerts_that_end_only_with_their_resolution() {
         service.send_examples("alertmanager").await.iter().map(|one| one.json()[0].clone()).collect();
     let ends: Vec<&str> = got.iter().map(|alert| &alert["endsAt"].as_str().unwrap()[11..16]).collect();
     assert_eq!((ends, &got[0]["labels"]), (vec!["09:00", "08:00", "08:05"], &got[1]["labels"]));
+
+    assert_eq!(service.send("alertmanager", &already_over()).await[0].json()[0]["endsAt"], got[1]["endsAt"]);
 
     let worse =
         Notification { earlier_severity: Some(Severity::Warning), ..Notification::examples("a").remove(0) };
@@ -281,6 +297,11 @@ async fn a_template_inserts_text_as_text() {
     let body = serde_json::to_string(&notification).unwrap();
     service.ask(&[("format", "webhook"), ("body", &body), ("template", template)]).await.unwrap();
     assert_eq!(service.take()[0].json(), json!({"content": format!("event: {MARKUP}"), "n": 1, "url": null}));
+
+    let with_secret =
+        [("format", "webhook"), ("body", &body), ("template", "{{ secret }}"), ("routing_key", "a\"b")];
+    service.ask(&with_secret).await.unwrap();
+    assert_eq!(service.take()[0].json(), json!("a\"b"));
 
     let failing = [("format", "webhook"), ("body", body.as_str()), ("template", "{{ alerts[9].text }}")];
     assert!(service.ask(&failing).await.unwrap().refused[0].starts_with("the template cannot be rendered"));
@@ -325,14 +346,18 @@ async fn a_proxy_gets_its_login_and_the_destination_the_other_headers() {
 }
 
 #[tokio::test]
-async fn a_message_refused_for_its_content_is_not_retried_but_one_for_a_wrong_url_is() {
+async fn a_refused_message_is_not_retried_and_a_postponed_one_has_its_time() {
     let service = Service::start(|_| None).await;
     let message = [("format", "webhook"), ("body", "{}")];
     let receipt = service.ask(&message).await.unwrap();
     assert!(matches!(&receipt.refused[..], [why] if why.starts_with("400 Bad Request")), "{receipt:?}");
-    let url = format!("http://{}/moved", service.at);
-    let retried = service.ask(&[message[0], message[1], ("url", &url)]).await;
-    assert_eq!(retried, Err("404 Not Found".to_owned()));
+    let [moved, broken, busy] =
+        ["moved", "broken", "busy"].map(|path| format!("http://{}/{path}", service.at));
+    let to = |url| [message[0], message[1], ("url", url)];
+    assert_eq!(service.ask(&to(&moved)).await.unwrap().refused, ["404 Not Found"]);
+    assert_eq!(service.ask(&to(&broken)).await, Err("500 Internal Server Error".to_owned()));
+    let postponed: DeliveryFailure = service.ask_for(&to(&busy)).await.unwrap();
+    assert_eq!(postponed.retry_after.as_secs(), 120);
 }
 
 #[tokio::test]

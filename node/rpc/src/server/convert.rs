@@ -71,6 +71,31 @@ macro_rules! messages {
     };)*};
 }
 
+/// Like [`messages!`], for structs that are not exhaustive.
+macro_rules! open_messages {
+    ($($ours:ty = $wire:ident { $($same:ident),* $(; $($field:ident = $theirs:ident),*)? })*) => {$(const _: () = {
+        use tasuki_proto::v1 as wire;
+
+        use $crate::server::convert::{Malformed, OnWire};
+
+        impl OnWire<wire::$wire> for $ours {
+            fn into_wire(self) -> wire::$wire {
+                wire::$wire {
+                    $($same: OnWire::into_wire(self.$same),)*
+                    $($($theirs: OnWire::into_wire(self.$field),)*)?
+                }
+            }
+
+            fn from_wire(message: wire::$wire) -> std::result::Result<Self, Malformed> {
+                let mut ours = Self::default();
+                $(ours.$same = OnWire::from_wire(message.$same)?;)*
+                $($(ours.$field = OnWire::from_wire(message.$theirs)?;)*)?
+                Ok(ours)
+            }
+        }
+    };)*};
+}
+
 /// Maps a single value or a tuple to a message.
 macro_rules! wrapped {
     ($($ours:ty = $wire:ident { $($field:ident),* })*) => {$(const _: () = {

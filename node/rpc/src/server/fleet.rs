@@ -11,7 +11,10 @@ use futures::{StreamExt as _, stream::BoxStream};
 use tasuki_app::{
     AppError, Caller, Fleet,
     clocks::{ClockSample, now_us},
-    mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
+    mirrors::{
+        Difference, LocalReplica, MirrorRequest, MirrorRequestResult, ReplicaIo, SnapshotPart,
+        SnapshotRequest,
+    },
     ports::LocalCheck,
     resources::log::{OutputRequest, ResourceOutput},
     support_bundle::{BundleChunk, CollectRequest},
@@ -40,6 +43,8 @@ const CLOCK_SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 const FILE_MAPPING_TIMEOUT: Duration = Duration::from_secs(90);
 /// Additional time per byte of a configuration: thousands of groups take a megabyte.
 const TIME_PER_BYTE: Duration = Duration::from_micros(20);
+/// The timeout for a change of snapshots, which may run an operator's command.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(45);
 /// The timeout for all other calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -168,6 +173,63 @@ impl Fleet for PeerFleet {
             AppError::Unreachable(format!("{server} did not answer within {CALL_TIMEOUT:?}"))
         })??;
         Ok(pieces.into_stream().boxed())
+    }
+
+    async fn mirror_io_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        volume: &VolumeName,
+    ) -> Result<Vec<ReplicaIo>, String> {
+        let request = wire::MirrorIoRequest { volume: volume.to_string(), here: true };
+        self.ask_any(server, addresses, port, request, MIRROR_STATUS_TIMEOUT).await
+    }
+
+    async fn snapshots_there(
+        &self,
+        there: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        request: &SnapshotRequest,
+    ) -> Result<Vec<SnapshotPart>, AppError> {
+        let client = self.connect_any(there, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{there}: {why}")))?;
+        let server = there.to_string();
+        let limit = if matches!(request, SnapshotRequest::List(_)) {
+            MIRROR_STATUS_TIMEOUT
+        } else {
+            SNAPSHOT_TIMEOUT
+        };
+        let answer = async {
+            match request.clone() {
+                SnapshotRequest::Create(group, name) => {
+                    let (group, name) = (group.into_wire(), name.into_wire());
+                    client.ask_on_behalf(wire::CreateMirrorSnapshotRequest { group, name, server }, by).await
+                }
+                SnapshotRequest::List(group) => {
+                    client
+                        .ask_on_behalf(
+                            wire::ListMirrorSnapshotsRequest { group: group.into_wire(), server },
+                            by,
+                        )
+                        .await
+                }
+                SnapshotRequest::Export(group, name) => {
+                    let group = group.into_wire();
+                    client.ask_on_behalf(wire::ExportMirrorSnapshotRequest { group, name, server }, by).await
+                }
+                SnapshotRequest::Delete(group, name) => {
+                    let group = group.into_wire();
+                    client.ask_on_behalf(wire::DeleteMirrorSnapshotRequest { group, name, server }, by).await
+                }
+                other => Err(AppError::Invalid(format!("{other:?} cannot be forwarded"))),
+            }
+        };
+        timeout(limit, answer)
+            .await
+            .map_err(|_| AppError::Unclear(format!("{there} did not answer within {limit:?}")))?
     }
 
     async fn mirror_order_there(

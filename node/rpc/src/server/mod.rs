@@ -31,6 +31,7 @@ mod lock;
 mod log;
 mod membership;
 mod mirror_admin;
+mod mirror_replica;
 mod monitor;
 mod plan;
 mod pool;
@@ -78,6 +79,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     membership::serve,
     mirror_admin::serve,
     mirror_admin::serve_requests,
+    mirror_replica::serve,
     monitor::serve,
     plan::serve,
     plan::serve_forecast,

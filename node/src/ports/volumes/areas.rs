@@ -1,6 +1,7 @@
 //! Opens the data and management areas of a replica. All functions block.
 
 use std::{
+    fs,
     path::Path,
     sync::Arc,
     thread,
@@ -23,10 +24,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
 /// path's thread has ended.
-pub(super) fn reopen(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn reopen(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
-        match open(spec) {
+        match open(spec, data_dir) {
             Err(VolumeError::InUse(_)) if began.elapsed() < RELEASE_TIMEOUT => thread::sleep(RETRY_INTERVAL),
             opened => return opened,
         }
@@ -34,7 +35,7 @@ pub(super) fn reopen(spec: &VolumeSpec) -> Result<(FileArea, Management), Volume
 }
 
 /// Opens both areas of the local replica, creating missing ones if the replica may be new.
-pub(super) fn open(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn open(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Management), VolumeError> {
     let areas = spec.config.areas(&spec.server);
     let larger = |found: u64| spec.config.size.is_some_and(|size| found > size);
     let (data, grown) = match FileArea::data(&areas.data, spec.config.size) {
@@ -59,6 +60,9 @@ pub(super) fn open(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeEr
         Err(AreaError::Blank(path)) => return Err(VolumeError::Lost(path)),
         Err(error) => return Err(area_error(error)),
     };
+    let checkpoint = data_dir.join("replicas").join(format!("{}.checkpoint", spec.volume));
+    check_checkpoint(spec, &management, &checkpoint)?;
+    management.set_checkpoint_file(checkpoint);
     if spec.start_over {
         management.store(Superblock::start_over).map_err(area_error)?;
     }
@@ -70,6 +74,23 @@ pub(super) fn open(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeEr
     }
     check_binding(spec, &data, &management)?;
     Ok((data, management))
+}
+
+/// Trusts the metadata only if it is not older than this server has seen it (R50).
+fn check_checkpoint(spec: &VolumeSpec, management: &Management, path: &Path) -> Result<(), VolumeError> {
+    if !management.is_older_than_checkpoint(path) {
+        return Ok(());
+    }
+    let metadata = spec.config.areas(&spec.server).metadata;
+    let why = format!("TSK-1831: {} was restored to an earlier state", metadata.display());
+    if !spec.may_be_new {
+        return Err(VolumeError::Area(format!("{why}; to use it as it is, delete {}", path.display())));
+    }
+    tracing::warn!(volume = %spec.volume, "{why}; all of the replica will be compared");
+    management.store(Superblock::start_over).map_err(area_error)?;
+    // The sequence number is still lower, and the next opening must not find that again.
+    let removed = fs::remove_file(path).and_then(|()| fs::File::open(path.with_file_name("."))?.sync_all());
+    removed.map_err(|error| VolumeError::Area(format!("{why}; cannot delete {}: {error}", path.display())))
 }
 
 /// Trusts the data area only if it is the one that the metadata describes, and binds the two (R50).

@@ -7,17 +7,21 @@ use std::{
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent};
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
     block::VolumeHandle,
-    device::{self, Device},
+    device::{self, Device, DeviceError},
     export::{Export, ExportSpec, coherence},
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::rustls::ServerConfig;
+
+/// The kernel may still be writing back a file system that has lost its last mount.
+const KERNEL_GRACE: Duration = Duration::from_secs(5);
 
 /// The device and exports to create.
 #[derive(Clone, Debug)]
@@ -33,6 +37,8 @@ pub(super) struct Plan {
     pub tcp: Option<(SocketAddr, Arc<ServerConfig>)>,
     /// A file system will be mounted on the device.
     pub is_mounted: bool,
+    /// It is a snapshot's.
+    pub is_read_only: bool,
 }
 
 impl Plan {
@@ -44,6 +50,7 @@ impl Plan {
 /// A request to the device's task.
 enum DeviceRequest {
     Detach(oneshot::Sender<Result<(), VolumeError>>),
+    Cut(oneshot::Sender<Result<(), VolumeError>>),
     Resize(u64, oneshot::Sender<Result<(), VolumeError>>),
 }
 
@@ -52,6 +59,7 @@ enum DeviceRequest {
 pub(super) struct DeviceHandle {
     pub device: PathBuf,
     pub socket: PathBuf,
+    pub backend: DeviceBackend,
     requests: mpsc::Sender<DeviceRequest>,
 }
 
@@ -59,6 +67,11 @@ impl DeviceHandle {
     /// Detaches the device; fails while it is in use.
     pub async fn detach(&self) -> Result<(), VolumeError> {
         self.request(DeviceRequest::Detach).await
+    }
+
+    /// Removes the device even if it is in use.
+    pub async fn cut(&self) {
+        let _it_cannot_fail = self.request(DeviceRequest::Cut).await;
     }
 
     /// Announces the new size to the kernel and the clients.
@@ -93,7 +106,7 @@ pub(super) async fn run_device(
 ) {
     let socket = plan.socket();
     let (sized, device_name) = (handle.size.clone(), Path::new(device::DEVICE_DIRECTORY).join(&plan.name));
-    let offer = match plan.is_mounted {
+    let offer = match plan.is_mounted || plan.is_read_only {
         true => ExportSpec::read_only(&plan.name, handle.clone()),
         false => ExportSpec::new(&plan.name, coherence::invalidating(handle.clone(), device_name)),
     };
@@ -124,7 +137,9 @@ pub(super) async fn run_device(
         folder: PathBuf::from(device::DEVICE_DIRECTORY),
         run: plan.run.clone(),
     };
-    let mut device = match Device::attach(spec).await {
+    let attached =
+        if plan.is_read_only { Device::attach_read_only(spec).await } else { Device::attach(spec).await };
+    let mut device = match attached {
         Ok(device) => device,
         Err(error) => {
             let _gone = ready.send(Err(VolumeError::Device(error.to_string())));
@@ -133,11 +148,12 @@ pub(super) async fn run_device(
     };
     tracing::info!(volume = %plan.name, device = %device.path().display(), "the device is up");
     let (requests, mut asked) = mpsc::channel(4);
-    let held = DeviceHandle { device: device.path().to_owned(), socket, requests };
+    let held = DeviceHandle { device: device.path().to_owned(), socket, backend: device.backend(), requests };
     if ready.send(Ok(held)).is_err() {
         device.cut().await;
         return;
     }
+    let mut held_by_kernel_since = None;
     loop {
         let ask = tokio::select! {
             why = device.lost() => {
@@ -149,7 +165,7 @@ pub(super) async fn run_device(
         };
         match ask {
             Some(DeviceRequest::Detach(answer)) => {
-                let detached = device.detach().await;
+                let detached = detach_or_cut(&mut device, &mut held_by_kernel_since).await;
                 let gone = detached.is_ok();
                 let detached = detached.map_err(|error| VolumeError::Device(error.to_string()));
                 if gone {
@@ -168,12 +184,28 @@ pub(super) async fn run_device(
                 let resized = device.resize(size).await;
                 let _nobody = answer.send(resized.map_err(|error| VolumeError::Device(error.to_string())));
             }
-            None => {
-                device.cut().await;
-                return;
-            }
+            Some(DeviceRequest::Cut(_dropped_when_done)) => return device.cut().await,
+            None => return device.cut().await,
         }
     }
+}
+
+/// A device that only the kernel holds is cut off in the end, so that its group can move. Its holder gets I/O errors.
+async fn detach_or_cut(device: &mut Device, held_since: &mut Option<Instant>) -> Result<(), DeviceError> {
+    let began = Instant::now();
+    let error = match device.detach().await {
+        Err(error @ DeviceError::InUse { .. }) if device.has_only_kernel_users().await => error,
+        other => {
+            *held_since = None;
+            return other;
+        }
+    };
+    if held_since.get_or_insert(began).elapsed() < KERNEL_GRACE {
+        return Err(error);
+    }
+    tracing::warn!(device = %device.path().display(), %error, "TSK-1814: the kernel still holds the device; it is cut off");
+    device.cut().await;
+    Ok(())
 }
 
 /// Creates the private directory for sockets and records.

@@ -5,6 +5,7 @@
 mod areas;
 mod device;
 mod path;
+mod snapshots;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,12 @@ use tokio::{
 };
 use tokio_rustls::rustls::ServerConfig;
 
-use self::{device::Plan, path::SystemPath, stream::StreamRouter};
+use self::{
+    device::Plan,
+    path::{Groups, SystemPath},
+    snapshots::SnapshotExports,
+    stream::StreamRouter,
+};
 
 /// Maps a failure to listen on the mirror port.
 fn listen_error(error: ServeError) -> VolumeError {
@@ -59,6 +65,9 @@ pub struct SystemVolumes {
     run_dir: PathBuf,
     /// The directory for divergent data saved before an overwrite.
     saved_dir: PathBuf,
+    /// It has the checkpoints of the replicas, and is the default of `snapshot_directory`.
+    data_dir: PathBuf,
+    groups: Groups,
     /// Authorises streams and connections.
     revocation_check: RevocationCheck,
     hold: IoHold,
@@ -92,6 +101,8 @@ impl SystemVolumes {
             closed: Arc::default(),
             run_dir: run,
             saved_dir: layout.data_dir().join("saved"),
+            data_dir: layout.data_dir().to_owned(),
+            groups: Groups::default(),
             revocation_check: registered,
             hold: IoHold::default(),
         })
@@ -158,13 +169,15 @@ impl SystemVolumes {
             run: self.run_dir.clone(),
             tcp: self.tcp_export(&spec)?,
             is_mounted: spec.config.mount.is_some(),
+            is_read_only: false,
         };
         let options = self.options(&spec.config);
         let dialer: Arc<dyn Dialer> = Arc::new(self.dialer.clone());
         let was_open = self.closed.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        let data_dir = self.data_dir.clone();
         let opened = spawn_blocking(move || {
             let open = if was_open { areas::reopen } else { areas::open };
-            let (data, management) = open(&spec)?;
+            let (data, management) = open(&spec, &data_dir)?;
             Volume::open(Arc::new(data), management, &spec.peers, options, dialer)
                 .map_err(path::to_volume_error)
         });
@@ -189,6 +202,10 @@ impl SystemVolumes {
                 acceptor.remove(&name);
             }
         });
-        Ok((Arc::new(SystemPath::new(volume, plan, events, close)), receiver))
+        let snapshots = SnapshotExports::new(self.data_dir.clone());
+        Ok((
+            Arc::new(SystemPath::new(volume, plan, events, (self.groups.clone(), snapshots), close)),
+            receiver,
+        ))
     }
 }

@@ -1,10 +1,11 @@
 //! Implements the `VolumePath` port over a volume's data path and its device.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -14,22 +15,32 @@ use futures::FutureExt;
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent, VolumePath, VolumeView};
 use tasuki_core::{
     config::MirrorDiskConfig,
-    ids::{Epoch, Generation, ServerName},
-    mirror::{handshake::LocalCopy, state::PeerMode},
+    ids::{Epoch, Generation, GroupName, ServerName},
+    mirror::{
+        handshake::LocalCopy,
+        report::{ReplicaReport, SnapshotCall},
+        state::PeerMode,
+    },
 };
 use tasuki_volume::{
     device::clean_up_left,
-    path::{Limits, PathError, Volume},
+    path::{Limits, PathError, Volume, VolumeGroup},
 };
 use tokio::{
     sync::{mpsc, oneshot},
     task::spawn_blocking,
 };
 
-use super::device::{self, DeviceHandle, Plan};
+use super::{
+    device::{self, DeviceHandle, Plan},
+    snapshots::SnapshotExports,
+};
 
 /// Deregisters the open volume.
 type Close = Box<dyn Fn() + Send + Sync>;
+
+/// By the name that each group was created with.
+pub(super) type Groups = Arc<Mutex<BTreeMap<GroupName, Weak<VolumeGroup>>>>;
 
 pub(super) struct SystemPath {
     pub(super) volume: Arc<Volume>,
@@ -40,6 +51,8 @@ pub(super) struct SystemPath {
     withdrawn: AtomicBool,
     /// Serialises attach, detach and resize.
     changing: tokio::sync::Mutex<()>,
+    groups: Groups,
+    snapshots: SnapshotExports,
     close: Close,
 }
 
@@ -55,6 +68,7 @@ impl SystemPath {
         volume: Arc<Volume>,
         plan: Plan,
         events: mpsc::UnboundedSender<VolumeEvent>,
+        (groups, snapshots): (Groups, SnapshotExports),
         close: Close,
     ) -> Self {
         Self {
@@ -64,6 +78,8 @@ impl SystemPath {
             held: Mutex::default(),
             withdrawn: AtomicBool::default(),
             changing: tokio::sync::Mutex::default(),
+            groups,
+            snapshots,
             close,
         }
     }
@@ -122,6 +138,26 @@ impl VolumePath for SystemPath {
     fn set_limits(&self, config: &MirrorDiskConfig) {
         let MirrorDiskConfig { resync_floor, resync_ceiling, disk_timeout, .. } = *config;
         self.volume.set_limits(Limits { resync_floor, resync_ceiling, disk_timeout });
+        self.snapshots.configure(&self.volume, config.snapshots.clone());
+    }
+
+    fn set_topology(&self, peers: &BTreeSet<ServerName>, group: &GroupName) {
+        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        groups.retain(|_, group| group.strong_count() > 0);
+        let shared = groups.get(group).and_then(Weak::upgrade).unwrap_or_default();
+        groups.insert(group.clone(), Arc::downgrade(&shared));
+        self.volume.set_topology(peers, &shared);
+    }
+
+    fn report(&self) -> Option<ReplicaReport> {
+        let mut report = self.volume.report();
+        report.device_backend = self.lock_held().as_ref().map(|held| held.backend);
+        report.snapshots.iter_mut().for_each(|snapshot| self.snapshots.add_location(snapshot));
+        Some(report)
+    }
+
+    async fn snapshot(&self, call: SnapshotCall) -> Result<(), VolumeError> {
+        self.snapshots.perform(&self.volume, &self.plan, call).await
     }
 
     async fn attach(&self) -> Result<PathBuf, VolumeError> {
@@ -171,6 +207,8 @@ impl VolumePath for SystemPath {
     }
 
     async fn resize(&self) -> Result<u64, VolumeError> {
+        // Without the lock, so that the group can stop meanwhile.
+        self.volume.prepare_growth().await.map_err(to_volume_error)?;
         let _alone = self.changing.lock().await;
         let size = self.volume.resize().await.map_err(to_volume_error)?;
         let held = self.lock_held().clone();
@@ -205,6 +243,7 @@ impl VolumePath for SystemPath {
 
     async fn close(&self) {
         (self.close)();
+        self.snapshots.close().await;
         self.volume.close().await;
         let held = self.lock_held().take();
         if held.is_some_and(|held| held.is_lost()) {

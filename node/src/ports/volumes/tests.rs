@@ -233,6 +233,30 @@ async fn r50_a_blank_or_older_data_area_is_refused_and_a_faithful_copy_is_not() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r50_a_replica_that_is_restored_with_its_metadata_is_not_promoted() {
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    write_and_close(lone_primary(&kiki, &lala, 1).await.unwrap(), 1001).await;
+    let areas = [kiki.data(), kiki.dir.join("meta.img")];
+    let snapshot = areas.each_ref().map(|area| fs::read(area).unwrap());
+    let restore = || areas.iter().zip(&snapshot).for_each(|(area, old)| fs::write(area, old).unwrap());
+    write_and_close(lone_primary(&kiki, &lala, 2).await.unwrap(), 1003).await;
+
+    restore();
+    let refusal = lone_primary(&kiki, &lala, 3).await.err().unwrap().to_string();
+    fs::remove_file(refusal.split_once("to use it as it is, delete ").unwrap().1).unwrap();
+    write_and_close(lone_primary(&kiki, &lala, 3).await.unwrap(), 1005).await;
+
+    // Once it is outdated, it is resynced, and can then be relied on again.
+    restore();
+    let outdated = kiki.volumes.open(kiki.spec(&lala.name, true)).await.unwrap();
+    assert_eq!(outdated.copy.disk, DiskState::Inconsistent);
+    outdated.path.close().await;
+    drop(outdated);
+    kiki.volumes.open(kiki.spec(&lala.name, false)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn r50_another_device_with_a_file_system_is_overwritten_only_on_request() {
     let dir = TempDir::new().unwrap();
     let (kiki, lala) = two(&dir);

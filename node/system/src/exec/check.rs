@@ -18,12 +18,12 @@ use super::{
     ExecError, Launcher,
     exit_watch::wait_for_exit,
     reason,
+    secrets::ProgramSecrets,
     spawn::{Run, RunScope, SpawnedChild, describe},
 };
 use crate::{
     process::{ProcessId, stat},
     running_timeout::within,
-    sanitise::harmless,
 };
 
 /// Maximum bytes of output that are kept.
@@ -159,12 +159,14 @@ impl OwnedCommand {
         permit: impl Send + 'static,
         what: &str,
         output: File,
-    ) -> Result<GuardedChild, ExecError> {
+    ) -> Result<(GuardedChild, ProgramSecrets), ExecError> {
         let gone =
             |_| ExecError::io(what)(io::Error::other("the thread that starts check programs has ended"));
-        let found =
-            spawn_blocking(move || self.as_run().find_program().map(|program| (self, program, permit)));
-        let (command, program, permit) = found.await.map_err(|_| gone(()))??;
+        let found = spawn_blocking(move || {
+            let secrets = ProgramSecrets::read(&self.command, &self.environment);
+            self.as_run().find_program().map(|program| (self, program, secrets, permit))
+        });
+        let (command, program, secrets, permit) = found.await.map_err(|_| gone(()))??;
         let (tx, begun) = oneshot::channel();
         let runtime = Handle::current();
         let work: Work = Box::new(move || {
@@ -181,7 +183,7 @@ impl OwnedCommand {
             let _unwanted_it_is_dropped_and_so_killed = tx.send(guarded);
         });
         spawner().and_then(|starter| starter.send(work).ok()).ok_or_else(|| gone(()))?;
-        begun.await.map_err(|_| gone(()))?
+        Ok((begun.await.map_err(|_| gone(()))??, secrets))
     }
 }
 
@@ -209,7 +211,8 @@ async fn run_to_completion(
     let failed = || ExecError::io(what);
     let (output, writer) = io::pipe().map_err(failed())?;
     let mut output = pipe::Receiver::from_owned_fd(OwnedFd::from(output)).map_err(failed())?;
-    let begun = command.spawn_off_runtime(permit, what, File::from(OwnedFd::from(writer))).await?;
+    let (begun, secrets) = command.spawn_off_runtime(permit, what, File::from(OwnedFd::from(writer))).await?;
+    printed.secrets = secrets;
     let id = begun.spawned.id;
     let mut child = None; // declared before the leash, so dropped after it
     let GuardedChild { kill_on_drop, spawned: begun } = begun;
@@ -261,11 +264,12 @@ fn read_remaining(output: &pipe::Receiver, printed: &mut OutputBuffer) {
 struct OutputBuffer {
     bytes: Vec<u8>,
     max_bytes: usize,
+    secrets: ProgramSecrets,
 }
 
 impl OutputBuffer {
     fn with_limit(most: usize) -> Self {
-        Self { bytes: Vec::new(), max_bytes: most }
+        Self { bytes: Vec::new(), max_bytes: most, secrets: ProgramSecrets::default() }
     }
 
     fn append(&mut self, bytes: &[u8]) {
@@ -275,7 +279,7 @@ impl OutputBuffer {
 }
 
 fn first_line(printed: &OutputBuffer) -> String {
-    let text = harmless(&String::from_utf8_lossy(&printed.bytes), false);
+    let text = printed.secrets.mask(&printed.bytes);
     let first = || text.lines().map(str::trim).find(|line| !line.is_empty());
     reason(&text).or_else(first).unwrap_or_default().to_owned()
 }

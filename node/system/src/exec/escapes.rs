@@ -83,7 +83,7 @@ pub(super) struct EscapeSearch {
     waiting: Mutex<Vec<oneshot::Sender<()>>>,
 }
 
-/// The callers that wait for a pass. With any, it reads everything anew.
+/// The callers that wait for a pass. With any, it reads everything again.
 pub(super) struct Request(Vec<oneshot::Sender<()>>);
 
 #[derive(Debug, Default)]

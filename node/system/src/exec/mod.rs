@@ -11,6 +11,7 @@ mod exit_watch;
 mod holdings;
 mod output;
 mod output_log;
+mod secrets;
 mod spawn;
 mod stop;
 mod subreaper;
@@ -184,7 +185,7 @@ impl Launcher {
     ) -> Result<(), ExecError> {
         let cell = self.cell(&program, Part::Main);
         let run = Run { leaves_processes: true, ..self.build_run(&program, command, &cell) };
-        let (output, file) = self.output(&program)?;
+        let (output, file) = self.output(&program, &run).await?;
         let begun = self.spawn_unless_isolated(&run, file).await?;
         let waited = ThawedDeadline::after(limit).bound(async {
             let mut executed = begun.wait_for_exec().await?;
@@ -222,7 +223,7 @@ impl Launcher {
         let open_files = config.limits.open_files;
         let run =
             Run { leaves_processes: config.wait, open_files, ..self.build_run(program, &config.start, cell) };
-        let (path, (output, file)) = (run.find_program()?, self.output(program)?);
+        let (path, (output, file)) = (run.find_program()?, self.output(program, &run).await?);
         let stop = self.stop_command(program);
         let not_isolated = self.isolation.permit().await;
         let unlimited =
@@ -505,8 +506,9 @@ impl Launcher {
         self.confinement.cell(program.group, program.resource, part)
     }
 
-    fn output(&self, program: &Program<'_>) -> Result<(Output, fs::File), ExecError> {
-        self.outputs.open(program.group, program.resource).map_err(ExecError::io("captured output"))
+    async fn output(&self, program: &Program<'_>, run: &Run<'_>) -> Result<(Output, fs::File), ExecError> {
+        let secrets = secrets::ProgramSecrets::read_async(run.command, &run.environment).await;
+        self.outputs.open(program.group, program.resource, secrets).map_err(ExecError::io("captured output"))
     }
 
     fn write_record(

@@ -31,8 +31,11 @@ use tasuki_core::{
     types::REASON,
 };
 
-use super::output_log::{Line, OutputLog};
-use crate::{records, sanitise::harmless};
+use super::{
+    output_log::{Line, OutputLog},
+    secrets::ProgramSecrets,
+};
+use crate::records;
 
 /// A file is rotated at this size. One older file is kept.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -85,6 +88,7 @@ struct PipeCopier {
 pub(super) struct Output {
     stream: Stream,
     start_offset: u64,
+    secrets: ProgramSecrets,
 }
 
 impl Outputs {
@@ -113,13 +117,18 @@ impl Outputs {
     }
 
     /// Opens a resource's output for a new run, which excludes earlier output.
-    pub(super) fn open(&self, group: &GroupName, resource: &ResourceName) -> io::Result<(Output, File)> {
+    pub(super) fn open(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        secrets: ProgramSecrets,
+    ) -> io::Result<(Output, File)> {
         let name = records::file_name(group, resource);
         let stream = self.stream(&name)?;
         let from = locked(&stream).catch_up();
         // Also for reading: without a reader, the program's next write would raise SIGPIPE.
         let file = OpenOptions::new().read(true).write(true).open(self.0.pipe(&name))?;
-        Ok((Output { stream, start_offset: from }, file))
+        Ok((Output { stream, start_offset: from, secrets }, file))
     }
 
     /// Resumes reading the pipes of programs that a previous node left running, and removes other pipes.
@@ -240,7 +249,7 @@ impl PipeCopier {
 impl Output {
     /// The last lines of this run, prefixed with `; last output: `. Empty if it printed nothing.
     pub(super) fn last_output(&self) -> String {
-        let text = harmless(&self.read_tail().unwrap_or_default(), false);
+        let text = self.secrets.mask(&self.read_tail().unwrap_or_default());
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         if lines.is_empty() {
             return String::new();
@@ -252,7 +261,7 @@ impl Output {
         format!("; last output: {}", last.join(" | "))
     }
 
-    fn read_tail(&self) -> io::Result<String> {
+    fn read_tail(&self) -> io::Result<Vec<u8>> {
         let mut stream = locked(&self.stream);
         let length = stream.catch_up();
         let mut file = File::open(&stream.path)?;
@@ -261,7 +270,7 @@ impl Output {
         file.seek(SeekFrom::Start(from.max(length.saturating_sub(TAIL_BYTES))))?;
         let mut bytes = Vec::new();
         file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(bytes)
     }
 }
 
@@ -330,7 +339,7 @@ mod tests {
         }
 
         fn open(&self) -> (Output, File) {
-            self.outputs.open(&self.group, &self.resource).unwrap()
+            self.outputs.open(&self.group, &self.resource, ProgramSecrets::default()).unwrap()
         }
 
         fn length(&self, name: &str) -> u64 {

@@ -60,7 +60,7 @@ impl Launcher {
     pub(super) async fn run_stop(&self, program: &Program<'_>, command: &[String]) -> Result<(), ExecError> {
         let cell = self.cell(program, Part::Stop);
         let run = self.build_run(program, command, &cell);
-        let (output, file) = self.output(program)?;
+        let (output, file) = self.output(program, &run).await?;
         let limit = program.config.stop_timeout;
         let begun = self.spawn_unless_isolated(&run, file).await;
         let waited = ThawedDeadline::after(limit).bound(async {

@@ -14,17 +14,20 @@ const SHARED: [&str; 13] = [
 /// A file as the kernel's lists of locks write it: `MAJOR:MINOR:INODE`, with the device in hexadecimal.
 pub(super) type LockedFile = String;
 
-/// The locked files that another owner may need.
-pub(super) fn needed_elsewhere() -> BTreeSet<LockedFile> {
+/// The locked files that another owner may need. A waiter that `is_frozen` itself needs nothing.
+pub(super) fn needed_elsewhere(is_frozen: impl Fn(i32) -> bool) -> BTreeSet<LockedFile> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let locks = read("/proc/locks");
-    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo")) }
+    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo"), is_frozen) }
 }
 
-fn select(locks: &str, mountinfo: &str) -> BTreeSet<LockedFile> {
+fn select(locks: &str, mountinfo: &str, is_frozen: impl Fn(i32) -> bool) -> BTreeSet<LockedFile> {
     let shared: Vec<String> = mountinfo.lines().filter_map(shared_device).collect();
     let needed = locks.lines().filter_map(|line| {
-        let (file, is_waiter) = (file_of(line)?, line.contains("->"));
+        let file = file_of(line)?;
+        let pid =
+            line.split_whitespace().take_while(|word| *word != file).last().and_then(|it| it.parse().ok());
+        let is_waiter = line.contains("->") && !pid.is_some_and(&is_frozen);
         (is_waiter || shared.iter().any(|device| file.starts_with(device))).then(|| file.to_owned())
     });
     needed.collect()
@@ -64,6 +67,14 @@ mod tests {
                      2: FLOCK  ADVISORY  WRITE 701 fe:00:12 0 EOF\n\
                      2: -> FLOCK  ADVISORY  WRITE 702 fe:00:12 0 EOF\n\
                      3: OFDLCK ADVISORY  READ -1 00:35:13 0 EOF\n";
-        assert_eq!(select(locks, mounts), ["fe:00:12", "00:35:13"].map(str::to_owned).into());
+        assert_eq!(
+            select(locks, mounts, |pid| pid == 701),
+            ["fe:00:12", "00:35:13"].map(str::to_owned).into()
+        );
+        assert_eq!(
+            select(locks, mounts, |pid| pid == 702),
+            ["00:35:13".to_owned()].into(),
+            "a frozen waiter"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The metrics of this server's replicas.
 
 use tasuki_actors::ohas::mirrors::MirrorView;
+use tasuki_app::mirrors::ReplicaIo;
 use tasuki_core::mirror::{DiskState, LinkState, Role, events::VolumeCounters};
 
 use crate::exposition::Exposition;
@@ -35,6 +36,27 @@ pub fn collect(out: &mut Exposition, replicas: &[MirrorView]) {
     count("mirror_received_bytes", "Data received from the primary, compressed.", |it| it.received_bytes);
     count("mirror_written_bytes", "Data written to the device on this server.", |it| it.written_bytes);
     count("mirror_read_bytes", "Data read from the device on this server.", |it| it.read_bytes);
+}
+
+pub fn collect_replica_io(out: &mut Exposition, replicas: &[(&str, ReplicaIo)]) {
+    let info = out
+        .gauge("mirror_backend_info", "How the replica's disk is accessed, and its device on the primary.");
+    for (volume, io) in replicas {
+        let device = io.device_backend.as_deref().unwrap_or_default();
+        info.add(&[("volume", volume), ("disk", &io.disk_backend), ("device", device)], 1);
+    }
+    let mut latency = |name, help, micros: fn(&ReplicaIo) -> Option<u64>| {
+        let gauge = out.gauge(name, help);
+        for (volume, micros) in replicas.iter().filter_map(|(volume, io)| Some((volume, micros(io)?))) {
+            gauge.add(&[("volume", volume)], micros as f64 / 1e6);
+        }
+    };
+    latency("mirror_disk_latency_seconds", "The median of the disk's latest requests.", |it| {
+        it.disk_latency_us
+    });
+    latency("mirror_peer_latency_seconds", "On the primary: the same for writes to the peer.", |it| {
+        it.peer_latency_us
+    });
 }
 
 fn disk_state(state: DiskState) -> &'static str {

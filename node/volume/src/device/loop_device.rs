@@ -27,6 +27,7 @@ use super::{fuse::descriptor, isolated::run_isolated};
 const MAX_CLAIM_ATTEMPTS: usize = 32;
 /// Bypass the backing file's page cache.
 const DIRECT_IO: u32 = 16;
+const READ_ONLY: u32 = 1;
 
 nix::ioctl_write_ptr_bad!(configure, 0x4C0A, Config);
 nix::ioctl_none_bad!(clear, 0x4C01);
@@ -116,10 +117,11 @@ impl LoopDevice {
         file: &File,
         name: &str,
         block_size: u32,
+        is_read_only: bool,
         record: impl Fn(&Path) -> io::Result<()>,
     ) -> io::Result<Self> {
         let control = OpenOptions::new().read(true).write(true).open("/dev/loop-control")?;
-        let mut info = Info { flags: DIRECT_IO, ..EMPTY_INFO };
+        let mut info = Info { flags: DIRECT_IO | if is_read_only { READ_ONLY } else { 0 }, ..EMPTY_INFO };
         info.file_name[..name.len()].copy_from_slice(name.as_bytes());
         let config = Config { descriptor: descriptor(file), block_size, info, reserved: [0; 8] };
         for _ in 0..MAX_CLAIM_ATTEMPTS {
@@ -222,6 +224,12 @@ pub(super) fn detach_leftover(node: &Path, volume: &str) -> io::Result<bool> {
     detach_named(node, &name_of(volume))
 }
 
+/// Our backing file is the root of a mount that is attached nowhere, so its path is `/`.
+fn has_backing_path(node: &Path) -> bool {
+    let file = Path::new("/sys/block").join(node.file_name().unwrap_or_default()).join("loop/backing_file");
+    fs::read_to_string(file).is_ok_and(|path| path.split_whitespace().next().is_some_and(|path| path != "/"))
+}
+
 /// Detaches a device only if it has this name: it may have been detached and reused.
 fn detach_named(node: &Path, name: &str) -> io::Result<bool> {
     let device = match OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(node) {
@@ -233,8 +241,8 @@ fn detach_named(node: &Path, name: &str) -> io::Result<bool> {
         Ok(info) if has_name(&info, name) => {}
         // Nothing is attached, or something else.
         Ok(_) | Err(Errno::ENXIO) => return Ok(false),
-        // The backing file's server is gone. A killed process of ours leaves that, and such a device is
-        // useless to any other program too.
+        // The backing file's server is gone, so the name cannot be read. A killed process of ours leaves that.
+        Err(Errno::ENOTCONN | Errno::ECONNABORTED) if has_backing_path(node) => return Ok(false),
         Err(Errno::ENOTCONN | Errno::ECONNABORTED) => {}
         Err(error) => return Err(error.into()),
     }

@@ -41,12 +41,13 @@ use tasuki_core::config::DeviceBackend;
 use tokio::task::spawn_blocking;
 
 pub use error::DeviceError;
+pub use flusher::mark_process_as_io_flusher;
 use fuse::FileDevice;
 use links::Links;
 use nbd_kernel::NbdDevice;
 use record::{Record, backend_name};
 use ublk::UblkDevice;
-use users::{find_users, who_uses};
+use users::{DeviceUser, find_users, who_uses};
 
 use crate::block::VolumeHandle;
 
@@ -94,6 +95,18 @@ impl Device {
     /// # Errors
     /// If the kernel has no backend, a name is taken, or a system call fails. Nothing is left behind.
     pub async fn attach(spec: DeviceSpec) -> Result<Self, DeviceError> {
+        Self::attach_as(spec, false).await
+    }
+
+    /// Creates a loop device that the kernel knows to be read-only.
+    ///
+    /// # Errors
+    /// As [`Self::attach`].
+    pub async fn attach_read_only(spec: DeviceSpec) -> Result<Self, DeviceError> {
+        Self::attach_as(DeviceSpec { backend: Some(DeviceBackend::Loop), ..spec }, true).await
+    }
+
+    async fn attach_as(spec: DeviceSpec, is_read_only: bool) -> Result<Self, DeviceError> {
         let backends = choose_backends(spec.backend)?;
         let links = Links { own: spec.folder.join(&spec.name), configured: spec.link.clone() };
         links.check()?;
@@ -101,7 +114,7 @@ impl Device {
             let (spec, links) = (spec.clone(), links.clone());
             async move {
                 let record = Record { name: spec.name, backend, node: PathBuf::new(), links };
-                let device = Self::create(record.clone(), spec.door, spec.run.clone()).await;
+                let device = Self::create(record.clone(), spec.door, spec.run.clone(), is_read_only).await;
                 if device.is_err() {
                     record.remove(&spec.run);
                 }
@@ -112,7 +125,12 @@ impl Device {
         first_that_works(&backends, make).await
     }
 
-    async fn create(record: Record, handle: VolumeHandle, run: PathBuf) -> Result<Self, DeviceError> {
+    async fn create(
+        record: Record,
+        handle: VolumeHandle,
+        run: PathBuf,
+        is_read_only: bool,
+    ) -> Result<Self, DeviceError> {
         let failed = |why| DeviceError::Failed {
             what: format!("create the {} device", backend_name(record.backend)),
             why,
@@ -122,9 +140,9 @@ impl Device {
         let write = move |node: &Path| Record { node: node.to_owned(), ..plan.clone() }.write(&dir);
         let left = Record::read(&run, &record.name).map(|record| record.node);
         let made = match record.backend {
-            DeviceBackend::Loop => {
-                BackendDevice::File(FileDevice::attach(handle, &record.name, write).await.map_err(failed)?)
-            }
+            DeviceBackend::Loop => BackendDevice::File(
+                FileDevice::attach(handle, &record.name, is_read_only, write).await.map_err(failed)?,
+            ),
             DeviceBackend::Nbd => {
                 BackendDevice::Nbd(NbdDevice::attach(handle, &record.name, write).await.map_err(failed)?)
             }
@@ -207,6 +225,16 @@ impl Device {
         }
         self.remove_links_and_record();
         Ok(())
+    }
+
+    /// Whether no mount and no process is left that could be made to release it. A device may be stacked on it, or a
+    /// file system may have outlived its last mount.
+    pub async fn has_only_kernel_users(&self) -> bool {
+        let node = self.record.node.clone();
+        let is_visible =
+            |user: &DeviceUser| matches!(user, DeviceUser::Mount(_) | DeviceUser::Process { .. });
+        let users = spawn_blocking(move || find_users(&node)).await;
+        users.is_ok_and(|users| users.is_ok_and(|users| !users.iter().any(is_visible)))
     }
 
     /// Removes the device at once, even if it is in use. Pending and later I/O fails. Does not wait for the

@@ -4,8 +4,8 @@
 use std::{
     collections::BTreeSet,
     io,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
 use tasuki_core::{
@@ -13,9 +13,9 @@ use tasuki_core::{
     mirror::{DiskState, dirty_map::DirtyMap, geometry::Geometry, handshake::LocalCopy, history::History},
 };
 use tasuki_storage::volume::{Area, AreaError, Fault, Management};
-use tokio::{sync::Notify, task::spawn_blocking};
+use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 
-use super::journal::Journal;
+use super::{journal::Journal, snapshot::Snapshots};
 
 mod data;
 mod evidence;
@@ -76,6 +76,9 @@ pub struct ReplicaStore {
     flushed: Notify,
     timeout: DiskTimeout,
     evidence: Option<Arc<Evidence>>,
+    /// From the volume's end up to here, the data area has been zeroed for a growth.
+    zeroed_until: tokio::sync::Mutex<u64>,
+    pub(super) snapshots: Snapshots,
 }
 
 impl ReplicaStore {
@@ -117,6 +120,8 @@ impl ReplicaStore {
             flusher: Mutex::default(),
             flushed: Notify::new(),
             timeout: DiskTimeout::default(),
+            zeroed_until: tokio::sync::Mutex::default(),
+            snapshots: Snapshots::default(),
         })
     }
 
@@ -156,12 +161,20 @@ impl ReplicaStore {
         &self,
         call: impl FnOnce() -> Result<T, DiskError> + Send + 'static,
     ) -> Result<T, DiskError> {
-        self.timeout.bound(async { spawn_blocking(call).await? }).await
+        let began = Instant::now();
+        let result = self.timeout.bound(async { spawn_blocking(call).await? }).await;
+        self.timeout.record_latency(began);
+        result
     }
 
-    /// A request that takes longer fails, and so does every later one. Zero waits for ever.
-    pub fn set_timeout(&self, limit: Duration) {
-        self.timeout.set(limit);
+    /// Sets the servers that have the other replicas. Slots keep their numbers, and the metadata follows with the next
+    /// write of the dirty maps. A new peer `lacks_all`, or nothing.
+    pub(super) fn set_peers(&self, peers: &BTreeSet<ServerName>, lacks_all: bool) {
+        self.journal().set_peers(peers, lacks_all);
+    }
+
+    pub(super) fn data_path(&self) -> &Path {
+        self.data.place()
     }
 
     /// Stores an epoch, unless a newer one is stored (R31).
@@ -215,6 +228,11 @@ impl ReplicaStore {
     #[must_use]
     pub fn failed(&self) -> Option<String> {
         self.management.superblock().failed
+    }
+
+    /// The error after which the metadata is no longer written.
+    pub(super) fn metadata_failure(&self) -> Option<String> {
+        self.management.failure().map(|why| format!("its metadata cannot be written: {why}"))
     }
 }
 

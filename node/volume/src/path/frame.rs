@@ -128,7 +128,8 @@ pub enum Body {
     Failed(String),
 
     // From the primary again. New variants go last.
-    /// Requests the size of the data area, as eight little-endian bytes.
+    /// Requests the size of the data area, as eight little-endian bytes. From protocol version 2 on, its data may name
+    /// another number.
     Measure,
     /// Changes the geometry. Durable when answered.
     Resize(Geometry),
@@ -173,6 +174,16 @@ impl Body {
             | Self::Beside { .. } => wire::FIRST,
         }
     }
+}
+
+/// A request for a number, as the data of [`Body::Measure`]. [`Body`] is exhaustive, and so cannot grow. Needs
+/// [`wire::QUERIES`]; new variants go last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Query {
+    /// The first offset from this one on that may hold anything but zeroes.
+    NextData(u64),
+    /// Takes a step in zeroing the data area from the volume's end up to this size. The answer is how far that is done.
+    PrepareGrowth(u64),
 }
 
 /// The compression of a frame's data, with the uncompressed length.

@@ -97,6 +97,25 @@ pub struct Leg {
     /// Every write up to this number is durable there, or in its dirty map.
     flushed: u64,
     unflushed: Unflushed,
+    /// It no longer has a replica, so its map is not stored.
+    is_removed: bool,
+}
+
+impl Leg {
+    fn new(server: ServerName, map: DirtyMap) -> Self {
+        Self {
+            server,
+            map,
+            receives_writes: false,
+            flushed: 0,
+            unflushed: Unflushed::default(),
+            is_removed: false,
+        }
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_removed
+    }
 }
 
 /// The bookkeeping of one replica.
@@ -121,17 +140,10 @@ pub struct Journal {
 impl Journal {
     /// For these peers, with their persisted dirty maps.
     pub fn new(geometry: Geometry, peers: Vec<(ServerName, DirtyMap)>) -> Self {
-        let leg = |(server, map)| Leg {
-            server,
-            map,
-            receives_writes: false,
-            flushed: 0,
-            unflushed: Unflushed::default(),
-        };
         Self {
             geometry,
             activity: Activity::new(geometry.log_slots()),
-            legs: peers.into_iter().map(leg).collect(),
+            legs: peers.into_iter().map(|(server, map)| Leg::new(server, map)).collect(),
             last_write: 0,
             pending: BTreeSet::new(),
             flushed: 0,
@@ -139,6 +151,24 @@ impl Journal {
             #[cfg(feature = "planted")]
             planted: None,
         }
+    }
+
+    /// Adds and removes peers. Legs keep their indices.
+    pub(super) fn set_peers(&mut self, peers: &BTreeSet<ServerName>, lacks_all: bool) {
+        let (extents, known) = (self.geometry.extents(), self.peers());
+        for server in peers.difference(&known) {
+            let mut map = DirtyMap::new(extents);
+            map.set(0, if lacks_all { extents } else { 0 });
+            match self.legs.iter_mut().find(|leg| leg.server == *server) {
+                Some(leg) => leg.map = map,
+                None => self.legs.push(Leg { flushed: self.last_write, ..Leg::new(server.clone(), map) }),
+            }
+        }
+        self.legs.iter_mut().for_each(|leg| leg.is_removed = !peers.contains(&leg.server));
+    }
+
+    pub(super) fn peers(&self) -> BTreeSet<ServerName> {
+        self.legs.iter().filter(|leg| !leg.is_removed).map(|leg| leg.server.clone()).collect()
     }
 
     /// The index of a peer's leg.
@@ -283,7 +313,8 @@ impl Journal {
 /// Whether a region's writes up to `last` are durable on every disk, or durably marked dirty (R29).
 fn is_settled(legs: &[Leg], geometry: &Geometry, flushed: u64, region: u32, last: u64) -> bool {
     let (first, end) = geometry.extents_in(region);
-    flushed >= last && legs.iter().all(|leg| leg.flushed >= last && leg.map.is_kept(first, end))
+    flushed >= last
+        && legs.iter().all(|leg| leg.flushed >= last && (leg.is_removed || leg.map.is_kept(first, end)))
 }
 
 #[cfg(test)]

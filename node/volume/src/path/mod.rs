@@ -17,6 +17,8 @@
 //! | `primary` | requests, writes in flight, flushes, sessions with peers |
 //! | `secondary` | admitting primaries, and applying their frames |
 //! | `resync` | resync and verification |
+//! | `group` | the volumes of one group, whose replicas stay at one moment |
+//! | `snapshot` | snapshots of a group's replicas |
 //! | `work` | tasks on the volume's thread, and their panics |
 //! | `ranges` | range locks for overlapping writes |
 //!
@@ -25,6 +27,7 @@
 
 pub mod copy;
 pub mod frame;
+mod group;
 pub mod journal;
 mod lacking;
 pub mod options;
@@ -32,6 +35,7 @@ mod primary;
 mod ranges;
 mod resync;
 mod secondary;
+mod snapshot;
 pub mod stream;
 pub mod volume;
 mod work;
@@ -42,6 +46,7 @@ pub use tasuki_core::mirror::events::{
 
 pub use self::{
     copy::ReplicaStore,
+    group::VolumeGroup,
     options::{IoHold, Limits, Options},
     secondary::StreamAcceptor,
     stream::{Dialer, Duplex, Packet, PacketSink, PacketSource, StreamEnded},

@@ -1,6 +1,7 @@
 //! The settings of a volume's data path, and the state that its parts share.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     path::PathBuf,
     sync::{
@@ -12,8 +13,8 @@ use std::{
 
 use tasuki_core::{
     config::Compression,
-    ids::{Epoch, ServerName},
-    mirror::wire::WireVersions,
+    ids::{Epoch, ServerName, VolumeName},
+    mirror::{report::Latency, wire::WireVersions},
 };
 use tokio::sync::mpsc;
 
@@ -49,7 +50,7 @@ pub struct Options {
     pub resync_floor: u64,
     /// The maximum resync rate, in bytes per second. Zero means no limit.
     pub resync_ceiling: u64,
-    /// The primary's disk has failed if it does not answer for this long while a peer is in sync. Zero means never.
+    /// A disk that does not answer for this long hangs; the primary's has failed, if a peer is in sync. Zero means never.
     pub disk_timeout: Duration,
     pub compression: Compression,
     /// The supported protocol versions.
@@ -156,6 +157,17 @@ pub struct Shared {
     pub counters: Counters,
     status: Mutex<Status>,
     limits: Mutex<Limits>,
+    activity: Mutex<PrimaryActivity>,
+}
+
+/// The sessions' part of a [`ReplicaReport`](tasuki_core::mirror::report::ReplicaReport).
+#[derive(Debug, Default)]
+pub(super) struct PrimaryActivity {
+    pub peer_latency: BTreeMap<ServerName, Arc<Mutex<Latency>>>,
+    /// The volumes that each peer's resync waits for.
+    pub waits_for: BTreeMap<ServerName, Vec<VolumeName>>,
+    pub growth: Option<(u64, u64)>,
+    pub needed_size: Option<u64>,
 }
 
 /// The volume's state, for status output.
@@ -177,7 +189,18 @@ impl Shared {
     pub fn new(options: Options, events: mpsc::UnboundedSender<VolumeEvent>) -> Self {
         let Options { resync_floor, resync_ceiling, disk_timeout, .. } = options;
         let limits = Mutex::new(Limits { resync_floor, resync_ceiling, disk_timeout });
-        Self { options, events, counters: Counters::default(), status: Mutex::default(), limits }
+        Self {
+            options,
+            events,
+            counters: Counters::default(),
+            status: Mutex::default(),
+            limits,
+            activity: Mutex::default(),
+        }
+    }
+
+    pub(super) fn activity(&self) -> MutexGuard<'_, PrimaryActivity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the current limits, which supersede those in the options.

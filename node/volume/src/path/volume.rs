@@ -25,6 +25,7 @@ use tokio::{
 use super::{
     copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent, VolumeView},
+    group::VolumeGroup,
     lacking::lacking,
     options::{Limits, Options, Shared},
     primary::Engine,
@@ -33,6 +34,8 @@ use super::{
     work,
 };
 use crate::block::{Size, VolumeHandle};
+
+mod report;
 
 type EngineCall = Box<dyn FnOnce(Rc<Engine>) + Send>;
 type Local<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -113,7 +116,7 @@ impl Volume {
     #[must_use]
     pub fn copy(&self) -> LocalCopy {
         let mut copy = self.copy.local();
-        if self.shared.status().disk_failed.is_some() {
+        if self.shared.status().disk_failed.is_some() || self.copy.metadata_failure().is_some() {
             copy.disk = DiskState::Failed;
         }
         copy
@@ -149,7 +152,9 @@ impl Volume {
     /// # Errors
     /// If the management area fails.
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), PathError> {
-        Ok(self.gate.store_epoch(epoch).await?)
+        let gate = self.gate.clone();
+        let store = async move { gate.store_epoch(epoch).await };
+        Ok(self.call_engine(|engine| async move { engine.store(|_| store).await }.boxed_local()).await??)
     }
 
     /// Starts a new generation, durably unless the disk has failed.
@@ -259,6 +264,12 @@ impl Volume {
         self.run_on_engine(|engine| engine.publish());
     }
 
+    /// Sets the servers that have the other replicas, and the volumes with which this one stays at one moment (R51).
+    pub fn set_topology(&self, peers: &BTreeSet<ServerName>, group: &Arc<VolumeGroup>) {
+        let (peers, group) = (peers.clone(), group.clone());
+        self.run_on_engine(move |engine| engine.set_topology(&peers, group));
+    }
+
     /// Stops the running verifications. Each ends with `Verified`.
     pub fn stop_verify(&self) {
         self.run_on_engine(|engine| engine.stop_verify());
@@ -290,6 +301,15 @@ impl Volume {
     /// If it is not primary here, waits for a peer, is resyncing or verifying, or a disk fails.
     pub async fn resize(&self) -> Result<u64, PathError> {
         self.call_engine(|engine| async move { engine.resize().await }.boxed_local()).await?
+    }
+
+    /// The long part of [`Self::resize`], which changes nothing that a client sees.
+    ///
+    /// # Errors
+    /// As [`Self::resize`].
+    pub async fn prepare_growth(&self) -> Result<(), PathError> {
+        self.call_engine(|engine| async move { engine.prepare_growth().await.map(drop) }.boxed_local())
+            .await?
     }
 
     /// Waits for all requests, and flushes both disks. Call it after the exports and devices are gone.
@@ -380,8 +400,13 @@ impl Volume {
 
     /// Stops accepting primaries, and samples the last writes.
     pub async fn close(&self) {
+        self.run_on_engine(|engine| engine.group().leave(&engine.copy));
         self.gate.close().await;
-        let _the_disk_may_hang = tokio::time::timeout(LAST_SAMPLES_TIMEOUT, self.copy.renew_samples()).await;
+        let evidence = async {
+            self.copy.renew_samples().await;
+            self.copy.update_checkpoint().await;
+        };
+        let _the_disk_may_hang = tokio::time::timeout(LAST_SAMPLES_TIMEOUT, evidence).await;
     }
 
     /// The volume's current status.
@@ -410,7 +435,7 @@ impl Volume {
         VolumeView {
             role,
             disk: copy.disk,
-            failed: status.disk_failed,
+            failed: status.disk_failed.or_else(|| self.copy.metadata_failure()),
             size: copy.geometry.size,
             epoch: copy.epoch,
             generation: copy.history.generation(),
@@ -434,6 +459,7 @@ fn run(
     tasks.block_on(&runtime, async move {
         work::work(copy.clone().keep_samples_current());
         let engine = Engine::new(copy, shared.clone(), dialer);
+        work::work(engine.clone().keep_probing());
         loop {
             tokio::select! {
                 biased;

@@ -245,6 +245,7 @@ pub struct Pair {
     pub peer_timeout: Duration,
     /// Each server's protocol versions, from its next boot.
     pub wires: [WireVersions; 2],
+    volume: VolumeName,
 }
 
 impl Pair {
@@ -255,10 +256,20 @@ impl Pair {
 
     /// The same, with this size in bytes and this many activity log slots.
     pub fn sized(planted: Option<Planted>, size: u64, slots: usize) -> Self {
+        Self::of("data".into(), planted, size, slots)
+    }
+
+    /// One of several volumes on the same two servers.
+    pub fn named(volume: &str) -> Self {
+        Self::of(volume.into(), None, SIZE, LOG_SLOTS)
+    }
+
+    fn of(volume: VolumeName, planted: Option<Planted>, size: u64, slots: usize) -> Self {
         let host = |number| {
             let management = MemoryArea::new(10 << 20);
             let made =
-                Management::create(Arc::new(management.clone()), &owner(number), Geometry::of(size)).unwrap();
+                Management::create(Arc::new(management.clone()), &owner(&volume, number), Geometry::of(size))
+                    .unwrap();
             drop(made);
             Host { data: MemoryArea::new(size), management, up: None }
         };
@@ -272,6 +283,7 @@ impl Pair {
             slots,
             peer_timeout: Duration::from_secs(60),
             wires: [WireVersions::OURS; 2],
+            volume: volume.clone(),
             dir: Arc::new(tempfile::tempdir().unwrap()),
         };
         pair.boot(0);
@@ -286,7 +298,7 @@ impl Pair {
     /// Starts a server's node.
     pub fn boot(&mut self, number: usize) {
         let management = Arc::new(self.hosts[number].management.clone());
-        let management = Management::open(management, &owner(number)).unwrap();
+        let management = Management::open(management, &owner(&self.volume, number)).unwrap();
         let options = Options {
             redial: Duration::from_millis(5),
             peer_timeout: self.peer_timeout,
@@ -301,7 +313,7 @@ impl Pair {
         let peers = BTreeSet::from([name(1 - number)]);
         let (volume, mut events) = Volume::open(data, management, &peers, options, dialer).unwrap();
         let reception = Arc::new(StreamAcceptor::default());
-        reception.add(VolumeName::from("data"), &volume);
+        reception.add(self.volume.clone(), &volume);
         self.cable.receptions.lock().unwrap().insert(name(number), reception.clone());
         let event_log = watch::channel(Vec::new()).0;
         let hear = event_log.clone();
@@ -444,8 +456,8 @@ impl Pair {
     }
 }
 
-fn owner(number: usize) -> Owner {
-    Owner { lineage: Lineage::from("line"), volume: VolumeName::from("data"), server: name(number) }
+fn owner(volume: &VolumeName, number: usize) -> Owner {
+    Owner { lineage: Lineage::from("line"), volume: volume.clone(), server: name(number) }
 }
 
 /// The decisions of a primary, each committed at once.

@@ -40,6 +40,7 @@ impl Management {
             active_at_open: log::ActiveRegions::default(),
             storing: Mutex::default(),
             write_error: OnceLock::new(),
+            checkpoint: Mutex::default(),
             area,
         };
         // Write both copies, so that from now on at most one can be torn.
@@ -83,6 +84,7 @@ impl Management {
             active_at_open: found,
             storing: Mutex::default(),
             write_error: OnceLock::new(),
+            checkpoint: Mutex::default(),
             area,
         })
     }

@@ -13,7 +13,7 @@ pub const ACTIONS: &[Action] = &[
 ];
 
 /// A script that pushes the current configuration, changed by a filter. A concurrent change makes it fail.
-fn push_through(filter: &str) -> String {
+pub(super) fn push_through(filter: &str) -> String {
     format!(
         "file=$(mktemp) && tasuki config show >$file.old && {filter} <$file.old >$file && tasuki config push $file"
     )

@@ -1,6 +1,9 @@
 //! Drives slow down, hang, fail, fill up, or come back without their latest content.
 
-use std::{thread, time::Duration};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use super::{ANY_SERVER, Action, Context, Kind, power::power_cycle_all, servers::rejoin};
 use crate::{
@@ -10,16 +13,16 @@ use crate::{
 };
 
 const SLOW: Duration = Duration::from_millis(200);
-/// The age of an old snapshot, in which clients write some tens of rows.
-const SNAPSHOT_AGE: Duration = Duration::from_secs(4);
+/// The default `disk_timeout` of a mirror, after which a drive that hangs has failed.
+const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The age of an old snapshot. A mirror detects it by blocks that were last written over 5 s ago (`docs/mirror-drives.md`).
+const SNAPSHOT_AGE: Duration = Duration::from_secs(7);
 
 pub const ACTIONS: &[Action] = &[
     Action::new("disk-slow", Kind::Failure, |step| degrade(step, Health::Slow(SLOW)))
         .on(ANY_SERVER)
         .only(has_drive),
-    Action::new("disk-hangs", Kind::Failure, |step| degrade(step, Health::Hung))
-        .on(ANY_SERVER)
-        .only(has_drive),
+    Action::new("disk-hangs", Kind::Failure, hang).on(ANY_SERVER).only(has_drive),
     Action::new("disk-fails", Kind::Failure, fail).on(ANY_SERVER).only(has_drive),
     Action::new("disk-full", Kind::Failure, fill).only(has_drive),
     Action::new("disk-blank", Kind::LossOfData, blank)
@@ -52,9 +55,21 @@ fn degrade(step: &Context<'_>, health: Health) {
     step.machine.disks.iter().for_each(|disk| disk.medium.set_health(Health::Good));
 }
 
-/// The drive is repaired afterwards, with the steps that this needs.
+fn hang(step: &Context<'_>) {
+    let began = Instant::now();
+    degrade(step, Health::Hung);
+    if began.elapsed() >= DISK_TIMEOUT && step.cluster.layout.mirror().is_some() {
+        repair(step);
+    }
+}
+
 fn fail(step: &Context<'_>) {
     degrade(step, Health::Failed);
+    repair(step);
+}
+
+/// The steps that a drive needs after it has failed.
+fn repair(step: &Context<'_>) {
     match step.cluster.layout.mirror() {
         // docs/mirror.md, "Replace a failed disk".
         Some(disk) => {
@@ -84,7 +99,7 @@ fn fill(step: &Context<'_>) {
     step.hold();
     // A mirrored disk takes the file along to another server.
     match step.cluster.layout.mirror() {
-        Some(_) => step.insist(&format!("mountpoint -q {mount} && rm -f {mount}/ballast")),
+        Some(_) => step.insist(&format!("mountpoint -q {mount} && rm -f {mount}/ballast && sync {mount}")),
         None => step.insist(&format!("[ $(hostname) = {} ] && rm -f {mount}/ballast", step.machine.name())),
     }
 }
@@ -114,6 +129,10 @@ fn blank(step: &Context<'_>) {
 fn restore_snapshot(step: &Context<'_>) {
     let medium = &step.machine.disks[0].medium;
     let snapshot = medium.snapshot();
+    // The clients' few rows may all go to one page of the database's log.
+    if let Some(mount) = step.cluster.layout.data_mount().filter(|_| step.cluster.layout.mirror().is_some()) {
+        step.insist(&format!("mountpoint -q {mount} && date >{mount}/after-snapshot && sync -f {mount}"));
+    }
     thread::sleep(SNAPSHOT_AGE);
     match step.how {
         "all-servers-off" => power_cycle_all(step, || medium.restore(snapshot)),

@@ -1,6 +1,6 @@
 //! An administrator's commands for a mirrored disk, none of which has a reason to disturb its service.
 
-use super::{Action, Context, Kind::Operation};
+use super::{Action, Context, Kind::Operation, configuration::push_through};
 use crate::{
     history::Impact,
     layout::{Layout, Service},
@@ -16,11 +16,29 @@ pub const ACTIONS: &[Action] = &[
         .only(has_mirror),
     Action::new("mirror-rebuild", Operation, rebuild).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-resize", Operation, resize).at_once().only(has_mirror),
+    Action::new("mirror-snapshot", Operation, snapshot).on(&[Role::Standby]).only(has_mirror),
+    Action::new("mirror-move", Operation, move_replica).variants(&["kiki", "lala"]).only(has_spare_server),
     Action::new("mirror-create", Operation, create).only(has_mirror),
 ];
 
 fn has_mirror(layout: &Layout, _: &Service) -> bool {
     layout.mirror().is_some()
+}
+
+fn has_spare_server(layout: &Layout, service: &Service) -> bool {
+    has_mirror(layout, service) && layout.servers.len() > service.servers.len()
+}
+
+/// The spare server replaces the one that the variant names, and is replaced by it again.
+fn move_replica(step: &Context<'_>) {
+    let Some(spare) = step.cluster.layout.servers.last() else { return };
+    let replace = |old: &str, new: &str| {
+        push_through(&format!(r#"sed '/^name = "{}"/,/^servers/s/"{old}"/"{new}"/'"#, step.group)) + " --yes"
+    };
+    step.on_group(Impact::Moves);
+    step.admin(&replace(step.how, spare));
+    step.hold();
+    step.insist(&replace(spare, step.how));
 }
 
 fn verify(step: &Context<'_>) {
@@ -52,13 +70,23 @@ fn resize(step: &Context<'_>) {
     }
 }
 
+/// A backup. The snapshot is gone by itself if its server restarts meanwhile.
+fn snapshot(step: &Context<'_>) {
+    let Some(disk) = step.cluster.layout.mirror() else { return };
+    let (command, group) = ("tasuki mirror snapshot", &step.group);
+    step.admin(&format!("{command} {group} --name backup && {command} export {group} backup"));
+    step.here(&format!("cksum /dev/tasuki/{disk}@backup"));
+    step.hold();
+    step.admin(&format!("{command} delete {group} backup"));
+}
+
 /// A second disk, on files, is added to the running group and removed again.
 fn create(step: &Context<'_>) {
     for server in step.cluster.servers().filter(|server| server.is_running()) {
         step.cluster.sh(server, "cd /var/tmp && rm -f extra.* && truncate -s 16M extra.data extra.metadata");
     }
     let areas = "--data-area /var/tmp/extra.data --metadata-area /var/tmp/extra.metadata";
-    // The group depends on the new disk for as long, and may follow it after a failure.
-    step.on_group(Impact::Moves);
+    // Programs that depend on every disk of the group restart when it is removed.
+    step.on_group(Impact::Restarts);
     step.for_a_while(&format!("mirror create extra --group {} {areas}", step.group), "resource delete extra");
 }

@@ -7,6 +7,7 @@ mod disks;
 mod groups;
 mod mirror;
 mod network;
+mod postgresql;
 mod power;
 mod processes;
 mod recovery;
@@ -25,7 +26,7 @@ use crate::{
     plan::{Role, Step},
 };
 
-const FAMILIES: [&[Action]; 10] = [
+const FAMILIES: [&[Action]; 11] = [
     power::ACTIONS,
     network::ACTIONS,
     processes::ACTIONS,
@@ -34,11 +35,14 @@ const FAMILIES: [&[Action]; 10] = [
     servers::ACTIONS,
     configuration::ACTIONS,
     mirror::ACTIONS,
+    postgresql::ACTIONS,
     by_hand::ACTIONS,
     recovery::ACTIONS,
 ];
 /// Longer than any other step, which may keep the quorum away.
 const UNDO_LIMIT: Duration = Duration::from_secs(75);
+/// A request that timed out during a network outage may still be delivered for this long after it.
+const RETRANSMISSION: Duration = Duration::from_secs(3);
 const ANY_MACHINE: &[Role] = &[Role::Owner, Role::Owner, Role::Standby, Role::Third, Role::Leader];
 const ANY_SERVER: &[Role] = &[Role::Owner, Role::Owner, Role::Standby, Role::Leader];
 
@@ -191,8 +195,13 @@ impl Context<'_> {
 
     /// Runs a command, waits, and undoes it. A command that failed may still have taken effect.
     fn for_a_while(&self, command: &str, undo: &str) {
-        self.admin(&format!("tasuki {command}"));
+        let is_confirmed = self.admin(&format!("tasuki {command}"));
         self.hold();
-        self.insist(&format!("tasuki --idempotent {undo}"));
+        let undo = format!("tasuki --idempotent {undo}");
+        self.insist(&undo);
+        if !is_confirmed {
+            thread::sleep(RETRANSMISSION);
+            self.insist(&undo);
+        }
     }
 }

@@ -98,8 +98,9 @@ fn is_justified(
             Impact::Isolated(server) => servers.contains(&server.as_str()) && !(rides_through && is_pinned),
             Impact::Blackout => !rides_through,
             Impact::Restarts(group) | Impact::Hangs(group) => concerns(group),
+            // A fault may interrupt a move after its stop.
             Impact::Moves(group) => {
-                concerns(group) && (change == Change::Move || round.has_machine_impact(at))
+                concerns(group) && (change == Change::Move || round.has_machine_impact(round.span().end))
             }
             Impact::Weakened(_)
             | Impact::Unguarded(_)

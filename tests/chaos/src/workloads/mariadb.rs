@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
+use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page, THREE_SERVERS};
 
 use super::{Features, PAIR, Workload, append, form_cluster};
 use crate::{
@@ -19,6 +19,9 @@ pub const WORKLOAD: Workload = Workload {
     describe,
     install,
 };
+
+/// With a third server in place of the witness, to which a replica can move.
+pub const WITH_SPARE: Workload = Workload { name: "mariadb-spare", hosts: &THREE_SERVERS, ..WORKLOAD };
 
 /// The recipe's two settings, and a redo log that fits on the drive.
 const SETTINGS: &str = "[mariadbd]\nbind-address = 0.0.0.0\nignore_db_dirs = lost+found\n\

@@ -17,11 +17,12 @@ use crate::{
     receiver::{PORT, WEBHOOK_ADDRESS},
 };
 
-pub static ALL: [Workload; 6] = [
+pub static ALL: [Workload; 7] = [
     proxy::WORKLOAD,
     postgres_mirror::WORKLOAD,
     postgres_replication::WORKLOAD,
     mariadb::WORKLOAD,
+    mariadb::WITH_SPARE,
     redis::WORKLOAD,
     generated::WORKLOAD,
 ];

@@ -14,7 +14,7 @@ const POSTMASTER: &str = "/usr/lib/postgresql/15/bin/postgres -D ";
 pub const WORKLOAD: Workload = Workload {
     name: "postgres-replication",
     hosts: &THREE_SERVERS,
-    programs: &["/usr/lib/postgresql/15/bin/initdb", "/usr/bin/python3"],
+    programs: &["/usr/lib/postgresql/15/bin/initdb"],
     copied: &["/etc/postgresql-common"],
     features: &[],
     describe,
@@ -34,8 +34,8 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
     layout.secrets.push("a long random password".to_owned());
     layout.services.push(Service {
         instances: Some("pg".to_owned()),
-        // The agent checks every second. The page names no timeout, so this allows 20 s for a query.
-        notices_hang: Some(21_000),
+        // The agent connects every 5 s, and gives up after three timeouts of 5 s.
+        notices_hang: Some(24_000),
         check_interval: Some(1_000),
         rides_through: true,
         reload_by_hand: Some(reload),

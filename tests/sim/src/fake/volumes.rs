@@ -50,6 +50,8 @@ struct Inner {
     resynced: u64,
     /// Servers that support other versions of the mirror protocol.
     wires: BTreeMap<ServerName, WireVersions>,
+    /// Failed disks that work again once they are reopened.
+    recovered: BTreeSet<(ServerName, VolumeName)>,
 }
 
 /// The durable state of a replica.
@@ -205,6 +207,11 @@ impl Disks {
         if let Some(live) = inner.open.get(&which) {
             let _gone = live.events.send(VolumeEvent::DiskFailed { why: "the disk was pulled".into() });
         }
+    }
+
+    /// Ends a disk's failure. An open replica does not notice.
+    pub fn recover_disk(&self, server: &ServerName, volume: &str) {
+        self.inner().recovered.insert((server.clone(), VolumeName::from(volume)));
     }
 
     /// Sets the mirror protocol versions that a server supports.
@@ -373,6 +380,9 @@ impl Volumes for OfServer {
                 return Err(VolumeError::Lost(spec.config.metadata));
             }
             inner.copies.insert(which.clone(), Copy::blank());
+        }
+        if inner.recovered.remove(&which) {
+            inner.copies.entry(which.clone()).and_modify(|copy| copy.disk = DiskState::Consistent);
         }
         if let Some(copy) = inner.copies.get_mut(&which).filter(|_| spec.start_over) {
             (copy.disk, copy.history, copy.crashed) = (DiskState::Inconsistent, History::default(), false);

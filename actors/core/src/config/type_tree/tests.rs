@@ -57,6 +57,7 @@ fn the_pairs_of_the_reference_come_in_name_order() {
             "mirror_disk=cluster_resource",
             "network=local_resource",
             "ocf=cluster_resource",
+            "postgresql=cluster_resource",
             "promoted=cluster_resource",
             "resource=",
             "route=cluster_resource",

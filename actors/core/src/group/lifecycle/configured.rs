@@ -84,7 +84,9 @@ impl Lifecycle {
             let runs = self.config.resources.get_mut(name);
             return runs.into_iter().for_each(|runs| runs.attributes.clone_from(&wanted.attributes));
         }
-        if self.resources.get(name).is_some_and(Resource::is_up) && wanted.kind.on(&self.server) == *kind {
+        if self.resources.get(name).is_some_and(Resource::is_up)
+            && wanted.kind.on(&self.server).into_agent() == *kind
+        {
             self.config.resources.insert(name.clone(), wanted.clone());
             self.order = GroupOrder::of(&self.config);
         }

@@ -137,9 +137,11 @@ impl Grantor {
         // The previous leader may already have granted the longer leases.
         let longer = times.waited.lease.saturating_sub(self.timings.waited.lease);
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
-        slots
-            .filter(|slot| slot.last_granted.is_none())
-            .for_each(|slot| slot.expires_at = slot.expires_at + longer);
+        for slot in slots.filter(|slot| slot.last_granted.is_none()) {
+            // Repeated changes do not add up: no earlier lease began after the server entered the table (R2).
+            let latest = slot.entered_at + times.waited.lease;
+            slot.expires_at = slot.expires_at.max(latest.min(slot.expires_at + longer));
+        }
         self.timings = times;
     }
 

@@ -347,7 +347,7 @@ fn a_suspended_monitor_withdraws_its_failure_and_stops_probing() {
             (2, Event::SetAside(true), "Unused, mended", None),
             (3, Event::Said("as said".into()), "", None),
             // Both must be lifted before probing resumes.
-            (4, Event::Suspended(true), "", None),
+            (4, Event::Suspended(true), "Unused (suspended)", None),
             (5, Event::SetAside(false), "", None),
             (6, Event::Suspended(false), "Unknown, look", None),
             (7, GOOD, "Normal, mended", Some(12)),
@@ -459,7 +459,7 @@ struct Witness {
     last_probe_end: Option<u64>,
     was_off: bool,
     bad: u32,
-    last: Option<MonitorState>,
+    last: Option<MonitorReport>,
 }
 
 impl Witness {
@@ -481,8 +481,13 @@ impl Witness {
                     (self.looking, self.was_off) = (true, false);
                 }
                 Action::Report(report) => {
-                    assert_ne!(Some(report.state), self.last, "the same again: {script}");
-                    self.last = Some(report.state);
+                    let is_same = |last: MonitorReport| {
+                        last.state == report.state && (last.state != MonitorState::Unused || last == *report)
+                    };
+                    assert!(
+                        !self.last.replace(report.clone()).is_some_and(is_same),
+                        "the same again: {script}"
+                    );
                 }
                 Action::Found { .. } => {
                     assert_eq!(watch.state(), MonitorState::Error, "{script}");
@@ -491,7 +496,7 @@ impl Witness {
                 Action::Mended => assert_eq!(watch.state(), MonitorState::Normal, "{script}"),
             }
         }
-        assert_eq!(self.last, Some(watch.state()), "unreported: {script}");
+        assert_eq!(self.last.as_ref().map(|last| last.state), Some(watch.state()), "unreported: {script}");
         if watch.state() == MonitorState::Unused {
             (self.was_off, self.bad) = (true, 0);
             assert!(watch.wakes().is_none() && !actions.contains(&Action::Look), "{script}");
@@ -519,7 +524,7 @@ fn all_scripts(watch: &Watch, witness: &Witness, retries: u32, second: u64, left
     ];
     for event in events {
         let mut watch = watch.clone();
-        let mut witness = Witness { ..*witness };
+        let mut witness = Witness { last: witness.last.clone(), ..*witness };
         for (event, second) in [(event, second), (Event::Tick, second + 4), (Event::Tick, second + 6)] {
             let actions = watch.on(event.clone(), at(second));
             witness.check(&watch, &event, &actions, second, retries);

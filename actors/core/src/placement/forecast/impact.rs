@@ -223,7 +223,7 @@ impl<'a> Trial<'a> {
         let mut hazards = Vec::new();
         for aim in &self.aims {
             match aim {
-                Aim::Started { group, .. } if self.starts_later(group) => {}
+                Aim::Started { group, on } if self.starts_later(group, on.as_ref()) => {}
                 Aim::Started { group, on } => hazards.extend(self.misplacement(group, on.as_ref())),
                 Aim::Moved { group, to } => hazards.extend(self.misplacement(group, Some(to))),
                 Aim::Restarted(group) => hazards.extend(self.misplacement(group, None)),
@@ -260,7 +260,7 @@ impl<'a> Trial<'a> {
 
     /// Whether a start waits for something that the simulation lacks: the return of the server that an instance is
     /// bound to, or an agent's report, which follows the start of its resource.
-    fn starts_later(&self, group: &GroupName) -> bool {
+    fn starts_later(&self, group: &GroupName, on: Option<&ServerName>) -> bool {
         let state = &self.end.state;
         if self.end.online.contains_key(group) {
             return false;
@@ -269,8 +269,17 @@ impl<'a> Trial<'a> {
         if bound.is_some_and(|server| !state.presence(server).is_some_and(|presence| presence.up)) {
             return true;
         }
-        // The group that waits for the report may be a dependency.
         let board = Board::new(state, None);
+        // The agent has already ruled out the named server, but not all of them.
+        let rejected = rejections(&board, group);
+        let is_unfit = |(server, why): &(ServerName, Rejection)| {
+            Some(server) == on && matches!(why, Rejection::NotFit { score: Some(_), .. })
+        };
+        let listed = config_of(state, group).map_or(0, |config| config.servers.len());
+        if rejected.iter().any(is_unfit) && rejected.len() < listed {
+            return false;
+        }
+        // The group that waits for the report may be a dependency.
         self.end.forecast.down.iter().flat_map(|down| rejections(&board, down)).any(|(_, rejection)| {
             matches!(rejection, Rejection::NotFit { .. } | Rejection::RuleUnmet { unreported: true, .. })
         })

@@ -118,6 +118,7 @@ fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
         "server" => state.servers.contains_key(&name.into()),
         "group" => state.groups.get(&name.into()).is_some_and(|group| group.config.is_some()),
         "monitor" => state.monitors.contains_key(&name.into()),
+        "database" => state.is_postgresql(name),
         "volume" => state.volumes.contains_key(&name.into()),
         _ => true,
     }

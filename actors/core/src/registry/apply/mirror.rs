@@ -81,7 +81,9 @@ impl Change<'_> {
                 return Ok(());
             }
         };
+        let group = volume.group.clone();
         self.set_volume(name, volume);
+        self.finish_replica_move(&group);
         self.reconcile_volumes();
         Ok(())
     }
@@ -178,7 +180,13 @@ impl Change<'_> {
             }
         }
         let copies = self.replica_servers(name);
-        if volume.opened_by.as_ref().is_some_and(|last| last != server) && copies.len() > 2 {
+        let has_left =
+            |last| self.state.level() >= crate::registry::Level::REPLICAS && !copies.contains(last);
+        if volume
+            .opened_by
+            .as_ref()
+            .is_some_and(|last| last != server && (copies.len() > 2 || has_left(last)))
+        {
             // The dirty maps of the outdated replicas are on another server.
             let others = copies.into_iter().filter(|copy| copy != server && !volume.good.contains(copy));
             volume.compare.extend(others.collect::<Vec<_>>());
@@ -296,7 +304,7 @@ impl Change<'_> {
         }
     }
 
-    fn set_volume(&mut self, name: &VolumeName, volume: Volume) {
+    pub(super) fn set_volume(&mut self, name: &VolumeName, volume: Volume) {
         let item = self.updated_item(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
         self.state.volumes.insert(name.clone(), item);
     }

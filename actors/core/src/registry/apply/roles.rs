@@ -3,8 +3,9 @@
 use super::Change;
 use crate::{
     ids::ServerName,
+    postgresql::Record,
     registry::{
-        Key, Refusal,
+        Key, Level, Refusal,
         roles::{AgentAttribute, ServerAttribute},
     },
 };
@@ -34,7 +35,19 @@ impl Change<'_> {
             (Some(server), None) => drop(noted.servers.remove(server)),
         }
         self.store_attribute(name, noted);
+        self.delete_superseded_records(name);
         Ok(())
+    }
+
+    /// Keeps only the newest record of a database, which is not the one just written if that arrived late.
+    fn delete_superseded_records(&mut self, attribute: &str) {
+        let resource = self.state.database_of(attribute).filter(|_| self.state.level() >= Level::POSTGRESQL);
+        let Some(resource) = resource else { return };
+        let mut records: Vec<Record> = self.state.records(resource).collect();
+        records.sort_by_key(Record::order);
+        for record in records.iter().rev().skip(1) {
+            self.store_attribute(&record.name(resource), AgentAttribute::default());
+        }
     }
 
     /// Deletes a server's attributes: all of them, or those that last until a reboot.

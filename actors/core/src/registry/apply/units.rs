@@ -15,7 +15,9 @@ impl Change<'_> {
     pub(super) fn set_units(&mut self, config: &ClusterConfig) {
         let units = instances::units(config);
         for (name, unit) in &units {
-            self.set_unit(name, unit);
+            let unit = self.with_retiring_replica(name, unit, config);
+            self.distrust_new_replicas(name, &unit);
+            self.set_unit(name, &unit);
         }
         // A removed group is first stopped by its owner; its entry is deleted on release.
         let taken_out =

@@ -55,7 +55,12 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
     let automatic = resyncs_automatically(&registry, config);
-    check_replica(facts, view(mirrors, &name).as_ref(), context.me(), automatic)
+    let outcome = check_replica(facts, view(mirrors, &name).as_ref(), context.me(), automatic);
+    let report = mirrors.report(&name).unwrap_or_default();
+    if let Some(why) = report.refusal() {
+        return unhealthy(why);
+    }
+    report.degradation().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful)
 }
 
 fn resyncs_automatically(registry: &State, config: &MonitorConfig) -> bool {

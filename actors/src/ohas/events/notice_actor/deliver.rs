@@ -1,12 +1,12 @@
 //! Carries out one delivery, and records it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tasuki_core::{
     alerts::{
         notification::{Notification, NotificationStatus},
         outbox::{DeferredMail, Outbox, QuorumStep},
-        requests::Receipt,
+        requests::{DeliveryFailure as Failure, Receipt},
         schedule::Schedule,
     },
     config::{MailNotice, NotifyChannel, PingNotice, Receiver},
@@ -26,18 +26,28 @@ pub(super) const PING: &str = "ping";
 /// Attempts to record a delivery in the registry.
 const RECORD_ATTEMPTS: usize = 3;
 
+/// A longer `Retry-After` is taken for a mistake.
+const MAX_POSTPONEMENT: Duration = Duration::from_secs(3600);
+
+/// The role in which this server sends the cluster's messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sender {
+    Leader,
+    Follower,
+}
+
 pub(super) enum Job {
     /// Whatever the registry says is due.
-    Registry,
+    Registry(Sender),
     /// A message about this server's own quorum.
     Quorum {
         receiver: Receiver,
         step: Box<QuorumStep>,
     },
-    /// Sends the active alerts again: this server's `own`, or else the cluster's.
-    Refresh {
-        own: Option<(Receiver, Box<Notification>)>,
-    },
+    /// Sends the cluster's active alerts again.
+    Refresh(Sender),
+    /// Sends this server's message about its quorum again.
+    RefreshOwn(Receiver, Box<Notification>),
     Deferred {
         mail: MailNotice,
         deferred: Box<DeferredMail>,
@@ -53,12 +63,14 @@ pub(super) async fn perform(
     job: Job,
 ) -> Result<(), String> {
     let name = lane.name();
-    // The previous leader may have delivered more, and this server may no longer lead.
-    let confirmed = || async { read(context).await.ok().filter(|_| context.leading.borrow().is_some()) };
-    let unconfirmed = || Err("no quorum confirms that this server leads".to_owned());
+    // Another server may have delivered more, and this one may no longer lead.
+    let confirmed = async |sender| {
+        read(context).await.ok().filter(|_| sender == Sender::Follower || context.leading.borrow().is_some())
+    };
+    let unconfirmed = || Err("no quorum confirms this server's registry".to_owned());
     match job {
-        Job::Registry => {
-            let Some(registry) = confirmed().await else { return unconfirmed() };
+        Job::Registry(sender) => {
+            let Some(registry) = confirmed(sender).await else { return unconfirmed() };
             let schedule = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall());
             let Some((Some(due), receiver)) = schedule.map(|schedule| (schedule.due(), schedule.receiver))
             else {
@@ -67,7 +79,7 @@ pub(super) async fn perform(
             if let Some(notification) = &due.notification {
                 deliver(context, outbox, lane, &receiver, notification).await?;
             }
-            record(context, Command::Alerts { command: due.command }).await
+            record(context, sender, Command::Alerts { command: due.command }).await
         }
         Job::Quorum { receiver, step } => {
             let (notification, announcement) = *step;
@@ -82,11 +94,11 @@ pub(super) async fn perform(
             outbox.send_modify(|outbox| outbox.record(&name, announcement));
             Ok(())
         }
-        Job::Refresh { own: Some((receiver, notification)) } => {
+        Job::RefreshOwn(receiver, notification) => {
             deliver(context, outbox, lane, &receiver, &notification).await
         }
-        Job::Refresh { own: None } => {
-            let Some(registry) = confirmed().await else { return unconfirmed() };
+        Job::Refresh(sender) => {
+            let Some(registry) = confirmed(sender).await else { return unconfirmed() };
             let Some(schedule) = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall())
             else {
                 return Ok(());
@@ -98,7 +110,7 @@ pub(super) async fn perform(
         }
         Job::Deferred { mail, deferred } => {
             let request = mail.request(&deferred.notification, std::slice::from_ref(&deferred.to));
-            let receipt = run(context, &request).await?;
+            let receipt = run(context, &request).await.map_err(|failure| failure.why)?;
             if !receipt.deferred.is_empty() {
                 return Err(receipt.problems().unwrap_or_default());
             }
@@ -107,10 +119,13 @@ pub(super) async fn perform(
             Ok(())
         }
         Job::Ping(ping) => {
-            if confirmed().await.is_none() {
+            if confirmed(Sender::Leader).await.is_none() {
                 return unconfirmed();
             }
-            run(context, &ping.request()).await.map(|receipt| report(context, lane, &receipt))
+            run(context, &ping.request())
+                .await
+                .map(|receipt| report(context, lane, &receipt))
+                .map_err(|failure| failure.why)
         }
     }
 }
@@ -123,15 +138,23 @@ async fn deliver(
     receiver: &Receiver,
     notification: &Notification,
 ) -> Result<(), String> {
-    let receipt = send(context, receiver, notification).await?;
-    if receipt.nobody_accepted {
+    let receipt = match send(context, receiver, notification).await {
+        Ok(receipt) => receipt,
+        Err(Failure { why, retry_after }) => {
+            // The lane stays busy meanwhile.
+            tokio::time::sleep(retry_after.min(MAX_POSTPONEMENT)).await;
+            return Err(why);
+        }
+    };
+    if receipt.nobody_accepted && !receipt.deferred.is_empty() {
         return Err(receipt.problems().unwrap_or_default());
     }
+    outbox.send_if_modified(|outbox| outbox.supersede(&lane.name(), notification));
     for to in receipt.deferred.keys() {
         let mail = DeferredMail { receiver: lane.name(), to: to.clone(), notification: notification.clone() };
         outbox.send_modify(|outbox| outbox.defer(mail));
     }
-    // A receiver that refuses only resolutions would otherwise raise and resolve its own alert for ever.
+    // A receiver that refuses some messages would otherwise raise and resolve its own alert for ever.
     let own = format!("notify/{}", lane.name());
     let is_own_recovery = notification.alerts.iter().all(|alert| alert.over && alert.object == own);
     if receipt.refused.is_empty() || !is_own_recovery {
@@ -158,10 +181,11 @@ pub(super) fn report_failure(context: &Context, lane: &Lane, why: &str) {
     context.tell("not-told", format!("notify/{name}"), format!("notification by {name} failed: {why}"));
 }
 
-async fn record(context: &Arc<Context>, command: Command) -> Result<(), String> {
+async fn record(context: &Arc<Context>, sender: Sender, command: Command) -> Result<(), String> {
     let mut recorded = Ok(());
     for _ in 0..RECORD_ATTEMPTS {
-        let author = Author::Leader(context.me().clone());
+        let me = context.me().clone();
+        let author = if sender == Sender::Leader { Author::Leader(me) } else { Author::Server(me) };
         recorded = propose(context, author, command.clone(), None, Vec::new()).await.map(drop);
         if recorded.is_ok() {
             break;
@@ -174,7 +198,7 @@ async fn send(
     context: &Context,
     receiver: &Receiver,
     notification: &Notification,
-) -> Result<Receipt, String> {
+) -> Result<Receipt, Failure> {
     let json = serde_json::to_string(notification).map_err(|error| error.to_string())?;
     let mut receipt = Receipt::default();
     for request in receiver.requests(notification, &json) {
@@ -184,21 +208,24 @@ async fn send(
         match run(context, &request).await {
             Ok(one) => receipt.response = one.response,
             // A program that failed may still have done its work, so it is not run again.
-            Err(why) => receipt.refused.push(why),
+            Err(failure) => receipt.refused.push(failure.why),
         }
     }
     Ok(receipt)
 }
 
-async fn run(context: &Context, request: &ProbeRequest) -> Result<Receipt, String> {
+async fn run(context: &Context, request: &ProbeRequest) -> Result<Receipt, Failure> {
     let ProbeOutput { code, first_line } =
         context.ports.prober.look(request).await.map_err(|error| error.to_string())?;
     match &request.program {
         Some(program) if code != 0 => {
-            Err(format!("{} exited with code {code}: {first_line}", program.command.join(" ")))
+            Err(format!("{} exited with code {code}: {first_line}", program.command.join(" ")).into())
         }
         Some(_) => Ok(Receipt { response: first_line, ..Receipt::default() }),
-        None => Ok(serde_json::from_str(&first_line).unwrap_or_default()),
+        None => match serde_json::from_str(&first_line) {
+            Ok(failure) => Err(failure),
+            Err(_) => Ok(serde_json::from_str(&first_line).unwrap_or_default()),
+        },
     }
 }
 
@@ -218,10 +245,11 @@ pub async fn test_receivers(context: &Arc<Context>) -> Vec<(String, Result<Strin
     }
     let mut results = tests.join_all().await;
     results.sort_by_key(|(index, ..)| *index);
-    results.into_iter().map(|(_, name, result)| (name, result.and_then(verdict))).collect()
+    results.into_iter().map(|(_, name, result)| (name, verdict(result))).collect()
 }
 
-fn verdict(receipt: Receipt) -> Result<String, String> {
+fn verdict(sent: Result<Receipt, Failure>) -> Result<String, String> {
+    let receipt = sent.map_err(|failure| failure.why)?;
     receipt.problems().map_or(Ok(receipt.response), Err)
 }
 
@@ -233,7 +261,7 @@ pub async fn try_all(context: &Context) -> Vec<(NotifyChannel, Result<String, St
     let mut tried = Vec::new();
     for channel in NotifyChannel::ALL {
         if let Some(receiver) = settings.notify.receiver(channel.word()) {
-            tried.push((channel, send(context, &receiver, &trial).await.and_then(verdict)));
+            tried.push((channel, verdict(send(context, &receiver, &trial).await)));
         }
     }
     tried

@@ -6,7 +6,7 @@ use tasuki_core::{
         delivery::GATHER,
         derived::of_event,
         notification::{Notification, NotificationStatus},
-        requests::Receipt,
+        requests::{DeliveryFailure, Receipt},
     },
     config::{
         HttpEndpoint, HttpReceiver, MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter, PingNotice,
@@ -57,6 +57,15 @@ impl Prober for Servers {
         }
         let mut seen = self.seen();
         if request.kind() == "post" {
+            if what.text("url") == "busy" && seen.requests.is_empty() {
+                seen.requests.push(("refused".to_owned(), None));
+                let failure =
+                    DeliveryFailure { why: "429".to_owned(), retry_after: Duration::from_secs(200) };
+                return Ok(ProbeOutput {
+                    code: 0,
+                    first_line: serde_json::to_string(&failure).expect("JSON"),
+                });
+            }
             seen.requests.push((what.text("url").to_owned(), serde_json::from_str(what.text("body")).ok()));
         } else if seen.outage > 0 {
             seen.outage -= 1;
@@ -198,6 +207,35 @@ async fn a_silent_receiver_delays_no_other_and_alertmanager_is_refreshed() {
     let tried = test_receivers(&context).await;
     let tried: Vec<_> = tried.iter().map(|(name, result)| (name.as_str(), result.is_ok())).collect();
     assert_eq!(tried, [("silent", false), ("team", true), ("the-manager", true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_waits_as_long_as_the_receiver_asks() {
+    let servers = Arc::new(Servers::default());
+    let context = cluster(receivers(&[("busy", HttpFormat::Slack)]), &servers).await;
+    mock::start(NoticeActor, context.clone()).await;
+    mock::lead(&context, &["kiki"]);
+    lose_lala(&context).await;
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!((servers.statuses("refused"), servers.statuses("busy")), (vec![None], vec![]));
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(servers.statuses("busy").first(), Some(&Some(NotificationStatus::Open)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_delivers_what_the_leader_has_not_and_keeps_the_alert_active() {
+    let servers = Arc::new(Servers::default());
+    let context = cluster(receivers(&[("the-manager", HttpFormat::Alertmanager)]), &servers).await;
+    context.set_lease(Some(context.ports.clock.now() + Duration::from_secs(3600)));
+    mock::start(NoticeActor, context.clone()).await;
+    lose_lala(&context).await;
+    sleep(GATHER * 4).await;
+    assert_eq!(servers.statuses("the-manager"), [], "it is the leader's turn");
+    sleep(GATHER * 2).await;
+    let sent = servers.statuses("the-manager").len();
+    assert!(sent > 0 && context.state().alerts.progress["the-manager"].incidents.len() == 1);
+    sleep(REFRESH_INTERVAL * 2).await;
+    assert_eq!(servers.statuses("the-manager"), vec![Some(NotificationStatus::Open); sent + 2]);
 }
 
 /// A node that has started with this registry, and that no quorum answers.

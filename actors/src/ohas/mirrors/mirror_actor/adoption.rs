@@ -21,7 +21,10 @@ impl State {
             .map(|entry| entry.ownership.value.epoch);
         tracing::info!(volume = %self.volume, ?adoption, role = %view.role, "the mirror process has this replica open");
         if let Some(opened_as) = &mut self.volume_slot.inner().opened_as {
-            (opened_as.disk, opened_as.rules.peers) = (spec.config, spec.peers);
+            opened_as.disk = spec.config;
+            if path.report().is_none() {
+                opened_as.rules.peers = spec.peers;
+            }
         }
         self.listen_addresses = spec.at;
         match (adoption, group_epoch, view.device.clone()) {

@@ -25,6 +25,22 @@ impl State {
         }
     }
 
+    /// Whether this is the last up-to-date replica, and its disk has failed since it was opened.
+    pub(super) fn must_retry_disk(&self) -> bool {
+        let registry = self.context.state();
+        let is_last =
+            registry.volumes.get(&self.volume).is_some_and(|it| it.value.good.iter().eq([self.context.me()]));
+        let has_failed = self.volume_slot.path().is_some_and(|path| path.view().disk == DiskState::Failed);
+        is_last && has_failed && !self.is_disk_retried
+    }
+
+    /// Reopens the replica before a start, which then recovers as after a crash.
+    pub(super) fn retry_disk(&mut self) {
+        let open = self.volume_slot.inner().open.take();
+        (self.machine, self.path_queue, self.is_disk_retried) = (None, None, true);
+        self.close_and_open(open.map(|(path, _)| path));
+    }
+
     /// Reopens the replica on a repaired disk with its content distrusted, then answers the waiting callers.
     pub(super) fn repair_replica(&mut self) {
         let failed = self.volume_slot.path().is_some_and(|path| path.view().disk == DiskState::Failed);

@@ -144,7 +144,7 @@ impl State {
     /// Creates the state machine for the open replica and subscribes to its data path.
     pub(super) fn start_machine(&mut self, events: Events) {
         let (Some(path), Some(config)) = (self.volume_slot.path(), &self.config) else { return };
-        path.set_limits(&config.disk);
+        self.apply_settings(&*path, config);
         self.machine = Some(Mirror::new(config.rules.clone(), Some(path.copy())));
         if let Some(before) = self.liveness_task.replace(watch::watch(path.clone(), self.me.clone())) {
             before.abort();
@@ -173,10 +173,20 @@ impl State {
             machine.rules = config.rules.clone();
         }
         if let Some(path) = self.volume_slot.path() {
-            path.set_limits(&config.disk);
+            self.apply_settings(&*path, &config);
         }
         self.config = Some(config);
         self.reopen_if_changed();
+    }
+
+    fn apply_settings(&self, path: &dyn VolumePath, config: &ReplicaConfig) {
+        path.set_limits(&config.disk);
+        if path.report().is_some() {
+            path.set_topology(&config.rules.peers, &config.rules.group);
+            if let Some(opened_as) = &mut self.volume_slot.inner().opened_as {
+                opened_as.rules.peers.clone_from(&config.rules.peers);
+            }
+        }
     }
 
     /// Reopens the replica if its settings have changed and this server is not the primary.

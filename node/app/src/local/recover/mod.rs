@@ -46,7 +46,7 @@ pub use self::{
     commit::{RecoveryManifest, RecoveryResult, finish, is_unfinished, unfinished},
     error::RecoverError,
     from_backup::inspect_backup,
-    plan::{DiskPlan, GroupPlan, Outcome, Plan},
+    plan::{DatabasePlan, DiskPlan, GroupPlan, Outcome, Plan},
 };
 use crate::{
     AppError,
@@ -176,6 +176,12 @@ impl SurvivingState {
         let plan =
             plan::new(&self.registry, &self.identity, fitness, accepted_loss, self.running_servers.clone());
         Ok(Plan { by_backup: self.from_backup, ..plan })
+    }
+
+    /// The part of the outcome that concerns replicated databases.
+    #[must_use]
+    pub fn databases(&self) -> Vec<DatabasePlan> {
+        plan::databases(&self.registry.state, self.identity.server())
     }
 
     /// Stages the recovery, and returns the remaining work. `off` lists the servers that the operator has

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use tasuki_core::{
-    ids::{GroupName, Revision, ServerName, VolumeName},
+    ids::{GroupName, ResourceName, Revision, ServerName, VolumeName},
     registry::{
+        State,
         forced_recovery::ReplicaFitness,
         mirror::volumes_of,
+        postgresql::Database,
         state::{GroupEntry, Target},
     },
     time::WallTime,
@@ -56,7 +58,7 @@ pub enum Outcome {
         /// The servers on which it may run.
         servers: Vec<ServerName>,
     },
-    /// One of its disks cannot continue from this server's replica.
+    /// One of its disks, or the database that it promotes, cannot continue from this server's replica.
     WaitsForDisk {
         disk: VolumeName,
     },
@@ -73,6 +75,29 @@ pub struct DiskPlan {
     pub goes_on: bool,
     /// It does so only because the operator accepts data loss.
     pub accepted: bool,
+}
+
+/// The outcome for a replicated PostgreSQL database, according to this registry's record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct DatabasePlan {
+    pub database: ResourceName,
+    /// The servers that have every acknowledged commit.
+    pub up_to_date: Vec<ServerName>,
+    /// The position that the local replica must contain, if the record has one.
+    pub position: Option<String>,
+    /// The local replica may be promoted without `--accept-loss`.
+    pub goes_on: bool,
+}
+
+pub(super) fn databases(state: &State, me: &ServerName) -> Vec<DatabasePlan> {
+    let plan = |(name, Database { record, .. }): (&ResourceName, Database)| DatabasePlan {
+        database: name.clone(),
+        up_to_date: record.holders().cloned().collect(),
+        position: record.position.map(|position| position.to_string()),
+        goes_on: record.names(me),
+    };
+    state.databases().map(plan).collect()
 }
 
 pub(super) fn new(
@@ -92,8 +117,9 @@ pub(super) fn new(
             DiskPlan { disk, standing: fitness, goes_on: is_good || accepted && is_here, accepted }
         })
         .collect();
+    let databases = databases(state, me);
     let groups = state.groups.iter().filter_map(|(group, entry)| {
-        Some(GroupPlan { group: group.clone(), outcome: outcome(entry, me, &disks)? })
+        Some(GroupPlan { group: group.clone(), outcome: outcome(entry, me, &disks, &databases)? })
     });
     let witnesses = state.servers.iter().filter(|(_, entry)| !entry.config.value.role.runs_groups());
     Plan {
@@ -111,7 +137,12 @@ pub(super) fn new(
 }
 
 /// `None` for a group that was being removed; it is dropped with the old registry.
-fn outcome(entry: &GroupEntry, me: &ServerName, disks: &[DiskPlan]) -> Option<Outcome> {
+fn outcome(
+    entry: &GroupEntry,
+    me: &ServerName,
+    disks: &[DiskPlan],
+    databases: &[DatabasePlan],
+) -> Option<Outcome> {
     let config = &entry.config.as_ref()?.value;
     if entry.target.value == Target::Offline || !config.enabled {
         return Some(Outcome::StaysOffline);
@@ -121,5 +152,11 @@ fn outcome(entry: &GroupEntry, me: &ServerName, disks: &[DiskPlan]) -> Option<Ou
     }
     let mut own = volumes_of(config);
     let waits = own.find(|volume| disks.iter().any(|disk| disk.disk == *volume && !disk.goes_on));
-    Some(waits.map_or(Outcome::Starts, |disk| Outcome::WaitsForDisk { disk }))
+    let mut promoted = config.resources.values().filter_map(|member| member.kind.promotes());
+    let outdated = promoted.find(|of| databases.iter().any(|it| it.database.as_str() == *of && !it.goes_on));
+    Some(
+        waits
+            .or(outdated.map(VolumeName::from))
+            .map_or(Outcome::Starts, |disk| Outcome::WaitsForDisk { disk }),
+    )
 }

@@ -94,8 +94,16 @@ impl Frozen {
     /// a takeover, so this does not wait for one. They start again if their groups resume.
     pub(in crate::guard) fn kill_lock_holders(&mut self) {
         let has_frozen = !self.cells.is_empty() || !self.units.is_empty();
-        let files =
-            if has_frozen { &file_locks::needed_elsewhere() - &self.examined } else { BTreeSet::new() };
+        let is_frozen = |pid| {
+            let members =
+                self.cells.iter().map(Cell::members).chain(self.units.iter().map(|(_, it)| it.members()));
+            members.flatten().flatten().any(|member| member.pid == pid)
+        };
+        let files = if has_frozen {
+            &file_locks::needed_elsewhere(is_frozen) - &self.examined
+        } else {
+            BTreeSet::new()
+        };
         if files.is_empty() {
             return;
         }

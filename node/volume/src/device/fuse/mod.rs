@@ -45,6 +45,7 @@ impl FileDevice {
     pub(super) async fn attach(
         handle: VolumeHandle,
         name: &str,
+        is_read_only: bool,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let kernel = open_dev_fuse()?;
@@ -58,7 +59,7 @@ impl FileDevice {
         let made = spawn_blocking(move || {
             let opened = mount::open_file(mount.as_fd())?;
             drop(mount);
-            LoopDevice::bind(&opened, &name, block, record)
+            LoopDevice::bind(&opened, &name, block, is_read_only, record)
         });
         match made.await.map_err(io::Error::other).and_then(|made| made) {
             Ok(device) => {

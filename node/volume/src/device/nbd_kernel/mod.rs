@@ -38,6 +38,8 @@ const IO_TIMEOUT_MS: &str = "5000";
 #[derive(Debug)]
 pub(super) struct NbdDevice {
     index: u32,
+    /// The kernel refuses to reconfigure the device without it.
+    identifier: String,
     node: PathBuf,
     size: Size,
     server: JoinHandle<()>,
@@ -60,7 +62,8 @@ impl NbdDevice {
         let block = u64::from(handle.block.clamp(512, 4096).next_power_of_two());
         let (ended_tx, ended) = watch::channel(false);
         let server = tokio::spawn(serve(ours, handle, ended_tx));
-        let name = name_of(name);
+        let identifier = name_of(name);
+        let name = identifier.clone();
         let made = spawn_blocking(move || {
             let index = connect(&name, &kernels, size, block)?;
             let node = PathBuf::from(format!("/dev/nbd{index}"));
@@ -71,7 +74,7 @@ impl NbdDevice {
             Ok::<_, io::Error>((index, node))
         });
         match made.await.map_err(io::Error::other).and_then(|made| made) {
-            Ok((index, node)) => Ok(Self { index, node, size: shared, server, ended }),
+            Ok((index, node)) => Ok(Self { index, identifier, node, size: shared, server, ended }),
             Err(error) => {
                 server.abort();
                 Err(error)
@@ -94,11 +97,11 @@ impl NbdDevice {
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
         // The kernel may access the new range as soon as it knows the size.
         self.size.set(size);
-        let index = self.index;
+        let (index, identifier) = (self.index, self.identifier.clone());
         let reconfigure = move || {
-            Netlink::open()?
-                .command(Command::Reconfigure, &[NbdAttribute::Index(index), NbdAttribute::Size(size)])
-                .map(drop)
+            let attributes =
+                [NbdAttribute::Index(index), NbdAttribute::Identifier(&identifier), NbdAttribute::Size(size)];
+            Netlink::open()?.command(Command::Reconfigure, &attributes).map(drop)
         };
         spawn_blocking(reconfigure).await.map_err(io::Error::other)?
     }

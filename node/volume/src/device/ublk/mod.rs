@@ -95,7 +95,11 @@ impl UblkDevice {
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
         let ctrl_cmd = Control { data: size >> 9, ..Control::for_device(self.number) };
         let done = spawn_blocking(move || send_control(control::UPDATE_SIZE, ctrl_cmd, &mut []));
-        done.await.map_err(io::Error::other)?
+        done.await.map_err(io::Error::other)?.map_err(|error| {
+            let remedy =
+                "before Linux 6.16, a ublk device gets its new size when its group is moved or restarted";
+            io::Error::new(error.kind(), format!("{error}; {remedy}"))
+        })
     }
 
     /// Syncs, stops and deletes the device.

@@ -4,7 +4,8 @@
 use std::{fs::File, io, sync::Arc};
 
 use bytes::Bytes;
-use rustix::{buffer::spare_capacity, io::Errno};
+use rustix::io::Errno;
+use tasuki_storage::volume::direct::AlignedBuffer;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -114,15 +115,14 @@ async fn perform(device: &File, handle: &VolumeHandle, tag: u16, described: IoDe
 
 /// Copies a write's data out of the kernel.
 fn copy_from_kernel(device: &File, tag: u16, length: usize) -> Result<Bytes, Errno> {
-    let mut data = Vec::with_capacity(length);
-    while data.len() < length {
-        let at = data_at(tag) + data.len() as u64;
-        if rustix::io::pread(device, spare_capacity(&mut data), at)? == 0 {
-            return Err(Errno::IO);
+    let (mut data, mut done) = (AlignedBuffer::zeroed(length), 0);
+    while done < length {
+        match rustix::io::pread(device, &mut data[done..], data_at(tag) + done as u64)? {
+            0 => return Err(Errno::IO),
+            read => done += read,
         }
     }
-    data.truncate(length);
-    Ok(Bytes::from(data))
+    Ok(Bytes::from_owner(data))
 }
 
 /// Copies a read's data into the kernel.

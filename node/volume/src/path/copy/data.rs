@@ -7,6 +7,7 @@ use tasuki_storage::volume::{
     Area,
     direct::{ALIGNMENT, AlignedBuffer, is_aligned},
 };
+use tokio::{task::spawn_blocking, time::Instant};
 
 use super::{
     DiskError, ReplicaStore,
@@ -44,6 +45,7 @@ impl ReplicaStore {
     /// # Errors
     /// If the disk fails or is full.
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
+        self.snapshots.end_all("the data area was changed without saving its old content");
         self.unsampled_now((offset, change.length()), || {
             let result = change_area(&*self.data, offset, change);
             self.needs_flush();
@@ -57,7 +59,8 @@ impl ReplicaStore {
     /// When the disk fails or is full.
     pub async fn change(&self, offset: u64, change: Change) -> Result<(), DiskError> {
         let range = (offset, change.length());
-        let write = async {
+        let _not_during_a_snapshot = self.preserve(range).await?;
+        let write = || async {
             let result = self.change_volatile(offset, change).await;
             self.needs_flush();
             result
@@ -73,7 +76,9 @@ impl ReplicaStore {
     pub async fn change_before_flush(&self, offset: u64, change: Change) -> Result<(), DiskError> {
         match change {
             Change::Bytes(bytes) if self.is_clean() => {
-                self.unsampled((offset, bytes.len() as u64), self.write_durably(offset, bytes)).await
+                let range = (offset, bytes.len() as u64);
+                let _not_during_a_snapshot = self.preserve(range).await?;
+                self.unsampled(range, || self.write_durably(offset, bytes)).await
             }
             change => self.change(offset, change).await,
         }
@@ -122,8 +127,8 @@ impl ReplicaStore {
         .await
     }
 
-    /// Reads or writes whole blocks through the ring. After `None`, the caller uses a blocking call, which completes a
-    /// short transfer or reports the error.
+    /// Reads or writes whole blocks through the ring. After `None`, the caller uses a blocking call: there is no ring,
+    /// the transfer was short, or the kernel cannot do it that way.
     async fn transfer(
         &self,
         offset: u64,
@@ -133,17 +138,39 @@ impl ReplicaStore {
         if !is_aligned(offset, length) || offset.saturating_add(length as u64) > self.data.size() {
             return Ok(None);
         }
-        let completion = self.on_ring(operation).await?;
-        Ok(completion
-            .filter(|(done, _)| matches!(done, Ok(done) if *done == length))
-            .map(|(_, operation)| operation))
+        use io::ErrorKind::{Interrupted, InvalidInput, Unsupported, WouldBlock};
+        match self.on_ring(operation).await? {
+            Some((Ok(done), operation)) if done == length => Ok(Some(operation)),
+            Some((Err(error), _))
+                if !matches!(error.kind(), Interrupted | InvalidInput | Unsupported | WouldBlock) =>
+            {
+                Err(error.into())
+            }
+            _ => Ok(None),
+        }
     }
 
     pub(super) async fn on_ring(
         &self,
         operation: impl FnOnce() -> Operation,
     ) -> Result<Option<Completion>, DiskError> {
-        self.timeout.bound(async { Ok(ring::run(&self.data, operation).await) }).await
+        let began = Instant::now();
+        let completion = self.timeout.bound(async { Ok(ring::run(&self.data, operation).await) }).await?;
+        Ok(completion.inspect(|_| self.timeout.record_latency(began)))
+    }
+
+    /// The first offset from `offset` on that may hold anything but zeroes.
+    pub(in crate::path) async fn next_data(&self, offset: u64) -> Result<u64, DiskError> {
+        let data = self.data.clone();
+        self.timeout.bound(async { Ok(spawn_blocking(move || data.next_data(offset)).await?) }).await
+    }
+
+    pub(in crate::path) fn backend(&self) -> &'static str {
+        match self.data.direct_file() {
+            None => "page cache",
+            Some(_) if ring::is_available() => "io_uring",
+            Some(_) => "threads",
+        }
     }
 
     /// Reads, blocking.

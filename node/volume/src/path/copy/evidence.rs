@@ -10,7 +10,7 @@ use tasuki_storage::volume::{AreaError, Management, binding::checksum};
 
 use super::{DiskError, ReplicaStore};
 
-/// After a crash, a rollback of the data area by less than this is noticed only by comparing it with the peer.
+/// After a crash, a rollback of only the blocks that were written in this time is noticed only by comparing with the peer.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The samples of a replica whose metadata is bound to its data area.
@@ -46,17 +46,18 @@ impl Evidence {
 impl ReplicaStore {
     /// Runs a write once the metadata has no checksum of its range. Every change of the data area goes through here.
     /// When `write` returns, the next flush must cover it.
-    pub(super) async fn unsampled(
+    pub(super) async fn unsampled<F: Future<Output = Result<(), DiskError>>>(
         &self,
         (offset, length): (u64, u64),
-        write: impl Future<Output = Result<(), DiskError>>,
+        // A future as an argument would be stored twice in every write's task.
+        write: impl FnOnce() -> F,
     ) -> Result<(), DiskError> {
-        let Some(evidence) = &self.evidence else { return write.await };
+        let Some(evidence) = &self.evidence else { return write().await };
         let must_store = evidence.sampler().begin_write(offset, length);
         if must_store {
-            self.store_samples(evidence).await?;
+            Box::pin(self.store_samples(evidence)).await?;
         }
-        write.await.inspect(|()| evidence.sampler().end_write(offset, length))
+        write().await.inspect(|()| evidence.sampler().end_write(offset, length))
     }
 
     /// The blocking form of [`Self::unsampled`].
@@ -101,6 +102,15 @@ impl ReplicaStore {
         while self.evidence.is_some() {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
             self.renew_samples().await;
+            self.update_checkpoint().await;
+        }
+    }
+
+    /// It has no `disk_timeout`: the file is on another drive, whose faults are not the replica's.
+    pub(in crate::path) async fn update_checkpoint(&self) {
+        let management = self.management.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || management.update_checkpoint()).await {
+            tracing::warn!(volume = %self.volume, %error, "cannot write the replica's checkpoint");
         }
     }
 

@@ -1,15 +1,49 @@
 //! Resizes a replica.
 //!
-//! The new range is zeroed on every replica before it can be read, so it needs no resync. The management area
-//! is updated last: an earlier power loss leaves a volume of the old size in a longer data area.
+//! The new range is zeroed on every replica before it can be read, so it needs no resync. That happens in steps,
+//! while writes continue. The management area is updated last: an earlier power loss leaves a volume of the old size in a longer data area.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use tasuki_core::mirror::{dirty_map::DirtyMap, geometry::Geometry};
 
 use super::{Change, DiskError, ReplicaStore};
 
+/// Other requests share the disk's queue with one piece at a time.
+const PIECE_BYTES: u64 = 4 * 1024 * 1024;
+const STEP: Duration = Duration::from_millis(250);
+
 impl ReplicaStore {
+    /// Takes one step in zeroing the data area from the volume's end up to `size`. Returns how far that is done.
+    pub(in crate::path) async fn prepare_growth(self: &Arc<Self>, size: u64) -> Result<u64, DiskError> {
+        // In its own task: a piece must not outlive the lock, or it could zero data of the grown volume.
+        let copy = self.clone();
+        tokio::spawn(async move { copy.zero_step(&mut *copy.zeroed_until.lock().await, size).await }).await?
+    }
+
+    async fn zero_step(&self, until: &mut u64, size: u64) -> Result<u64, DiskError> {
+        let (began, room) = (Instant::now(), self.measure().await?);
+        if room < size {
+            let why = format!("the data area has {room} bytes, but the volume needs {size}");
+            return Err(DiskError { why, full: true });
+        }
+        *until = (*until).min(room).max(self.geometry().size);
+        while *until < size && began.elapsed() < STEP {
+            let from = self.next_data(*until).await?.min(size);
+            let length = (size - from).min(PIECE_BYTES);
+            if length > 0 {
+                self.change(from, Change::Trim(length)).await?;
+            }
+            *until = from + length;
+        }
+        self.flush().await?;
+        Ok((*until).min(size))
+    }
+
     /// Durably changes the geometry, and zeroes any new range. No write may be in flight.
     ///
     /// # Errors
@@ -21,25 +55,21 @@ impl ReplicaStore {
     }
 
     async fn resize_inner(&self, geometry: Geometry) -> Result<(), DiskError> {
+        let mut zeroed_until = self.zeroed_until.lock().await;
         let before = self.geometry();
         if before == geometry {
             return Ok(());
         }
-        if geometry.size > before.size {
-            let room = self.measure().await?;
-            if room < geometry.size {
-                let why = format!("the data area has {room} bytes, but the volume needs {}", geometry.size);
-                return Err(DiskError { why, full: true });
-            }
-            self.change(before.size, Change::Zero { length: geometry.size - before.size, may_trim: false })
-                .await?;
-            self.flush().await?;
-        }
+        while before.size < geometry.size
+            && self.zero_step(&mut zeroed_until, geometry.size).await? < geometry.size
+        {}
+        *zeroed_until = 0;
         let _no_log = self.log_lock.lock().await;
         let _no_pages = self.map_lock.lock().await;
+        self.persist_peers().await?;
         let maps = {
             let journal = self.journal();
-            let legs = journal.legs.iter();
+            let legs = journal.legs.iter().filter(|leg| !leg.is_removed());
             let words =
                 legs.map(|leg| (leg.server.clone(), map_words(&converted(&leg.map, before, geometry))));
             words.collect::<BTreeMap<_, _>>()

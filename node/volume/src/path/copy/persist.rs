@@ -1,6 +1,6 @@
 //! Persists the activity log and the dirty maps, before writes and when the replica's role changes.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tasuki_core::{
     ids::{Epoch, ServerName},
@@ -149,13 +149,26 @@ impl ReplicaStore {
         tokio::spawn(async move { copy.persist_maps(all).await }).await?
     }
 
+    /// Gives each peer a slot in the metadata. The caller holds the lock of the dirty maps.
+    pub(super) async fn persist_peers(&self) -> Result<BTreeSet<ServerName>, DiskError> {
+        let peers = self.journal().peers();
+        if peers != self.management.peers() {
+            let peers = peers.clone();
+            self.with_management(move |it| it.set_peers(&peers)).await?;
+        }
+        Ok(peers)
+    }
+
     async fn persist_maps(&self, all: bool) -> Result<(), DiskError> {
         let _one_at_a_time = self.map_lock.lock().await;
+        let peers = self.persist_peers().await?;
         let legs = self.journal().legs.len();
         for slot in 0..legs {
             let (peer, pages) = {
                 let mut journal = self.journal();
-                let Some(leg) = journal.legs.get_mut(slot) else { break };
+                let Some(leg) = journal.legs.get_mut(slot).filter(|leg| peers.contains(&leg.server)) else {
+                    continue;
+                };
                 let wanted = if all { leg.map.pages_changed() } else { leg.map.pages_set() };
                 let pages: Vec<(u32, Vec<u64>)> =
                     wanted.into_iter().map(|page| (page, leg.map.page(page).to_vec())).collect();

@@ -12,7 +12,7 @@ use std::{
     io,
     mem::ManuallyDrop,
     os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     thread,
 };
 
@@ -79,6 +79,11 @@ pub(super) async fn run(area: &Arc<dyn Area>, operation: impl FnOnce() -> Operat
         // Its runtime is shutting down. The operation may still be running, so it must not be repeated.
         Err(_) => std::future::pending().await,
     }
+}
+
+pub(super) fn is_available() -> bool {
+    static IS_AVAILABLE: LazyLock<bool> = LazyLock::new(|| IoUring::new(1).is_ok());
+    *IS_AVAILABLE
 }
 
 fn unavailable(error: io::Error) -> Queue {

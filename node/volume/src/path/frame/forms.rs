@@ -117,6 +117,13 @@ fn every_frame_has_the_bytes_that_programs_in_use_read() {
     assert_eq!(forms, GOLDEN_FRAMES, "a frame in use has changed:\n{forms}");
 }
 
+#[test]
+fn every_query_has_the_bytes_that_programs_in_use_read() {
+    let bytes =
+        [Query::NextData(4096), Query::PrepareGrowth(4096)].map(|it| postcard::to_stdvec(&it).unwrap());
+    assert_eq!(bytes, [[0, 0x80, 0x20], [1, 0x80, 0x20]]);
+}
+
 /// The messages of the first protocol version.
 mod first {
     use super::*;

@@ -43,7 +43,7 @@ impl Engine {
     /// it.
     pub async fn store_step(&self, generation: Generation, by: ServerName) -> Result<(), DiskError> {
         if self.route.get() == IoRoute::Own {
-            return self.copy.store_step(generation, by).await;
+            return self.store(move |copy| async move { copy.store_step(generation, by).await }).await;
         }
         let mut history = self.history();
         if history.generation() < generation {

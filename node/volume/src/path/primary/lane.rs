@@ -81,6 +81,8 @@ pub struct Lane {
     awaiting_done: RefCell<VecDeque<(u64, Instant, Waiter)>>,
     awaiting_flush: RefCell<VecDeque<Barrier>>,
     awaiting_answer: RefCell<BTreeMap<u64, mpsc::UnboundedSender<PeerAnswer>>>,
+    /// When each unanswered request was sent whose work is bounded, unlike the saving of a diverged replica.
+    asked_at: RefCell<BTreeMap<u64, Instant>>,
 }
 
 impl Lane {
@@ -93,6 +95,7 @@ impl Lane {
             awaiting_done: RefCell::default(),
             awaiting_flush: RefCell::default(),
             awaiting_answer: RefCell::default(),
+            asked_at: RefCell::default(),
         }
     }
 
@@ -124,6 +127,7 @@ impl Lane {
         self.awaiting_done.borrow_mut().clear();
         self.awaiting_flush.borrow_mut().clear();
         self.awaiting_answer.borrow_mut().clear();
+        self.asked_at.borrow_mut().clear();
     }
 
     /// Unlocks the ranges of the resync blocks in flight.
@@ -135,11 +139,12 @@ impl Lane {
         }
     }
 
-    /// The age of the oldest unacknowledged write, block or flush.
+    /// The age of the oldest unacknowledged write, block, flush or read.
     pub fn owes(&self) -> Duration {
         let oldest = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| since.elapsed());
         let doing = oldest(self.awaiting_done.borrow().front().map(|(_, since, _)| *since));
-        doing.max(oldest(self.awaiting_flush.borrow().front().map(|it| it.since)))
+        let reading = oldest(self.asked_at.borrow().values().next().copied());
+        doing.max(reading).max(oldest(self.awaiting_flush.borrow().front().map(|it| it.since)))
     }
 
     /// Sends what is queued, until the stream ends.
@@ -186,6 +191,9 @@ impl Lane {
             }
             Waiter::Question(to) => {
                 self.awaiting_answer.borrow_mut().insert(number, to);
+                if matches!(item.body, Body::Read { .. } | Body::Sums { .. } | Body::Measure) {
+                    self.asked_at.borrow_mut().insert(number, now);
+                }
             }
         }
         let frame = Frame { epoch: self.epoch, number, body: item.body, data: item.data };
@@ -218,13 +226,13 @@ impl Lane {
         }
     }
 
-    /// Removes the oldest waiter, if its frame number is at most `through`.
-    pub fn done(&self, through: u64) -> Option<Waiter> {
+    /// Removes the oldest waiter, with the time of its frame, if its frame number is at most `through`.
+    pub fn done(&self, through: u64) -> Option<(Instant, Waiter)> {
         let mut doing = self.awaiting_done.borrow_mut();
         if doing.front().is_none_or(|(number, ..)| *number > through) {
             return None;
         }
-        doing.pop_front().map(|(_, _, waiter)| waiter)
+        doing.pop_front().map(|(_, since, waiter)| (since, waiter))
     }
 
     /// Removes the flushes up to frame `through`.
@@ -236,6 +244,7 @@ impl Lane {
 
     /// Delivers an answer, or part of one.
     pub fn answer(&self, of: u64, part: PeerAnswer) {
+        self.asked_at.borrow_mut().remove(&of);
         let mut questions = self.awaiting_answer.borrow_mut();
         let to = if part.end { questions.remove(&of) } else { questions.get(&of).cloned() };
         if let Some(to) = to {

@@ -10,6 +10,7 @@
 //! | [`session`] | a session with a peer; its two streams are [`lane`]s, and [`resync_stream`] opens the second |
 //! | [`resize`] | online resize |
 //! | [`peers`] | connections to peers, and their replication modes |
+//! | [`topology`] | changes of the peers, and keeping step with the group's other volumes |
 //! | [`diskless`] | continuing through a peer after a local disk failure |
 
 mod diskless;
@@ -22,13 +23,13 @@ mod requests;
 mod resize;
 mod resync_stream;
 mod session;
+mod topology;
 
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     rc::Rc,
     sync::Arc,
-    time::Duration,
 };
 
 use tasuki_core::{
@@ -42,6 +43,7 @@ pub use self::{requests::Barrier, session::Session};
 use super::{
     copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent},
+    group::VolumeGroup,
     options::{Shared, lacks},
     ranges::RangeLocks,
     stream::Dialer,
@@ -73,6 +75,7 @@ pub struct Engine {
     /// The epoch under which it is primary and serves requests.
     primary: Cell<Option<Epoch>>,
     pub peers: RefCell<Vec<Peer>>,
+    group: RefCell<Arc<VolumeGroup>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
     route: Cell<IoRoute>,
     /// The data's history, when the local disk cannot store it.
@@ -109,6 +112,7 @@ impl Engine {
             geometry: Cell::new(geometry),
             primary: Cell::new(None),
             peers: RefCell::new(peers),
+            group: RefCell::default(),
             flights: RefCell::default(),
             route: Cell::new(IoRoute::Own),
             diskless_history: RefCell::default(),
@@ -134,13 +138,43 @@ impl Engine {
     /// continues under the new epoch.
     pub async fn begin(&self, epoch: Epoch) -> Result<(), DiskError> {
         if self.route.get() == IoRoute::Own {
-            self.copy.begin_primary(epoch).await?;
+            self.store(move |copy| async move { copy.begin_primary(epoch).await }).await?;
         }
         self.failing.set(false);
         self.primary.set(Some(epoch));
         self.geometry.set(self.copy.geometry());
         self.changed();
         Ok(())
+    }
+
+    /// Writes metadata. A promotion does not wait for a disk that hangs, so that another server can take the group.
+    pub async fn store<F>(&self, write: impl FnOnce(Arc<ReplicaStore>) -> F) -> Result<(), DiskError>
+    where
+        F: Future<Output = Result<(), DiskError>> + Send + 'static,
+    {
+        let write = write(self.copy.clone());
+        if self.primary.get().is_some() { write.await } else { self.copy.unless_hung(write).await }
+    }
+
+    /// Probes the local disk until it has failed.
+    pub async fn keep_probing(self: Rc<Self>) {
+        loop {
+            tokio::time::sleep(self.copy.probe_interval()).await;
+            if self.shared.status().disk_failed.is_some() {
+                return;
+            }
+            if let Err(why) = self.copy.probe().await
+                && self.has_substitute()
+            {
+                self.disk_failed(&why);
+            }
+        }
+    }
+
+    /// Giving up the only replica that works would lose everything.
+    fn has_substitute(&self) -> bool {
+        let is_in_sync = |peer: &Peer| peer.mode == PeerMode::Required && peer.in_use();
+        self.primary.get().is_some() && self.peers.borrow().iter().any(is_in_sync)
     }
 
     /// Waits until all accepted requests have completed. The caller has stopped sending them.
@@ -168,6 +202,7 @@ impl Engine {
             self.hang_up(slot).await;
         }
         let was = self.primary.take();
+        self.group().close(&self.copy.volume);
         self.publish();
         if was.is_none() || self.route.get() != IoRoute::Own {
             return Ok(());
@@ -188,6 +223,7 @@ impl Engine {
             self.hang_up(slot).await;
         }
         self.primary.set(None);
+        self.group().close(&self.copy.volume);
         self.publish();
     }
 
@@ -252,8 +288,8 @@ impl Engine {
 
     /// Updates the status, and the disk's timeout.
     pub fn publish(&self) {
-        let peers = self.peers.borrow();
-        let views = peers.iter().map(|peer| PeerView {
+        let (peers, configured) = (self.peers.borrow(), self.copy.journal().peers());
+        let views = peers.iter().filter(|peer| configured.contains(&peer.server)).map(|peer| PeerView {
             server: peer.server.clone(),
             link: peer.link(),
             mode: peer.mode,
@@ -261,13 +297,7 @@ impl Engine {
             progress: peer.progress,
         });
         let views: Vec<PeerView> = views.collect();
-        // Giving up the only replica that works would lose everything.
-        let has_substitute = peers.iter().any(|peer| peer.mode == PeerMode::Required && peer.in_use());
-        self.copy.set_timeout(if has_substitute {
-            self.shared.limits().disk_timeout
-        } else {
-            Duration::ZERO
-        });
+        self.copy.watch_requests(self.shared.limits().disk_timeout, self.has_substitute());
         drop(peers);
         let mut status = self.shared.status();
         status.peers = views;

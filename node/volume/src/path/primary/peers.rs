@@ -7,6 +7,7 @@ use tasuki_core::{
     ids::{Epoch, ServerName},
     mirror::{
         LinkState,
+        consistency::ConsistencyGroup,
         handshake::{HandshakeRefusal, Hello, Welcome},
         state::PeerMode,
     },
@@ -275,6 +276,7 @@ impl Engine {
             peer.session = Some(session.clone());
             session
         };
+        self.shared.activity().peer_latency.insert(peer.clone(), session.latency.clone());
         let differing = self.copy.differing(&peer);
         self.shared.tell(VolumeEvent::PeerMet { welcome, differing });
         self.changed();
@@ -283,6 +285,7 @@ impl Engine {
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
             ended = self.keep_beside(&peer, &session, at) => ended,
             () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
+            () = self.until_withheld(&session) => StreamEnded("it lacks writes of another disk of the group".to_owned()),
             () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
         };
         drop(duplex);
@@ -290,6 +293,10 @@ impl Engine {
             self.part(slot);
         }
         session.end();
+        self.shared.activity().peer_latency.remove(&peer);
+        if self.peers.borrow().get(slot).is_some_and(|peer| peer.mode == PeerMode::Syncing) {
+            self.fall_behind(slot);
+        }
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.session = None;
             peer.stop_work();
@@ -329,6 +336,9 @@ impl Engine {
         }) else {
             return false;
         };
+        if mode != PeerMode::Required {
+            self.fall_behind(slot);
+        }
         match (mode, session) {
             (PeerMode::Absent, session) => {
                 if let Some(session) = session.filter(|_| used) {
@@ -339,7 +349,12 @@ impl Engine {
                 self.changed();
                 true
             }
-            (PeerMode::Syncing, _) => {
+            (PeerMode::Syncing, session) => {
+                if let Some(session) = session.filter(|_| used && self.group().has_others()) {
+                    self.part(slot);
+                    session.rest();
+                    self.legs_recorded(slot);
+                }
                 // Writes only mark the dirty map until the resync has begun: nothing is sent before the peer
                 // is marked inconsistent.
                 self.land_all();
@@ -352,6 +367,12 @@ impl Engine {
             }
             (PeerMode::Required, Some(session)) => {
                 let empty = self.dirty_map_is_empty(slot);
+                if empty && !self.in_group(slot, ConsistencyGroup::admit) && self.has_own_disk() {
+                    self.follow_group();
+                    session.abort.notify_one();
+                    self.changed();
+                    return false;
+                }
                 if empty && !used {
                     self.join(slot, &session);
                 }
@@ -375,14 +396,14 @@ impl Engine {
         session.begin(journal.number());
     }
 
-    fn part(&self, slot: usize) {
+    pub(super) fn part(&self, slot: usize) {
         self.copy.journal().part(slot);
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.last_shared = self.copy.sampled_blocks();
         }
     }
 
-    fn dirty_map_is_empty(&self, slot: usize) -> bool {
+    pub(super) fn dirty_map_is_empty(&self, slot: usize) -> bool {
         self.copy.journal().legs.get(slot).is_some_and(|leg| leg.map.is_empty())
     }
 }

@@ -210,10 +210,25 @@ impl Engine {
         let mut done = 0;
         while done < length {
             let part = (length - done).min(MAX_TRIM_BYTES);
-            self.change(offset + done, change(part), Barrier::None).await?;
-            done += part;
+            let hole = match change(part) {
+                Change::Zero { may_trim: false, .. } => 0,
+                _ => self.hole_at(offset + done).await?,
+            };
+            if hole < part {
+                self.change(offset + done, change(part), Barrier::None).await?;
+            }
+            done += part.max(hole);
         }
         Ok(())
+    }
+
+    /// The length of a hole in the local replica. A peer has zeroes there too, or its dirty map says otherwise.
+    async fn hole_at(&self, offset: u64) -> Result<u64, BlockError> {
+        self.wait_until_serving().await?;
+        // A write in flight, such as another trim, may not have reached the peer yet.
+        let is_certain = || self.has_own_disk() && self.flights.borrow().is_empty();
+        let data = if is_certain() { self.copy.next_data(offset).await.unwrap_or(offset) } else { offset };
+        Ok(if is_certain() { data.saturating_sub(offset) } else { 0 })
     }
 
     /// One write of at most a frame, or one piece of a trim or zeroing.
@@ -250,6 +265,7 @@ impl Engine {
             return Err(BlockError::Io);
         }
         // No `await` until the flight is registered, so that the set of recipients is decided atomically.
+        self.follow_group();
         let number = self.copy.journal().begin(extents, regions);
         let (through, began) = (self.route.get(), Instant::now());
         let peers = self.send_to_peers(number, offset, &change);

@@ -1,23 +1,56 @@
 //! Grows a volume online.
 //!
 //! ```text
-//!  measure all data areas ──► block writes ──► flush ──► resize the local replica ──► resize the peers
-//!     ──► accept requests beyond the old end
+//!  measure all data areas ──► zero the new range everywhere ──► block writes ──► flush
+//!     ──► resize the local replica ──► resize the peers ──► accept requests beyond the old end
 //! ```
 //!
-//! A peer that is lost meanwhile, or connects later, adopts the primary's size during the handshake.
+//! A peer of protocol version 1 zeroes its range only while writes are blocked. A peer that is lost meanwhile, or connects later, adopts the primary's size during the handshake.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tasuki_core::mirror::{geometry::Geometry, state::PeerMode};
 
 use super::{Engine, IoRoute, Session};
-use crate::path::{frame::Body, volume::PathError};
+use crate::path::{
+    frame::{Body, Query},
+    volume::PathError,
+};
 
 impl Engine {
-    /// Grows the volume to the smallest data area in use, and returns its size in bytes. It never shrinks.
-    pub async fn resize(self: &Rc<Self>) -> Result<u64, PathError> {
+    /// Zeroes the range by which the volume can grow, on every replica in use. Returns the geometry that they allow.
+    pub async fn prepare_growth(&self) -> Result<Geometry, PathError> {
+        self.check_may_grow()?;
+        let mut room = self.copy.measure().await?;
+        for session in self.sessions_in_use() {
+            let gone = || PathError::Peer("its stream has ended".to_owned());
+            let answer = session.ask(Body::Measure, Bytes::new()).await.ok_or_else(gone)?;
+            let bytes = answer.data.first_chunk::<8>().copied().ok_or_else(gone)?;
+            room = room.min(u64::from_le_bytes(bytes));
+        }
+        let geometry = Geometry::of(room);
+        let zeroed = self.zero_new_range(geometry.size).await;
+        self.shared.activity().growth = None;
+        zeroed.map(|()| geometry)
+    }
+
+    async fn zero_new_range(&self, size: u64) -> Result<(), PathError> {
+        let before = self.geometry.get().size;
+        let mut done = before;
+        while done < size {
+            self.shared.activity().growth = Some((done.saturating_sub(before), size - before));
+            let sessions = self.sessions_in_use();
+            let theirs = join_all(sessions.iter().map(|session| session.query(Query::PrepareGrowth(size))));
+            let (own, theirs) = tokio::join!(self.copy.prepare_growth(size), theirs);
+            done = theirs.into_iter().flatten().fold(own?, u64::min);
+            self.check_may_grow()?;
+        }
+        Ok(())
+    }
+
+    fn check_may_grow(&self) -> Result<(), PathError> {
         let refused = |why: &str| Err(PathError::Peer(why.to_owned()));
         if self.primary.get().is_none() || self.route.get() != IoRoute::Own || !self.can_serve() {
             return refused(
@@ -27,16 +60,14 @@ impl Engine {
         if self.is_resyncing_or_verifying() {
             return refused("a resync or a verification is running: try again when it has ended");
         }
-        let mut room = self.copy.measure().await?;
-        for session in self.sessions_in_use() {
-            let gone = || PathError::Peer("its stream has ended".to_owned());
-            let answer = session.ask(Body::Measure, Bytes::new()).await.ok_or_else(gone)?;
-            let bytes = answer.data.first_chunk::<8>().copied().ok_or_else(gone)?;
-            room = room.min(u64::from_le_bytes(bytes));
-        }
-        let (before, geometry) = (self.geometry.get(), Geometry::of(room));
-        if geometry.size <= before.size {
-            return Ok(before.size);
+        Ok(())
+    }
+
+    /// Grows the volume to the smallest data area in use, and returns its size in bytes. It never shrinks.
+    pub async fn resize(self: &Rc<Self>) -> Result<u64, PathError> {
+        let geometry = self.prepare_growth().await?;
+        if geometry.size <= self.geometry.get().size {
+            return Ok(self.geometry.get().size);
         }
         let _nobody_writes = self.ranges.hold(0, u64::MAX).await;
         // Unflushed writes are tracked in extents of the old size.
@@ -44,8 +75,9 @@ impl Engine {
         if self.is_resyncing_or_verifying()
             || self.route.get() != IoRoute::Own
             || self.primary.get().is_none()
+            || geometry.size <= self.geometry.get().size
         {
-            return refused("another operation has started: try again");
+            return Err(PathError::Peer("another operation has started: try again".to_owned()));
         }
         self.copy.resize(geometry).await?;
         self.geometry.set(geometry);

@@ -4,11 +4,15 @@
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
-use tasuki_core::ids::Epoch;
+use tasuki_core::{
+    ids::Epoch,
+    mirror::{report::Latency, wire},
+};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{
@@ -17,7 +21,7 @@ use super::{
 };
 use crate::path::{
     VolumeEvent,
-    frame::{Body, Frame, FrameEncoding},
+    frame::{Body, Frame, FrameEncoding, Query},
     ranges::RangeGuard,
     stream::StreamEnded,
 };
@@ -46,6 +50,10 @@ pub struct Session {
     ended: Cell<bool>,
     flush_requested: Cell<u64>,
     flushed: Cell<u64>,
+    /// Notified to end the session.
+    pub abort: Notify,
+    /// Of writes.
+    pub latency: Arc<Mutex<Latency>>,
 }
 
 impl Session {
@@ -63,6 +71,8 @@ impl Session {
             ended: Cell::new(false),
             flush_requested: Cell::new(0),
             flushed: Cell::new(0),
+            abort: Notify::new(),
+            latency: Arc::default(),
         })
     }
 
@@ -221,6 +231,13 @@ impl Session {
         }
     }
 
+    /// `None` if the peer's version has no queries, or a stream ends first.
+    pub(in crate::path) async fn query(&self, query: Query) -> Option<u64> {
+        let data = postcard::to_stdvec(&query).ok().filter(|_| self.encoding.wire >= wire::QUERIES)?;
+        let answer = self.ask_beside(Body::Measure, data.into()).await?;
+        answer.data.first_chunk().copied().map(u64::from_le_bytes)
+    }
+
     /// The age of the oldest unacknowledged frame.
     pub fn owes(&self) -> Duration {
         let resync = self.resync_lane().map_or(Duration::ZERO, |resync| resync.owes());
@@ -247,9 +264,12 @@ impl Session {
     }
 
     fn on_done(&self, engine: &Engine, lane: &Lane, through: u64) {
-        while let Some(waiter) = lane.done(through) {
+        while let Some((since, waiter)) = lane.done(through) {
             match waiter {
-                Waiter::Write(number) => engine.peer_leg(number, self.slot, self.id),
+                Waiter::Write(number) => {
+                    self.latency.lock().unwrap_or_else(PoisonError::into_inner).record(since.elapsed());
+                    engine.peer_leg(number, self.slot, self.id);
+                }
                 Waiter::Block(done, held) => {
                     drop(held);
                     let _the_resync_was_stopped = done.send(());

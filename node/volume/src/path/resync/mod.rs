@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  SyncBegin ──► the target is Inconsistent and reports its dirty extents ──► writes go there too
-//!     ──► each dirty run: lock the range, skip equal or zero data, send, wait ──► flush ──► clear
+//!     ──► each dirty run that is no hole: lock it, skip equal or zero data, send, wait ──► flush ──► clear
 //!     ──► nothing is left: SyncEnd ──► the target is consistent, its maps are empty ──► Synced
 //! ```
 
@@ -78,6 +78,11 @@ impl ResyncProgress {
         });
         self.last_sample.set((Instant::now(), self.done.get(), now_writes, now_nanos));
         self.publish(engine);
+    }
+
+    /// Takes bytes out of the total, so that they do not count towards the rate.
+    fn skip(&self, bytes: u64) {
+        self.total.set(self.total.get().saturating_sub(bytes));
     }
 
     fn publish(&self, engine: &Engine) {

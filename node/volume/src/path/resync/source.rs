@@ -8,13 +8,13 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use tasuki_core::mirror::{LinkState, resync::RUN, state::PeerMode};
+use tasuki_core::mirror::{LinkState, consistency::ConsistencyGroup, resync::RUN, state::PeerMode};
 
 use super::{MAX_RUNS_IN_FLIGHT, ResyncProgress, sums};
 use crate::path::{
     copy::DiskError,
     events::VolumeEvent,
-    frame::Body,
+    frame::{Body, Query},
     lacking::lacking,
     options::lacks,
     primary::{Engine, Session},
@@ -26,8 +26,10 @@ use crate::path::{
 /// Bytes after which the target flushes and their dirty bits are cleared.
 const FLUSH_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes per checksum.
-const CHECKSUM_CHUNK_BYTES: u32 = 64 * 1024;
-/// Checksums are not worth requesting if fewer than one run in this many is equal.
+const CHECKSUM_CHUNK_BYTES: u32 = 4096;
+/// A shorter hole is not worth a query.
+const MIN_HOLE_BYTES: u64 = 2 * RUN;
+/// In a full resync, checksums are not worth requesting if fewer than one run in this many is mostly equal.
 const MAX_RUNS_PER_MATCH: u32 = 8;
 
 /// Why a resync stops.
@@ -46,6 +48,8 @@ impl From<DiskError> for ResyncError {
 /// Decides from recent results whether to request checksums from the target.
 #[derive(Default)]
 struct ChecksumHeuristic {
+    /// A partial resync covers whole extents and regions, of which little may differ.
+    always: bool,
     compared: Cell<u32>,
     equal: Cell<u32>,
     calls: Cell<u32>,
@@ -55,7 +59,10 @@ impl ChecksumHeuristic {
     fn should_compare(&self) -> bool {
         self.calls.set(self.calls.get().wrapping_add(1));
         let (asked, equal) = (self.compared.get(), self.equal.get());
-        asked < 16 || equal * MAX_RUNS_PER_MATCH >= asked || self.calls.get().is_multiple_of(16)
+        self.always
+            || asked < 16
+            || equal * MAX_RUNS_PER_MATCH >= asked
+            || self.calls.get().is_multiple_of(16)
     }
 
     fn record(&self, equal: bool) {
@@ -126,6 +133,7 @@ impl Engine {
         self.copy.flush().await?;
         // Persist the dirty map, so that the resync can resume after a crash.
         self.copy.keep_maps(false).await?;
+        self.await_group(slot, ConsistencyGroup::begin_resync).await;
         // The loser of a split brain saves the ranges that will be overwritten.
         let named = || saved::places_of(&lacking(&self.copy, &self.name_of(slot)));
         let named = if save { named() } else { Bytes::new() };
@@ -142,7 +150,10 @@ impl Engine {
         session.fence().await.ok_or(ResyncError::Stream)?;
         session.open_beside(begin.data).await;
         // The target is marked inconsistent now, so writes may go there too.
+        self.in_group(slot, ConsistencyGroup::on_inconsistent);
         self.use_session(slot, session);
+        // Holes are skipped without a lock, so the writes that went to this replica alone must have completed.
+        drop(self.ranges.hold(0, u64::MAX).await);
         if self.is_rolled_back(slot, session).await {
             let (volume, peer) = (&self.copy.volume, self.name_of(slot));
             tracing::warn!(%volume, %peer, "TSK-1831: the replica lacks writes that it has acknowledged; all of it is compared");
@@ -155,7 +166,7 @@ impl Engine {
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
         let progress = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
         progress.publish(self);
-        let heuristic = ChecksumHeuristic::default();
+        let heuristic = ChecksumHeuristic { always: total < geometry.size, ..ChecksumHeuristic::default() };
         loop {
             self.copy_all(slot, session, &progress, &heuristic).await?;
             let number = self.copy.journal().number();
@@ -168,6 +179,7 @@ impl Engine {
                 break;
             }
         }
+        self.await_group(slot, ConsistencyGroup::end_resync).await;
         session.ask(Body::SyncEnd(self.history()), Bytes::new()).await.ok_or(ResyncError::Stream)?;
         self.copy.keep_maps(true).await?;
         Ok(())
@@ -214,6 +226,14 @@ impl Engine {
             }
             let next = self.next_run(slot, from, most);
             if let Some((first, end)) = next {
+                let data = self.end_of_shared_hole(session, first * geometry.extent).await?;
+                let skipped = if data < geometry.size { data / geometry.extent } else { geometry.extents() };
+                if skipped > first {
+                    progress.skip(self.dirty_extents(slot, first, skipped) * geometry.extent);
+                    copied.push((first, skipped));
+                    from = skipped;
+                    continue;
+                }
                 from = end;
                 in_flight.push(async move { self.copy_run(session, progress, heuristic, first, end).await });
             }
@@ -235,6 +255,21 @@ impl Engine {
             }
         }
         self.flush_and_clear(slot, session, &mut copied).await
+    }
+
+    /// The offset up to which both replicas have only zeroes, and so are equal.
+    async fn end_of_shared_hole(&self, session: &Session, offset: u64) -> Result<u64, DiskError> {
+        let own = self.copy.next_data(offset).await?;
+        if own < offset + MIN_HOLE_BYTES {
+            return Ok(offset);
+        }
+        Ok(session.query(Query::NextData(offset)).await.map_or(offset, |theirs| theirs.min(own)))
+    }
+
+    fn dirty_extents(&self, slot: usize, first: u64, end: u64) -> u64 {
+        let next =
+            |from: u64| self.next_run(slot, from, end.saturating_sub(from).max(1)).filter(|run| run.0 < end);
+        std::iter::successors(next(first), |run| next(run.1)).map(|run| run.1.min(end) - run.0).sum()
     }
 
     fn next_run(&self, slot: usize, from: u64, most: u64) -> Option<(u64, u64)> {
@@ -333,8 +368,8 @@ impl Engine {
         let (own, theirs) = tokio::join!(own, session.ask_beside(asked, Bytes::new()));
         let own = own.map_err(DiskError::from)?;
         let theirs = theirs.ok_or(ResyncError::Stream)?.data;
-        heuristic.record(own == theirs);
         let differ = differing(&own, &theirs, bytes.len());
+        heuristic.record(differ.iter().map(|(from, to)| to - from).sum::<usize>() < bytes.len() / 2);
         let sent = RefCell::new(0);
         let parts = differ.into_iter().map(|(from, to)| {
             *sent.borrow_mut() += (to - from) as u64;

@@ -1,6 +1,6 @@
 //! Applies the frames of an admitted primary, checking the epoch of each. The result is that of applying them in order.
 
-use std::{collections::VecDeque, ops::ControlFlow, sync::Arc};
+use std::{collections::VecDeque, ops::ControlFlow, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -14,7 +14,7 @@ use super::{ReplicaGate, resync_stream::ResyncStreamSlot, saved, writes::Writes}
 use crate::path::{
     copy::{Change, DiskError, EnterError, ReplicaStore},
     events::VolumeEvent,
-    frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, decode, encode},
+    frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, Query, decode, encode},
     lacking::lacking,
     options::{Counters, lacks},
     resync::sums,
@@ -38,6 +38,8 @@ enum Job {
 enum SessionEnd {
     Stream(StreamEnded),
     Disk(DiskError),
+    /// The disk may recover, so this is not recorded.
+    Unresponsive(String),
 }
 
 impl From<StreamEnded> for SessionEnd {
@@ -114,6 +116,9 @@ impl ReplicaGate {
             jobs,
         };
         session.queue_frame(first, Bytes::new());
+        // With `peer_timeout` zero, the operator wants writes to wait for this disk.
+        let may_leave = !self.shared.options.peer_timeout.is_zero();
+        let mut unresponsive = pin!(self.copy.until_unresponsive());
         let ending = loop {
             // A paused primary reads no replies, and must not block a newer one.
             let sent = tokio::select! {
@@ -134,25 +139,30 @@ impl ReplicaGate {
                     Ok(packet) => session.apply_frames(packet, &mut *source).await,
                     Err(ended) => Err(ended.into()),
                 },
+                why = &mut unresponsive, if may_leave => Err(SessionEnd::Unresponsive(why)),
             };
             if let Err(ending) = step.and_then(|()| session.start_flush()) {
                 break ending;
             }
         };
-        // R31: none of this primary's writes may reach the disk after a newer one's.
-        while session.writes.next().await.is_some() {}
-        match ending {
-            SessionEnd::Stream(ended) => ended,
-            SessionEnd::Disk(why) => {
-                self.shared.status().disk_failed = Some(why.why.clone());
-                session.queue_frame(Body::Failed(why.why.clone()), Bytes::new());
-                tokio::select! {
-                    () = stop.notified() => {}
-                    _it_may_be_gone = session.send() => {}
-                }
-                StreamEnded(format!("the disk failed: {}", why.why))
+        let (ended, failure) = match ending {
+            SessionEnd::Stream(ended) => (ended, None),
+            SessionEnd::Unresponsive(why) => (StreamEnded(why.clone()), Some(why)),
+            SessionEnd::Disk(error) => {
+                self.shared.status().disk_failed = Some(error.why.clone());
+                (StreamEnded(format!("the disk failed: {error}")), Some(error.why))
+            }
+        };
+        if let Some(why) = failure {
+            session.queue_frame(Body::Failed(why), Bytes::new());
+            tokio::select! {
+                () = stop.notified() => {}
+                _it_may_be_gone = session.send() => {}
             }
         }
+        // R31: none of this primary's writes may reach the disk after a newer one's.
+        while session.writes.next().await.is_some() {}
+        ended
     }
 }
 
@@ -212,6 +222,11 @@ impl Session<'_> {
             return Err(StreamEnded(format!("epoch {} is over", frame.epoch)).into());
         }
         let number = frame.number;
+        if frame.body == Body::Measure && !frame.data.is_empty() {
+            let query = postcard::from_bytes(&frame.data).map_err(|why| StreamEnded(why.to_string()))?;
+            self.answer_query(number, query);
+            return Ok(ControlFlow::Continue(()));
+        }
         let of_resync =
             matches!(frame.body, Body::SyncBlock { .. } | Body::SyncZero { .. } | Body::Sums { .. });
         if self.resync_slot.is_none() && !of_resync {
@@ -276,6 +291,7 @@ impl Session<'_> {
             }
             Body::SyncEnd(history) => {
                 self.copy().in_step(&self.primary, history).await?;
+                self.copy().drop_resync_snapshot();
                 self.gate.shared.status().source = Some((self.primary.clone(), false));
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
@@ -290,6 +306,17 @@ impl Session<'_> {
             other => return Err(StreamEnded(format!("unexpected frame from a primary: {other:?}")).into()),
         }
         Ok(ControlFlow::Break(()))
+    }
+
+    fn answer_query(&self, number: u64, query: Query) {
+        let copy = self.copy().clone();
+        self.spawn_answer(number, async move {
+            let answer = match query {
+                Query::NextData(offset) => copy.next_data(offset).await?,
+                Query::PrepareGrowth(size) => copy.prepare_growth(size).await?,
+            };
+            Ok(Bytes::copy_from_slice(&answer.to_le_bytes()))
+        });
     }
 
     fn check_bounds(&self, offset: u64, length: u64) -> Result<(), StreamEnded> {
@@ -418,6 +445,7 @@ impl Session<'_> {
             let wanted = theirs.filter(|_| !full).map_or(all, |theirs| saved::union(&theirs, &spans));
             self.save(&wanted).await?;
         }
+        copy.snapshot_before_resync().await;
         // R30: the replica marks itself inconsistent before the first block.
         copy.store_state(DiskState::Inconsistent, None).await?;
         if !lacks!(self.gate.shared.options, R30NoUnion) {

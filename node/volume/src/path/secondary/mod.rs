@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tasuki_core::{
-    ids::{Epoch, Generation, ServerName, VolumeName},
+    ids::{Epoch, ServerName, VolumeName},
     mirror::{
         handshake::{HandshakeRefusal, Hello, Welcome, answer},
         history::HistoryRelation,
@@ -199,9 +199,17 @@ impl ReplicaGate {
         demote: impl FnOnce() -> BoxFuture<'static, ()>,
     ) -> StreamEnded {
         let epoch = hello.epoch;
+        if let Some(why) = self.copy.unresponsive() {
+            return refuse(&mut duplex, epoch, HandshakeRefusal::NoDisk(why)).await;
+        }
         let mut current = self.current.lock().await;
         let resizes = self.adopts_size(&hello).await;
-        let wire = match self.check_admission(&hello, resizes) {
+        let admission = self.check_admission(&hello, resizes);
+        self.shared.activity().needed_size = match admission {
+            Err(HandshakeRefusal::OtherSize { own, theirs }) if own < theirs => Some(theirs),
+            _ => None,
+        };
+        let wire = match admission {
             Ok(wire) => wire,
             Err(why) => {
                 drop(current);
@@ -287,13 +295,12 @@ impl ReplicaGate {
     }
 
     /// Whether this replica adopts the primary's size. Either the volume grew while this server was away, or
-    /// it did not grow on the current primary, and then no client has seen the range beyond that one's end. A
-    /// replica that was never used, has no room, or has writes that the primary lacks is refused instead: a
-    /// handshake must not lose data.
+    /// it did not grow on the current primary, and then no client has seen the range beyond that one's end; or the
+    /// replica is new, and has the size of its drive. One that has no room, or has writes that the primary lacks,
+    /// is refused instead: a handshake must not lose data.
     async fn adopts_size(&self, hello: &Hello) -> bool {
         let own = self.copy.local();
         own.geometry != hello.geometry
-            && own.history.generation() > Generation::default()
             && matches!(hello.history.compare(&own.history), HistoryRelation::Same | HistoryRelation::Ahead)
             && self.copy.measure().await.is_ok_and(|room| room >= hello.geometry.size)
     }

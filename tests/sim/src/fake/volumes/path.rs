@@ -1,16 +1,17 @@
 //! The data path of a fake volume.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use tasuki_actors::ports::volumes::{
     PeerView, VolumeCounters, VolumeError, VolumeEvent, VolumePath, VolumeSpec, VolumeView,
 };
 use tasuki_core::{
-    ids::{Epoch, Generation, ServerName},
+    ids::{Epoch, Generation, GroupName, ServerName},
     mirror::{
         DiskState, LinkState, Role,
         handshake::{HandshakeRefusal, Hello, LocalCopy, Welcome, answer},
+        report::ReplicaReport,
         state::PeerMode,
     },
 };
@@ -204,6 +205,14 @@ impl VolumePath for Path {
         let (disks, which) = (self.disks.clone(), self.which.clone());
         let calling = tokio::spawn(call(disks, which, self.life, peer.clone(), at.to_vec(), epoch));
         self.live(|live| live.calling.insert(peer.clone(), Arc::new(Task(calling))));
+    }
+
+    fn set_topology(&self, peers: &BTreeSet<ServerName>, _group: &GroupName) {
+        self.live(|live| live.spec.peers.clone_from(peers));
+    }
+
+    fn report(&self) -> Option<ReplicaReport> {
+        Some(ReplicaReport::default())
     }
 
     fn disconnect(&self, peer: &ServerName) {

@@ -207,10 +207,11 @@ fn a_counter_that_arrives_after_the_restart_still_makes_it_an_incident() {
 }
 
 #[test]
-fn an_outage_counts_from_the_first_failed_check_and_notes_the_first_good_one() {
+fn an_outage_counts_from_the_first_failed_check_to_the_first_good_one() {
     let mut story = Story::new();
     let (interval, target) = (Duration::from_secs(1), Some("app".into()));
-    let watch = MonitorConfig { interval, retries: 2, target, ..monitor() };
+    let kind = MonitorKind::Exec { command: vec!["check".into()], user: None, directory: None };
+    let watch = MonitorConfig { kind, interval, retries: 2, target, ..monitor() };
     story.fixture.configure(|config| drop(config.monitors.insert("watch".into(), watch)));
     let found = |state| Command::MonitorReport {
         monitor: "watch".into(),
@@ -222,10 +223,15 @@ fn an_outage_counts_from_the_first_failed_check_and_notes_the_first_good_one() {
     story.ok(Command::CountRestart { group: web(), epoch: Epoch(1), monitor, resource, server });
     story.report("web", GroupState::OnlinePending);
     story.wait(300).report("web", GroupState::Online);
+    story.ok(found(MonitorState::Unknown));
+    assert_eq!(story.incident().status(), Status::Down, "a restart does not show that it works");
+    let mut unchecked = Story { fixture: Fixture { state: story.state().clone() }, now: story.now };
+    unchecked.ok(Command::SetMode { mode: ClusterMode::Suspended });
+    assert_eq!(unchecked.incident().status(), Status::Resolved, "no check will come");
     story.wait(400).ok(found(MonitorState::Normal));
     assert_eq!(
         story.summary(),
-        "resolved | web: running again on kiki, 2.3 s outage | monitor watch failed on kiki: HTTP 500"
+        "resolved | web: running again on kiki, 2.7 s outage | monitor watch failed on kiki: HTTP 500"
     );
     assert_eq!(story.state().incidents.ended[0].checked.as_ref().unwrap().at, WallTime(story.now));
     story.assert_all_alerts_are_attached();

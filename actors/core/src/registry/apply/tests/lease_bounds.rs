@@ -160,6 +160,12 @@ struct Walk {
 }
 
 impl Walk {
+    fn new(first: Timing) -> Self {
+        let (fixture, now) = (cluster(&first), Timestamp(0));
+        let (grantor, stop) = (Grantor::new(first), Duration::ZERO);
+        Self { fixture, grantor, now, incarnation: 2, lease_end: now, stop, gone: false }
+    }
+
     fn timing(&self) -> Timing {
         self.fixture.state.timing().unwrap()
     }
@@ -228,6 +234,17 @@ impl Walk {
     }
 }
 
+#[test]
+fn r9_repeated_changes_do_not_add_up_to_a_longer_wait() {
+    let mut walk = Walk::new(times(500, 0));
+    walk.take(Step::Elect);
+    for detect in [15_000, 500, 15_000, 500, 15_000] {
+        walk.take(Step::Change(times(detect, 0)));
+    }
+    walk.wait(Duration::from_secs(17));
+    assert!(walk.gone);
+}
+
 proptest! {
     #[test]
     fn r9_no_leader_takes_over_early_and_the_wait_shrinks_to_the_present_times(
@@ -235,9 +252,7 @@ proptest! {
         steps in prop::collection::vec(step(), 0..30),
         stays in any::<bool>(),
     ) {
-        let (play, grantor, now) = (cluster(&first), Grantor::new(first), Timestamp(0));
-        let stop = Duration::ZERO;
-        let mut walk = Walk { fixture: play, grantor, now, incarnation: 2, lease_end: now, stop, gone: false };
+        let mut walk = Walk::new(first);
         for step in [Step::Elect, Step::Renew { long: false }].into_iter().chain(steps) {
             if !walk.gone {
                 walk.take(step);

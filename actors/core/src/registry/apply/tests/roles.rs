@@ -1,7 +1,7 @@
 //! Tests of the attributes that agents share.
 
 use super::*;
-use crate::config::{TypedConfig, Value};
+use crate::config::{Automatic, Cardinality, ResourceDefinition, TypedConfig, Value};
 
 fn note(name: &str, server: Option<&str>, value: Option<&str>, until_reboot: bool) -> Command {
     let (server, value) = (server.map(Into::into), value.map(str::to_owned));
@@ -69,4 +69,63 @@ fn a_role_is_moved_only_where_it_can_be_taken() {
     };
     fixture.ok(Command::Report { group: "db#2".into(), report });
     fixture.ok(to_lala());
+}
+
+#[test]
+fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history() {
+    let mut fixture = Fixture::all_up();
+    fixture.raise_to_newest_level();
+    fixture.configure(|config| {
+        let typed =
+            TypedConfig { name: "postgresql".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+        let definition = ResourceDefinition {
+            type_name: typed.name.clone(),
+            resource: ResourceConfig::of(ResourceKind::Typed(typed)),
+            attributes: BTreeMap::new(),
+            cardinality: Cardinality::Uniform,
+            placement: Default::default(),
+            hosting_members: Vec::new(),
+            server_pools: Vec::new(),
+            rules: Default::default(),
+            load: 1,
+            auto_start: Default::default(),
+            enabled: true,
+            failover: Automatic::Auto,
+            failback: Automatic::Auto,
+            start: Vec::new(),
+            stop: Vec::new(),
+        };
+        config.resources.insert("pg".into(), definition);
+    });
+    let record = |order: &str, standbys: &str, lsn: &str| {
+        let value =
+            format!("primary=kiki standbys={standbys} term=1 origin=kiki-1 timeline=2 position=2:0/{lsn}");
+        note(&format!("pg-sync:{order}"), None, Some(&value), false)
+    };
+    let health = |obstacle: &str, lsn: &str| {
+        let value = format!("term=1 obstacle={obstacle} checkpoint=0 flushed=0/{lsn} replayed= slots=");
+        note("pg-health", None, Some(&value), false)
+    };
+    let alerts =
+        |fixture: &Fixture| fixture.state.alerts.lasting.iter().map(|it| it.kind.clone()).collect::<Vec<_>>();
+    fixture.ok(record("1:9", "", "10"));
+    fixture.ok(health("standby", "10"));
+    assert_eq!(alerts(&fixture), ["commits-wait", "no-standby"]);
+    let score = |fixture: &Fixture| fixture.state.promotion_score("pg", &"lala".into());
+    fixture.ok(note("master-pg", Some("lala"), Some("1"), true));
+    assert_eq!(score(&fixture), Some(1), "a forced promotion needs no record");
+    fixture.ok(note("master-pg", Some("lala"), Some("100"), true));
+    assert_eq!(score(&fixture), Some(-1), "the record overrides an outdated score");
+    fixture.ok(record("2:3", "lala", "10"));
+    assert_eq!(score(&fixture), Some(100));
+    fixture.ok(health("none", "10"));
+    fixture.ok(record("1:10", "", "10"));
+    assert_eq!(fixture.state.records("pg").map(|record| record.order()).collect::<Vec<_>>(), [(2, 3)]);
+    assert_eq!(alerts(&fixture), [""; 0], "a late write changes nothing");
+
+    let last = fixture.state.history.back().cloned();
+    fixture.ok(record("2:3", "lala", "20"));
+    fixture.ok(health("none", "20"));
+    assert_eq!(fixture.state.database("pg").and_then(|it| it.record.position).map(|it| it.lsn.0), Some(0x20));
+    assert_eq!(fixture.state.history.back().cloned(), last);
 }

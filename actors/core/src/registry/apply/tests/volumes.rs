@@ -260,3 +260,55 @@ fn an_open_volume_stays_open_when_its_group_is_renamed() {
     assert_eq!(fixture.state.volumes[&data()], expected);
     assert!(fixture.state.is_open(&expected.value));
 }
+
+#[test]
+fn r52_a_replaced_replica_stays_until_its_successor_is_up_to_date() {
+    let names = |names: &[&str]| names.iter().map(|name| ServerName::from(*name)).collect::<Vec<_>>();
+    let servers =
+        |fixture: &Fixture| fixture.state.groups[&web()].config.as_ref().unwrap().value.servers.clone();
+    let replace_lala = |level: Level| {
+        let mut fixture = Fixture::data_on_kiki();
+        fixture.configure_web(|web| web.servers = names(&["kiki", "lala"]));
+        let created = fixture.state.revision;
+        fixture.state.level = Some(crate::registry::Item {
+            value: level,
+            created,
+            modified: created,
+            at: crate::time::WallTime(0),
+        });
+        fixture.configure_web(|web| web.servers = names(&["kiki", "mimi"]));
+        fixture
+    };
+    assert_eq!(
+        replace_lala(Level::RECIPES).volume_facts().good,
+        set(&["kiki"]),
+        "older members would drop it"
+    );
+
+    let mut fixture = replace_lala(Level::REPLICAS);
+    fixture.configure_web(|web| web.comment = "another push during the move".to_owned());
+    assert_eq!(servers(&fixture), names(&["kiki", "mimi", "lala"]));
+    assert_eq!(fixture.state.config().unwrap().groups[&web()].servers, names(&["kiki", "mimi"]));
+    assert_eq!(fixture.volume_facts().good, set(&["kiki", "lala"]));
+    assert!(fixture.volume_facts().compare.contains(&ServerName::from("mimi")));
+    fixture.volume(up_to_date("mimi")).unwrap();
+    assert_eq!(
+        (servers(&fixture), &fixture.volume_facts().good),
+        (names(&["kiki", "mimi"]), &set(&["kiki", "mimi"]))
+    );
+
+    let mut undone = replace_lala(Level::REPLICAS);
+    undone.configure_web(|web| web.servers = names(&["kiki", "lala"]));
+    assert_eq!(
+        (servers(&undone), &undone.volume_facts().good),
+        (names(&["kiki", "lala"]), &set(&["kiki", "lala"]))
+    );
+
+    // The dirty map of an outdated replica has left with the last primary.
+    undone.volume(outdate(&["lala"])).unwrap();
+    undone.volume(VolumeCommand::Close { server: "kiki".into(), epoch: Epoch(1) }).unwrap();
+    undone.state.volumes.get_mut(&data()).unwrap().value.opened_by = Some("mimi".into());
+    let (server, without) = ("kiki".into(), set(&[]));
+    undone.volume(VolumeCommand::Open { server, group_epoch: Epoch(1), epoch: Epoch(2), without }).unwrap();
+    assert!(undone.volume_facts().compare.contains(&ServerName::from("lala")));
+}

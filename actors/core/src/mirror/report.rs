@@ -1,0 +1,149 @@
+//! What a replica reports beyond [`VolumeView`](super::events::VolumeView). These types are serialized by name between
+//! the mirror process and a node, whose versions may differ.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    path::PathBuf,
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    config::DeviceBackend,
+    ids::{ServerName, VolumeName},
+    time::WallTime,
+};
+
+/// A disk whose typical request takes this long is slow.
+pub const SLOW_DISK: Duration = Duration::from_secs(1);
+
+/// The name of the snapshot that the target of a resync keeps.
+pub const BEFORE_RESYNC: &str = "before-resync";
+
+/// The durations of the latest requests.
+#[derive(Clone, Debug, Default)]
+pub struct Latency(VecDeque<Duration>);
+
+impl Latency {
+    const WINDOW: usize = 5;
+
+    pub fn record(&mut self, took: Duration) {
+        if self.0.len() == Self::WINDOW {
+            self.0.pop_front();
+        }
+        self.0.push_back(took);
+    }
+
+    /// The median, so that one stall is no trend. Of two in the middle, the lower.
+    #[must_use]
+    pub fn typical(&self) -> Option<Duration> {
+        let mut sorted: Vec<Duration> = self.0.iter().copied().collect();
+        sorted.sort_unstable();
+        sorted.get(sorted.len().checked_sub(1)? / 2).copied()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ReplicaReport {
+    /// How the data area is accessed: `io_uring`, `threads` or `page cache`.
+    pub disk_backend: String,
+    /// On the primary.
+    pub device_backend: Option<DeviceBackend>,
+    pub disk_latency: Option<Duration>,
+    /// On the primary: from sending a write until each peer acknowledges it.
+    pub peer_latency: BTreeMap<ServerName, Duration>,
+    /// Why the disk cannot be relied on at present. Unlike a failure, this ends by itself.
+    pub unresponsive: Option<String>,
+    /// On the primary: the group's other volumes that a resync waits for (R51).
+    pub waits_for: Vec<VolumeName>,
+    /// On the primary: the bytes of a growth that are zeroed on every replica, and their total.
+    pub growth: Option<(u64, u64)>,
+    /// On a secondary whose data area is too small: the volume's size.
+    pub needed_size: Option<u64>,
+    pub snapshots: Vec<VolumeSnapshot>,
+}
+
+impl ReplicaReport {
+    /// Why the replica is degraded, if it is.
+    #[must_use]
+    pub fn degradation(&self) -> Option<String> {
+        if let Some(why) = &self.unresponsive {
+            return Some(format!("TSK-1833: {why}"));
+        }
+        let slow = self.disk_latency.filter(|latency| *latency >= SLOW_DISK)?;
+        Some(format!("TSK-1833: its disk is slow: a request takes {} s", slow.as_secs()))
+    }
+
+    /// Why the replica refuses its primary, if that needs an operator.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.needed_size.map(|size| format!("TSK-1826: its data area is too small: it needs {size} bytes"))
+    }
+
+    /// The refusal, the degradation, or else what a resync waits for.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        let names: Vec<&str> = self.waits_for.iter().map(VolumeName::as_str).collect();
+        let waits = || format!("TSK-1834: its resync waits for {}, of the same group", names.join(", "));
+        self.refusal().or_else(|| self.degradation()).or_else(|| (!names.is_empty()).then(waits))
+    }
+}
+
+/// One volume's part of a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct VolumeSnapshot {
+    pub name: String,
+    pub taken_at: WallTime,
+    /// How long writes waited for it.
+    pub paused: Duration,
+    /// The bytes in the built-in store, and their limit.
+    pub used: u64,
+    pub limit: u64,
+    /// The device of its export, or what `snapshot_command` has printed.
+    pub location: Option<PathBuf>,
+    /// Why it can no longer be read.
+    pub ended: Option<String>,
+}
+
+/// A request to the data path of one volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SnapshotCall {
+    /// Takes one moment of all these volumes of the group.
+    Create {
+        name: String,
+        volumes: Vec<VolumeName>,
+    },
+    Export {
+        name: String,
+    },
+    /// Removes the export, unless its device is in use.
+    Unexport {
+        name: String,
+    },
+    Delete {
+        name: String,
+    },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_slow_only_while_most_requests_are() {
+        let (mut latency, mut slow) = (Latency::default(), Vec::new());
+        for millis in [1, 9000, 1, 2000, 2000, 2000, 1, 1, 1] {
+            latency.record(Duration::from_millis(millis));
+            let report = ReplicaReport { disk_latency: latency.typical(), ..ReplicaReport::default() };
+            slow.push(u8::from(report.degradation().is_some()));
+        }
+        assert_eq!(slow, [0, 0, 0, 0, 1, 1, 1, 1, 0]);
+    }
+}

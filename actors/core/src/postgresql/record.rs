@@ -1,0 +1,144 @@
+//! The record of the servers that have every acknowledged commit.
+//!
+//! It is stored as an agent attribute, so that members of every version read and write the same one. Each record has an
+//! attribute of its own, and a write that arrives late therefore replaces nothing.
+
+use std::collections::BTreeSet;
+
+use super::{fields, join, wal::Position};
+use crate::ids::ServerName;
+
+/// The newest record is the one with the greatest [`Record::order`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record {
+    /// The role's ownership epoch, so that a late write of a former primary is never the newest.
+    pub epoch: u64,
+    pub sequence: u64,
+    /// The sequence of the record that began the primary's promotion.
+    pub term: u64,
+    /// Shared by all replicas of one history. Creating the database or forcing a promotion begins another.
+    pub origin: String,
+    /// The origin that a forced promotion gave up.
+    pub replaces: Option<String>,
+    pub primary: ServerName,
+    /// The synchronous standbys.
+    pub standbys: BTreeSet<ServerName>,
+    /// PostgreSQL's system identifier. This and the following are absent from records of earlier versions.
+    pub system: Option<u64>,
+    /// The timeline that is reserved for this term.
+    pub timeline: Option<u32>,
+    /// A recent position that every named server has flushed.
+    pub position: Option<Position>,
+}
+
+impl Record {
+    #[must_use]
+    pub fn order(&self) -> (u64, u64) {
+        (self.epoch, self.sequence)
+    }
+
+    /// The servers that have every acknowledged commit.
+    pub fn holders(&self) -> impl Iterator<Item = &ServerName> {
+        std::iter::once(&self.primary).chain(&self.standbys)
+    }
+
+    #[must_use]
+    pub fn names(&self, server: &ServerName) -> bool {
+        self.holders().any(|holder| holder == server)
+    }
+
+    /// Whether a commit of this term has been recorded.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.position.map(|position| position.timeline) == self.timeline
+    }
+
+    /// The name of its attribute.
+    #[must_use]
+    pub fn name(&self, resource: &str) -> String {
+        format!("{resource}-sync:{}:{}", self.epoch, self.sequence)
+    }
+
+    /// The value of its attribute.
+    #[must_use]
+    pub fn encode(&self) -> String {
+        let Self { primary, term, origin, .. } = self;
+        let optional = [
+            self.replaces.as_ref().map(|origin| format!(" replaces={origin}")),
+            self.system.map(|system| format!(" system={system}")),
+            self.timeline.map(|timeline| format!(" timeline={timeline}")),
+            self.position.map(|position| format!(" position={}", position.encode())),
+        ];
+        let optional: String = optional.into_iter().flatten().collect();
+        format!(
+            "primary={primary} standbys={} term={term} origin={origin}{optional}",
+            join(&self.standbys, ",")
+        )
+    }
+
+    /// The resource and the record in an attribute; `None` if it is another attribute.
+    #[must_use]
+    pub fn decode<'a>(name: &'a str, value: &str) -> Option<(&'a str, Self)> {
+        let (resource, order) = name.rsplit_once("-sync:")?;
+        let (epoch, sequence) = order.split_once(':')?;
+        let fields = fields(value);
+        let standbys = fields.get("standbys")?.split(',').filter(|name| !name.is_empty());
+        let record = Self {
+            epoch: epoch.parse().ok()?,
+            sequence: sequence.parse().ok()?,
+            term: fields.get("term")?.parse().ok()?,
+            origin: (*fields.get("origin")?).to_owned(),
+            replaces: fields.get("replaces").map(|origin| (*origin).to_owned()),
+            primary: (*fields.get("primary")?).into(),
+            standbys: standbys.map(ServerName::from).collect(),
+            system: fields.get("system").and_then(|number| number.parse().ok()),
+            timeline: fields.get("timeline").and_then(|number| number.parse().ok()),
+            position: fields.get("position").and_then(|position| Position::decode(position)),
+        };
+        Some((resource, record))
+    }
+}
+
+/// What an operator asks of one server's replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request {
+    /// Promote it, and lose the commits that it lacks.
+    Promote,
+    /// Replace it with a copy of the primary, and lose the commits that only it has.
+    Rebuild,
+}
+
+impl Request {
+    /// The name of the per-server attribute, which the replica's supervisor deletes.
+    #[must_use]
+    pub fn name(resource: &str) -> String {
+        format!("{resource}-request")
+    }
+
+    #[must_use]
+    pub fn encode(self) -> &'static str {
+        match self {
+            Self::Promote => "promote",
+            Self::Rebuild => "rebuild",
+        }
+    }
+
+    #[must_use]
+    pub fn decode(value: &str) -> Option<Self> {
+        [Self::Promote, Self::Rebuild].into_iter().find(|request| request.encode() == value)
+    }
+}
+
+/// The attribute whose change asks the primary for a checkpoint.
+#[must_use]
+pub fn checkpoint_name(resource: &str) -> String {
+    format!("{resource}-checkpoint")
+}
+
+/// The per-server attribute that says whether a server has a database. It exists only until the first record.
+#[must_use]
+pub fn data_name(resource: &str) -> String {
+    format!("{resource}-data")
+}

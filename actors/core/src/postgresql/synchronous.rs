@@ -1,0 +1,145 @@
+//! Which standbys commits wait for, and which of them the record may name (R54).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Record, join, wal::Lsn};
+use crate::ids::ServerName;
+
+/// The value of `synchronous_standby_names` under which no commit is acknowledged. Every standby runs with it, and a
+/// primary falls back to it after `ALTER SYSTEM RESET ALL`.
+pub const NOBODY: &str = "ANY 1 (nobody)";
+
+/// The operator's choices.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Policy {
+    /// Commits wait while there is no standby.
+    pub require_standby: bool,
+    /// The greatest number of synchronous standbys; `None` for all.
+    pub limit: Option<usize>,
+    /// The servers that are never synchronous, and so never promoted.
+    pub asynchronous: BTreeSet<ServerName>,
+    pub max_lag_bytes: u64,
+}
+
+/// A row of `pg_stat_replication`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sender {
+    pub name: String,
+    pub flushed: Lsn,
+    pub replayed: Lsn,
+}
+
+/// A standby takes this name once it has compared histories, so that a diverged one confirms no commit.
+#[must_use]
+pub fn application_name(server: &ServerName, term: u64) -> String {
+    format!("{server}@{term}")
+}
+
+/// The streaming standbys of this term. One with two connections is left out, because PostgreSQL would count it twice.
+#[must_use]
+pub fn connected(senders: &[Sender], term: u64) -> BTreeMap<ServerName, &Sender> {
+    let suffix = format!("@{term}");
+    let is_unique = |sender: &&Sender| senders.iter().filter(|other| other.name == sender.name).count() == 1;
+    let senders = senders.iter().filter(is_unique);
+    senders.filter_map(|sender| Some((sender.name.strip_suffix(&suffix)?.into(), sender))).collect()
+}
+
+/// The standbys that every commit waits for. A value that Tasuki did not write guarantees nothing.
+#[must_use]
+pub fn awaited_by(setting: &str, term: u64) -> BTreeSet<ServerName> {
+    let suffix = format!("@{term}");
+    let servers = setting.split('"').filter_map(|name| name.strip_suffix(&suffix));
+    let servers: BTreeSet<ServerName> = servers.map(ServerName::from).collect();
+    if all_of(&servers, term) == setting { servers } else { BTreeSet::new() }
+}
+
+fn all_of(servers: &BTreeSet<ServerName>, term: u64) -> String {
+    format!("FIRST {} ({})", servers.len(), quoted(servers, term))
+}
+
+fn quoted<'a>(servers: impl IntoIterator<Item = &'a ServerName>, term: u64) -> String {
+    join(servers.into_iter().map(|server| format!("\"{}\"", application_name(server, term))), ", ")
+}
+
+/// What the primary has observed, in this order.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample<'a> {
+    /// Its `synchronous_standby_names`.
+    pub setting: &'a str,
+    /// Backends are known to obey that setting. They do only once the checkpointer has read it.
+    pub is_enforced: bool,
+    pub flushed: Lsn,
+    /// Read after the standbys have had the time to flush that position.
+    pub senders: &'a [Sender],
+}
+
+/// The record must be committed before the setting is applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub record: BTreeSet<ServerName>,
+    pub setting: String,
+}
+
+impl Policy {
+    /// The candidates that commits should wait for. Those that they wait for already come first.
+    #[must_use]
+    pub fn choose(
+        &self,
+        candidates: BTreeSet<ServerName>,
+        awaited: &BTreeSet<ServerName>,
+    ) -> BTreeSet<ServerName> {
+        let mut candidates: Vec<_> = candidates.difference(&self.asynchronous).cloned().collect();
+        candidates.sort_by_key(|server| !awaited.contains(server));
+        candidates.into_iter().take(self.limit.unwrap_or(usize::MAX)).collect()
+    }
+
+    /// The value of `synchronous_standby_names` under which a commit waits for all of `awaited`.
+    #[must_use]
+    pub fn setting(
+        &self,
+        awaited: &BTreeSet<ServerName>,
+        others: &BTreeSet<ServerName>,
+        term: u64,
+    ) -> String {
+        match quoted(others.difference(&self.asynchronous), term) {
+            _ if !awaited.is_empty() => all_of(awaited, term),
+            _ if !self.require_standby => String::new(),
+            none if none.is_empty() => NOBODY.to_owned(),
+            any => format!("ANY 1 ({any})"),
+        }
+    }
+
+    /// The primary's next step. `others` are all servers but the primary.
+    #[must_use]
+    pub fn reconcile(&self, record: &Record, sample: Sample<'_>, others: &BTreeSet<ServerName>) -> Change {
+        let standbys = connected(sample.senders, record.term);
+        // No commit is acknowledged without them, because none is at all.
+        let awaited = if sample.setting == NOBODY {
+            record.standbys.clone()
+        } else {
+            awaited_by(sample.setting, record.term)
+        };
+        // No commit can be acknowledged now. The lost standbys stay eligible, in case the primary is the one cut off.
+        let is_alone = standbys.keys().all(|server| self.asynchronous.contains(server));
+        if self.require_standby
+            && is_alone
+            && !record.standbys.is_empty()
+            && record.standbys.is_subset(&awaited)
+        {
+            return Change {
+                record: record.standbys.clone(),
+                setting: all_of(&record.standbys, record.term),
+            };
+        }
+        let has_caught_up = |sender: &Sender| {
+            sender.flushed >= sample.flushed && sender.replayed.behind(sample.flushed) <= self.max_lag_bytes
+        };
+        let current =
+            standbys.into_iter().filter(|(_, sender)| has_caught_up(sender)).map(|(server, _)| server);
+        let chosen = self.choose(current.collect(), &awaited);
+        let proven = chosen.intersection(&awaited);
+        let proven = proven.filter(|server| sample.is_enforced || record.standbys.contains(*server));
+        Change { record: proven.cloned().collect(), setting: self.setting(&chosen, others, record.term) }
+    }
+}

@@ -1,0 +1,377 @@
+//! Scenarios and properties of the decisions.
+
+#![allow(clippy::unwrap_used)]
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use proptest::prelude::*;
+
+use super::{
+    Record, Replica,
+    hba::{self, Access},
+    health::{Health, Obstacle, Symptoms},
+    promotion::{self, Census, Objection},
+    rejoin::{self, Recovery, Step, Upstream},
+    settings::{self, Installation, Purpose},
+    synchronous::{NOBODY, Policy, Sample, Sender, awaited_by},
+    wal::{History, Lsn, Position},
+};
+use crate::ids::ServerName;
+
+const TERM: u64 = 7;
+
+fn at(timeline: u32, lsn: u64) -> Position {
+    Position { timeline, lsn: Lsn(lsn) }
+}
+
+fn history(forks: &[(u32, u64)], end: Position) -> History {
+    History { end, forks: forks.iter().map(|(timeline, lsn)| (*timeline, Lsn(*lsn))).collect() }
+}
+
+fn servers(names: &str) -> BTreeSet<ServerName> {
+    names.split_whitespace().map(ServerName::from).collect()
+}
+
+/// kiki is the primary on timeline 2, which began at 100, and has acknowledged commits up to 200.
+fn record() -> Record {
+    let value = "primary=kiki standbys=lala term=7 origin=kiki-1 system=5 timeline=2 position=2:0/C8";
+    Record::decode("pg-sync:3:9", value).unwrap().1
+}
+
+fn replica(server: &str, forks: &[(u32, u64)], end: Position) -> Replica {
+    let (origin, history) = (Some("kiki-1".to_owned()), Some(history(forks, end)));
+    Replica { has_data: true, origin, system: Some(5), history, ..Replica::empty(server.into()) }
+}
+
+fn current(server: &str, lsn: u64) -> Replica {
+    replica(server, &[(1, 100)], at(2, lsn))
+}
+
+fn eligible(record: Option<&Record>, replica: &Replica, reports: &[(&str, bool)]) -> Result<(), Objection> {
+    let has_data = reports.iter().map(|(server, has_data)| ((*server).into(), *has_data)).collect();
+    promotion::eligible(record, replica, Census { has_data: &has_data, servers: 3 })
+}
+
+#[test]
+fn records_of_earlier_and_later_versions_are_read() {
+    let old = "primary=kiki standbys= term=5 origin=kiki-5";
+    let (resource, found) = Record::decode("a-sync:1-sync:2:6", old).unwrap();
+    assert_eq!(
+        (resource, found.order(), found.position, found.encode()),
+        ("a-sync:1", (2, 6), None, old.to_owned())
+    );
+    assert_eq!(Record::decode("pg-sync:3:9", &(record().encode() + " later=1")), Some(("pg", record())));
+    assert_eq!(Record::decode("master-pg", "100"), None);
+    let health = Health {
+        obstacle: Some(Obstacle::Disk),
+        replayed: BTreeMap::from([("lala".into(), Lsn(1 << 33))]),
+        ..Health::default()
+    };
+    assert_eq!(Health::decode(&health.encode()), Some(health));
+}
+
+#[test]
+fn postgresqls_own_notations_are_read() {
+    assert_eq!(Lsn::parse("16/B374D848").map(|lsn| lsn.to_string()).as_deref(), Some("16/B374D848"));
+    assert_eq!(Position::of_segment("0000000A00000001000000FE", 16 << 20), Some(at(10, 0x1_FE00_0000)));
+    assert_eq!(Position::of_segment("00000002.history", 16 << 20), None);
+    let file = "1\t0/64\tno recovery target specified\n\n# a comment\n3\t0/96\tbefore 2026\n";
+    assert_eq!(History::new(at(4, 200), file), history(&[(1, 100), (3, 150)], at(4, 200)));
+}
+
+#[test]
+fn r54_a_recorded_server_is_promoted_only_with_the_recorded_position() {
+    let check = |replica: Replica| eligible(Some(&record()), &replica, &[]);
+    assert_eq!((check(current("lala", 200)), check(current("kiki", 900))), (Ok(()), Ok(())));
+    assert!(matches!(check(current("momo", 900)), Err(Objection::NotRecorded { .. })));
+    assert!(matches!(check(current("kiki", 199)), Err(Objection::Outdated { .. })), "a restored snapshot");
+    assert!(
+        matches!(check(replica("kiki", &[], at(1, 900))), Err(Objection::Outdated { .. })),
+        "an old volume"
+    );
+    let forked_early = replica("kiki", &[(1, 100), (2, 150)], at(3, 900));
+    assert!(matches!(check(forked_early), Err(Objection::Outdated { .. })));
+    assert_eq!(check(Replica { is_replaying: true, ..current("kiki", 150) }), Err(Objection::Recovering));
+    assert_eq!(check(Replica { system: Some(6), ..current("kiki", 900) }), Err(Objection::OtherData));
+    assert_eq!(check(Replica::empty("kiki".into())), Err(Objection::OtherData));
+    assert_eq!(check(Replica { is_restored: true, ..current("kiki", 900) }), Err(Objection::Restored));
+    assert_eq!(check(Replica { is_forced: true, ..current("momo", 150) }), Ok(()));
+    let before_its_target =
+        Replica { is_forced: true, is_restored: true, is_replaying: true, ..current("momo", 150) };
+    assert_eq!(check(before_its_target), Err(Objection::Recovering));
+}
+
+#[test]
+fn the_first_primary_is_the_only_server_with_a_database() {
+    let (empty, full) = (Replica::empty("kiki".into()), current("kiki", 1));
+    assert!(matches!(
+        eligible(None, &full, &[("lala", false)]),
+        Err(Objection::Unreported { reported: 2, .. })
+    ));
+    assert_eq!(eligible(None, &empty, &[("lala", false), ("momo", false)]), Ok(()));
+    assert_eq!(eligible(None, &full, &[("lala", false), ("momo", false)]), Ok(()));
+    for replica in [empty, full] {
+        assert!(matches!(
+            eligible(None, &replica, &[("lala", true), ("momo", false)]),
+            Err(Objection::OtherDatabases(_))
+        ));
+    }
+}
+
+#[test]
+fn r54_a_candidate_fetches_what_a_peer_has_more_and_yields_to_an_unknown_timeline() {
+    let own = history(&[(1, 100)], at(2, 250));
+    let source = |peers: &[Replica]| {
+        promotion::catch_up_from(&record(), &own, peers)
+            .map(|found| found.map(|(server, end)| (server.to_string(), end)))
+    };
+    assert_eq!(source(&[current("kiki", 250), current("momo", 10)]), Ok(None));
+    assert_eq!(
+        source(&[current("kiki", 260), current("momo", 270)]),
+        Ok(Some(("momo".to_owned(), at(2, 270))))
+    );
+    assert_eq!(source(&[Replica { origin: None, ..current("momo", 270) }]), Ok(None));
+    let later = replica("momo", &[(1, 100), (2, 220)], at(3, 400));
+    assert!(matches!(source(std::slice::from_ref(&later)), Err(Objection::Superseded { .. })));
+    assert_eq!(promotion::next_timeline(Some(&record()), 2, &[later]), 4);
+}
+
+#[test]
+fn r54_a_promotion_keeps_the_holders_and_never_reuses_a_timeline() {
+    let timeline = promotion::next_timeline(Some(&record()), 2, &[]);
+    let begun = promotion::begin(Some(&record()), &current("lala", 250), 4, 20, timeline);
+    assert_eq!(
+        (&begun.standbys, begun.position, begun.is_confirmed()),
+        (&servers("kiki"), record().position, false)
+    );
+    assert_eq!(eligible(Some(&begun), &current("kiki", 250), &[]), Ok(()), "if lala fails now");
+    assert_eq!((timeline, promotion::next_timeline(Some(&begun), 2, &[])), (3, 4));
+    let own = history(&[(1, 100)], at(2, 250));
+    let retained = |peer: Replica| promotion::retained(&begun, &own, &[peer, current("momo", 250)]);
+    assert_eq!(
+        (retained(current("kiki", 240)), retained(current("kiki", 251))),
+        (servers("kiki"), servers(""))
+    );
+
+    let forced = promotion::begin(Some(&record()), &current("momo", 150), 4, 20, timeline);
+    assert_eq!((forced.origin.as_str(), forced.replaces.as_deref()), ("momo-20", Some("kiki-1")));
+    assert_eq!((forced.standbys, forced.position), (servers(""), Some(at(2, 150))));
+}
+
+fn rejoin(replica: &Replica, change: impl FnOnce(&mut Record, &mut Recovery, &mut Upstream)) -> Step {
+    let replayed = replica.history.as_ref().map(|history| history.end.lsn).unwrap_or_default();
+    let (mut record, mut recovery) = (record(), Recovery { replayed, ..Recovery::default() });
+    let mut upstream =
+        Upstream { history: history(&[(1, 100)], at(2, 300)), oldest: Lsn(50), checkpoint_timeline: 2 };
+    change(&mut record, &mut recovery, &mut upstream);
+    rejoin::next(&record, replica, recovery, &upstream)
+}
+
+#[test]
+fn a_standby_follows_is_rewound_or_is_rebuilt() {
+    let (old, plain) =
+        (|lsn| replica("momo", &[], at(1, lsn)), |replica: &Replica| rejoin(replica, |_, _, _| ()));
+    assert_eq!((plain(&old(100)), plain(&current("momo", 300))), (Step::Follow, Step::Follow));
+    assert_eq!(plain(&old(101)), Step::Rewind(at(1, 100)));
+    assert!(matches!(rejoin(&old(101), |_, _, primary| primary.checkpoint_timeline = 1), Step::Wait(_)));
+    let half_a_record = |unchanged| {
+        rejoin(&old(110), |_, recovery, _| {
+            (recovery.replayed, recovery.unchanged) = (Lsn(100), Duration::from_secs(unchanged))
+        })
+    };
+    assert_eq!((half_a_record(0), half_a_record(3)), (Step::Wait("behind"), Step::Follow));
+    assert_eq!(rejoin(&old(40), |_, recovery, _| recovery.has_untried_archive = true), Step::Restore);
+    let other_fork = replica("momo", &[(1, 90)], at(2, 150));
+    let abandoned = replica("momo", &[(1, 100)], at(3, 150));
+    for replica in [old(40), current("momo", 301), other_fork, abandoned, Replica::empty("momo".into())] {
+        assert!(matches!(plain(&replica), Step::Rebuild(_)), "{replica:?}");
+    }
+    let inconsistent = Replica { history: None, ..old(0) };
+    assert_eq!(plain(&inconsistent), Step::Wait("recovering"));
+    assert!(matches!(
+        rejoin(&inconsistent, |_, recovery, _| recovery.unchanged = Duration::MAX),
+        Step::Rebuild(_)
+    ));
+}
+
+#[test]
+fn r55_a_replica_with_acknowledged_commits_that_the_primary_lacks_is_left_alone() {
+    let noted = |position, replica| Replica { acknowledged: Some(position), ..replica };
+    for ahead in [
+        noted(at(1, 120), replica("momo", &[], at(1, 130))),
+        noted(at(3, 150), replica("momo", &[(1, 100)], at(3, 150))),
+        noted(at(2, 150), replica("momo", &[(1, 90)], at(2, 150))),
+        noted(at(2, 150), Replica { origin: Some("momo-8".to_owned()), ..current("momo", 150) }),
+    ] {
+        assert!(matches!(rejoin(&ahead, |_, _, _| ()), Step::Ask(_)), "{ahead:?}");
+        let accepted = |record: &mut Record, _: &mut Recovery, _: &mut Upstream| {
+            (record.replaces, record.origin) = (ahead.origin.clone(), "kiki-7".to_owned());
+        };
+        assert!(matches!(rejoin(&ahead, accepted), Step::Rebuild(_)), "{ahead:?}");
+    }
+    assert_eq!(
+        rejoin(&noted(at(1, 100), replica("momo", &[], at(1, 130))), |_, _, _| ()),
+        Step::Rewind(at(1, 100))
+    );
+    let from_an_old_primary = rejoin(&current("momo", 250), |_, _, primary| primary.history.end = at(2, 150));
+    assert!(matches!(from_an_old_primary, Step::Wait(_)));
+}
+
+fn policy() -> impl Strategy<Value = Policy> {
+    (any::<bool>(), proptest::option::of(1..3_usize), subset()).prop_map(
+        |(require_standby, limit, asynchronous)| Policy {
+            require_standby,
+            limit,
+            asynchronous,
+            max_lag_bytes: 50,
+        },
+    )
+}
+
+fn subset() -> impl Strategy<Value = BTreeSet<ServerName>> {
+    proptest::sample::subsequence(Vec::from_iter(servers("a b c")), 0..=3).prop_map(BTreeSet::from_iter)
+}
+
+fn sender() -> impl Strategy<Value = Sender> {
+    ("[abc]@[67]", 99..101_u64, 49..51_u64).prop_map(|(name, flushed, replayed)| Sender {
+        name,
+        flushed: Lsn(flushed),
+        replayed: Lsn(replayed),
+    })
+}
+
+proptest! {
+    #[test]
+    fn r54_commits_wait_for_every_recorded_standby_before_and_after_a_change(
+        policy in policy(),
+        (recorded, awaited) in (subset(), subset()),
+        senders in proptest::collection::vec(sender(), 0..5),
+        is_enforced: bool,
+    ) {
+        let (record, others) = (Record { standbys: recorded, ..record() }, servers("a b c"));
+        let setting = policy.setting(&awaited, &others, TERM);
+        let sample = Sample { setting: &setting, is_enforced, flushed: Lsn(100), senders: &senders };
+        let change = policy.reconcile(&record, sample, &others);
+        prop_assert!(setting == NOBODY || change.record.is_subset(&awaited));
+        prop_assert!( change.record.is_subset(&awaited_by(&change.setting, TERM)));
+        prop_assert!(!policy.require_standby || !change.setting.is_empty());
+        for added in change.record.difference(&record.standbys) {
+            let own: Vec<_> = senders.iter().filter(|sender| sender.name == format!("{added}@{TERM}")).collect();
+            prop_assert!(is_enforced && matches!(own[..], [sender] if sender.flushed == Lsn(100)));
+            prop_assert!(!policy.asynchronous.contains(added));
+            prop_assert!(policy.limit.is_none_or(|limit| change.record.len() <= limit));
+        }
+    }
+
+    #[test]
+    fn a_value_survives_its_configuration_line(value in "[a'\\\\ =]{0,8}") {
+        prop_assert_eq!(settings::unquoted(settings::line("x", &value).split_once('=').unwrap().1), value);
+    }
+}
+
+#[test]
+fn lost_standbys_stay_recorded_while_no_commit_can_be_acknowledged() {
+    let change = |require_standby, setting| {
+        let sample = Sample { setting, is_enforced: true, flushed: Lsn(100), senders: &[] };
+        let change = Policy { require_standby, ..Policy::default() }.reconcile(
+            &record(),
+            sample,
+            &servers("lala momo"),
+        );
+        (change.record, change.setting)
+    };
+    let lala = "FIRST 1 (\"lala@7\")";
+    assert_eq!(change(true, lala), (servers("lala"), lala.to_owned()));
+    assert_eq!(change(false, lala), (servers(""), String::new()));
+    assert_eq!(
+        change(true, "ANY 1 (\"lala@7\", other)"),
+        (servers(""), "ANY 1 (\"lala@7\", \"momo@7\")".to_owned())
+    );
+}
+
+#[test]
+fn only_a_hung_disk_with_a_standby_makes_a_primary_fail() {
+    let (delay, timeout) = (Duration::from_secs(2), Duration::from_secs(30));
+    let waits = |seconds| Symptoms { without_commit: Duration::from_secs(seconds), ..Symptoms::default() };
+    assert_eq!((waits(4).obstacle(delay), waits(5).obstacle(delay)), (None, Some(Obstacle::Disk)));
+    assert!(waits(30).needs_failover(delay, timeout, true));
+    assert!(
+        !waits(29).needs_failover(delay, timeout, true) && !waits(30).needs_failover(delay, timeout, false)
+    );
+    for (symptoms, obstacle) in [
+        (Symptoms { waits_for_standby: true, ..waits(60) }, Obstacle::Standby),
+        (Symptoms { was_refused: true, ..waits(60) }, Obstacle::Refused),
+        (Symptoms { without_connections: timeout, ..waits(0) }, Obstacle::Connections),
+    ] {
+        assert_eq!(
+            (symptoms.obstacle(delay), symptoms.needs_failover(delay, timeout, true)),
+            (Some(obstacle), false)
+        );
+    }
+}
+
+#[test]
+fn the_command_line_overrides_what_would_lose_commits_or_pause_a_standby() {
+    let configured = [("max_connections", "100"), ("max_wal_senders", "0"), ("synchronous_commit", "local")];
+    let installation = Installation {
+        version: 15,
+        servers: 3,
+        configured: configured.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        required: BTreeMap::from([("max_connections".to_owned(), 150)]),
+        standby_slot: None,
+    };
+    let value = |purpose, name| installation.overrides(purpose).get(name).cloned();
+    for (name, expected) in [
+        ("synchronous_commit", "on"),
+        ("recovery_target_time", ""),
+        ("restore_command", ""),
+        ("max_connections", "150"),
+        ("max_wal_senders", "4"),
+    ] {
+        assert_eq!(value(Purpose::Standby, name).as_deref(), Some(expected), "{name}");
+    }
+    assert_eq!(value(Purpose::Promotion, "max_connections"), None, "a limit can be lowered");
+    assert_eq!(
+        (value(Purpose::Restore, "recovery_target_time"), value(Purpose::Archive(3), "restore_command")),
+        (None, None)
+    );
+    assert!(
+        settings::refusal("FSync", "off").is_some()
+            && settings::refusal("synchronous_commit", "remote_apply").is_none()
+    );
+}
+
+#[test]
+fn the_clients_do_not_override_a_line_that_requires_tls() {
+    let access = Access {
+        superuser: "postgres".to_owned(),
+        clients: vec!["10.1.0.0/24".to_owned()],
+        ..Access::default()
+    };
+    let file =
+        access.apply("hostssl all all all cert\nhostnossl all all all reject\nhost all all all reject\n");
+    let line = |text: &str| file.lines().position(|line| line.starts_with(text)).unwrap();
+    assert!(line("local") < line("hostssl") && line("hostnossl") < line("host all all 10.1"));
+    assert!(line("host all all 10.1") < line("host all all all"));
+    assert_eq!(access.apply(&file), file);
+    assert!(!Access::default().apply(&file).contains("10.1.0.0"));
+}
+
+#[test]
+fn a_line_that_would_prevent_a_start_is_refused() {
+    let valid = "# a comment\nlocal all all peer map=x\nhostssl a, b +dba .example.org cert\nhost all all 10.0.0.0 255.0.0.0 md5\n\
+                 host \"my db\" all ::1/128 trust";
+    assert_eq!(hba::mistake(valid), None);
+    for line in [
+        "host all all 10.1.0.0/24 scram-sha256",
+        "host all all 10.1.0.1 md5",
+        "host all all 10.1.0.0/33 md5",
+        "hots a b c md5",
+        "local all peer",
+    ] {
+        assert!(hba::mistake(&format!("{valid}\n{line}")).unwrap().contains(line), "{line}");
+    }
+}

@@ -1,0 +1,88 @@
+//! Moves a replica to another server without a loss of redundancy (R52).
+//!
+//! When a push replaces a server that has up-to-date replicas, the group keeps that server, as its last, until all
+//! requested servers are up to date. Meanwhile the group's entry differs from the configuration's last version.
+
+use std::borrow::Cow;
+
+use super::Change;
+use crate::{
+    config::{ClusterConfig, GroupConfig},
+    ids::{GroupName, ServerName},
+    registry::{Level, State, mirror::volumes_of},
+};
+
+impl State {
+    /// The requested configuration of a group that still keeps a replaced server.
+    pub(crate) fn awaited_config(&self, name: &GroupName) -> Option<&GroupConfig> {
+        let now = &self.groups.get(name)?.config.as_ref()?.value;
+        let requested = self.versions.back()?.config.groups.get(name)?;
+        (now.servers.len() > requested.servers.len() && volumes_of(now).next().is_some()).then_some(requested)
+    }
+
+    /// The server that a group keeps only until its successor's replicas are up to date.
+    #[must_use]
+    pub fn retiring_replica(&self, name: &GroupName) -> Option<&ServerName> {
+        self.awaited_config(name)?;
+        self.groups.get(name)?.config.as_ref()?.value.servers.last()
+    }
+
+    /// Whether a server is up to date in every volume of the group that has data.
+    fn has_all_replicas(&self, group: &GroupConfig, server: &ServerName) -> bool {
+        volumes_of(group).all(|name| self.volumes.get(&name).is_none_or(|it| it.value.good.contains(server)))
+    }
+}
+
+impl Change<'_> {
+    /// The configuration that a group gets in place of the `requested` one.
+    pub(super) fn with_retiring_replica<'a>(
+        &self,
+        name: &GroupName,
+        requested: &'a GroupConfig,
+        config: &ClusterConfig,
+    ) -> Cow<'a, GroupConfig> {
+        let has_replicas = |server: &&ServerName| self.state.has_all_replicas(requested, server);
+        let is_moving =
+            self.state.level() >= Level::REPLICAS && !requested.servers.iter().all(|it| has_replicas(&it));
+        let Some(before) =
+            self.state.groups.get(name).and_then(|it| it.config.as_ref()).filter(|_| is_moving)
+        else {
+            return Cow::Borrowed(requested);
+        };
+        let is_replaced =
+            |it: &&ServerName| !requested.servers.contains(it) && config.servers.contains_key(*it);
+        let Some(retiring) = before.value.servers.iter().filter(is_replaced).find(has_replicas) else {
+            return Cow::Borrowed(requested);
+        };
+        let mut group = requested.clone();
+        group.servers.push(retiring.clone());
+        for (name, resource) in &mut group.resources {
+            if let Some(before) = before.value.resources.get(name) {
+                resource.kind.inherit(&before.kind, retiring);
+            }
+        }
+        Cow::Owned(group)
+    }
+
+    /// A server that joins a group may bring an old replica, which no dirty map covers.
+    pub(super) fn distrust_new_replicas(&mut self, name: &GroupName, group: &GroupConfig) {
+        let before = self.state.groups.get(name).and_then(|entry| entry.config.as_ref());
+        let Some(before) = before.filter(|_| self.state.level() >= Level::REPLICAS) else { return };
+        let new: Vec<_> =
+            group.servers.iter().filter(|it| !before.value.servers.contains(it)).cloned().collect();
+        for name in volumes_of(group).filter(|_| !new.is_empty()) {
+            let Some(mut volume) = self.state.volumes.get(&name).map(|it| it.value.clone()) else { continue };
+            volume.compare.extend(new.iter().filter(|server| !volume.good.contains(*server)).cloned());
+            self.set_volume(&name, volume);
+        }
+    }
+
+    /// Drops the replaced server once it is no longer needed.
+    pub(super) fn finish_replica_move(&mut self, name: &GroupName) {
+        let is_done =
+            |group: &&GroupConfig| group.servers.iter().all(|it| self.state.has_all_replicas(group, it));
+        if let Some(requested) = self.state.awaited_config(name).filter(is_done).cloned() {
+            self.set_unit(name, &requested);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! `tasuki mirror snapshot [create] | list | export | delete`
+//!
+//! It is no variant of [`MirrorVerb`](super::MirrorVerb), because other programs match on that.
+
+use std::process::ExitCode;
+
+use clap::{ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use tasuki_app::{AppError, error::Exit, mirrors::SnapshotPart};
+use tasuki_core::ids::{GroupName, ServerName};
+
+use super::bytes;
+use crate::{
+    Context,
+    output::{Cell, Style, table},
+};
+
+/// Take, list, export and delete snapshots of a group's mirrored disks
+#[derive(Debug, Parser)]
+#[command(name = "snapshot", subcommand_negates_reqs = true, arg_required_else_help = true)]
+struct SnapshotArgs {
+    #[command(subcommand)]
+    verb: Option<SnapshotVerb>,
+    #[command(flatten)]
+    create: Option<Create>,
+}
+
+#[derive(Debug, Args)]
+struct Create {
+    /// The group whose disks are taken
+    group: String,
+    /// The snapshot's name; by default the date and time
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// A server with up-to-date replicas; by default the secondary
+    #[arg(long, value_name = "SERVER")]
+    server: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct Existing {
+    /// The group
+    group: String,
+    /// The snapshot
+    name: String,
+    /// Its server, if two have a snapshot of that name
+    #[arg(long, value_name = "SERVER")]
+    server: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotVerb {
+    /// Take one crash-consistent moment of all the group's disks (the default)
+    Create(Create),
+    /// Show the snapshots, and how full their stores are
+    List {
+        /// Only this group's
+        group: Option<String>,
+    },
+    /// Create a read-only block device for each disk, on the snapshot's server
+    Export(Existing),
+    /// Delete a snapshot with its devices
+    Delete(Existing),
+}
+
+pub(super) fn command() -> Command {
+    SnapshotArgs::command()
+}
+
+/// The part of a whole command line that follows `tasuki mirror snapshot`.
+pub(crate) fn matches_in(matches: &ArgMatches) -> Option<&ArgMatches> {
+    matches.subcommand().filter(|(noun, _)| *noun == "mirror")?.1.subcommand_matches("snapshot")
+}
+
+pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<ExitCode, AppError> {
+    let arguments =
+        SnapshotArgs::from_arg_matches(matches).map_err(|error| AppError::Invalid(error.to_string()))?;
+    let verb = match (arguments.verb, arguments.create) {
+        (Some(verb), None) => verb,
+        (None, Some(create)) => SnapshotVerb::Create(create),
+        _ => {
+            return Err(AppError::Invalid(
+                "name a group, or put `list`, `export` or `delete` first".to_owned(),
+            ));
+        }
+    };
+    let (client, color) = (context.connect().await?, context.out.color);
+    match verb {
+        SnapshotVerb::List { group } => {
+            let parts = client.snapshot_list(group.map(GroupName::new), None).await?;
+            context.out.show(&parts, |parts| render(parts, color))?;
+        }
+        SnapshotVerb::Create(Create { group, name, server }) => {
+            let parts =
+                client.snapshot_create(GroupName::new(group), name, server.map(ServerName::new)).await?;
+            context.out.show(&parts, |parts| render(parts, color))?;
+        }
+        SnapshotVerb::Export(Existing { group, name, server }) => {
+            let parts =
+                client.snapshot_export(GroupName::new(group), name, server.map(ServerName::new)).await?;
+            context.out.show(&parts, |parts| render(parts, color))?;
+        }
+        SnapshotVerb::Delete(Existing { group, name, server }) => {
+            let text = format!("the snapshot {name} of {group} is deleted");
+            match client.snapshot_delete(GroupName::new(group), name, server.map(ServerName::new)).await {
+                Err(error) if context.out.is_idempotent() && error.exit() == Exit::NotFound => {
+                    context.out.outcome(false, &Vec::<SnapshotPart>::new(), |_| text)?;
+                }
+                deleted => context.out.outcome(true, &deleted?, |_| text)?,
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn render(parts: &[SnapshotPart], color: bool) -> String {
+    if parts.is_empty() {
+        return "there are no snapshots".to_owned();
+    }
+    let row = |part: &SnapshotPart| {
+        let stored = match (&part.ended, part.limit) {
+            (Some(why), _) => Cell::new(format!("TSK-1867: ended, because {why}"), Style::Bad),
+            (None, 0) => "by its command".into(),
+            (None, limit) => format!("{} of {}", bytes(part.used), bytes(limit)).into(),
+        };
+        vec![
+            part.group.as_str().into(),
+            part.name.as_str().into(),
+            part.server.as_str().into(),
+            part.volume.as_str().into(),
+            part.taken_at.to_string().into(),
+            format!("{} ms", part.paused_ms).into(),
+            stored,
+            part.location.as_ref().map(|path| path.display().to_string()).unwrap_or_default().into(),
+        ]
+    };
+    let heading = ["GROUP", "SNAPSHOT", "SERVER", "VOLUME", "TAKEN", "PAUSED", "STORED", "LOCATION"];
+    table(&heading, &parts.iter().map(row).collect::<Vec<_>>(), color)
+}

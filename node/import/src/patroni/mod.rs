@@ -1,0 +1,305 @@
+//! Converts Patroni's configuration, one file for each member, into a `postgresql` resource and its group.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
+
+use tasuki_core::postgresql::settings;
+use toml::{Table, Value};
+
+use crate::{
+    ImportError, Kind, Location, Model, Section, Source,
+    yaml::{self, Entry},
+};
+
+const RESOURCE: &str = "pg";
+const PASSWORD_FILE: &str = "/etc/tasuki/replication.password";
+/// Where Patroni keeps its state.
+const STORES: [&str; 8] =
+    ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "raft", "namespace"];
+/// What needs no equivalent, because Tasuki does it anyway or derives it.
+const IMPLIED: [&str; 12] = [
+    "bootstrap.initdb",
+    "bootstrap.pg_hba",
+    "log",
+    "loop_wait",
+    "postgresql.authentication",
+    "postgresql.pgpass",
+    "postgresql.use_pg_rewind",
+    "postgresql.use_slots",
+    "postgresql.use_unix_socket",
+    "restapi",
+    "retry_timeout",
+    "ttl",
+];
+
+pub(crate) fn is_patroni(source: &Source) -> bool {
+    let has = |key: &str| source.text.lines().any(|line| line.starts_with(key));
+    has("postgresql:") && (has("scope:") || has("restapi:"))
+}
+
+/// One member's file. Entries are removed as they are converted.
+struct Member {
+    entries: Vec<Entry>,
+    whole: Location,
+}
+
+impl Member {
+    /// The dynamic configuration comes first, so that the local one overrides it.
+    fn read(source: &Source) -> Result<Self, ImportError> {
+        let is_dynamic = |entry: &Entry| entry.path.starts_with(&["bootstrap".to_owned(), "dcs".to_owned()]);
+        let (mut entries, local): (Vec<_>, Vec<_>) = yaml::parse(source)?.into_iter().partition(is_dynamic);
+        entries.iter_mut().for_each(|entry| drop(entry.path.drain(..2)));
+        let is_hba = |entry: &Entry| entry.path == ["postgresql", "pg_hba"];
+        if local.iter().any(is_hba) {
+            entries.retain(|entry| !is_hba(entry));
+        }
+        entries.extend(local);
+        Ok(Self { entries, whole: source.line(0) })
+    }
+
+    /// The entries at or below a dotted path, with that removed from theirs.
+    fn take_all(&mut self, path: &str) -> Vec<Entry> {
+        let path: Vec<String> = path.split('.').map(str::to_owned).collect();
+        let mut found: Vec<Entry> =
+            self.entries.extract_if(.., |entry| entry.path.starts_with(&path)).collect();
+        found.iter_mut().for_each(|entry| drop(entry.path.drain(..path.len())));
+        found
+    }
+
+    fn take(&mut self, path: &str) -> Option<String> {
+        self.take_all(path).pop().map(|entry| entry.value)
+    }
+
+    fn flag(&mut self, path: &str) -> bool {
+        self.take(path)
+            .is_some_and(|value| ["true", "on", "yes", "quorum"].contains(&value.to_lowercase().as_str()))
+    }
+}
+
+pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), ImportError> {
+    let mut members = sources.iter().map(Member::read).collect::<Result<Vec<_>, _>>()?;
+    for entry in members.iter().flat_map(|member| &member.entries) {
+        if let Some(key @ ("standby_cluster" | "citus")) = entry.path.first().map(String::as_str) {
+            let remedy = "import a cluster that has its own primary, and no coordinator";
+            return Err(ImportError::refused(entry.at.clone(), format!("`{key}` has no equivalent"), remedy));
+        }
+    }
+    let (mut servers, mut asynchronous, mut resources) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut first_address, mut health_port) = (None, None);
+    for member in &mut members {
+        let scope = member.take("scope");
+        if model.name.as_ref().zip(scope.as_ref()).is_some_and(|(first, this)| first != this) {
+            let remedy = "give the files of one cluster";
+            return Err(ImportError::refused(member.whole.clone(), "this file has another `scope`", remedy));
+        }
+        model.name = model.name.take().or(scope);
+        let address = member.take("postgresql.connect_address").and_then(|text| address(&text));
+        let name = member.take("name").unwrap_or_else(|| format!("server{}", servers.len() + 1));
+        let server = match sources.len() {
+            1 => model.add_unnamed_servers(&[Vec::from_iter(address)])?,
+            _ => model.server(&name),
+        };
+        address.into_iter().for_each(|address| model.server_address(&server, address));
+        first_address = first_address.or(address);
+        health_port = health_port.or(member.take("restapi.listen").and_then(|text| port(&text)));
+        let (no_failover, no_sync) = (member.flag("tags.nofailover"), member.flag("tags.nosync"));
+        let has_no_priority = member.take("tags.failover_priority").is_some_and(|priority| priority == "0");
+        asynchronous.extend((no_failover || no_sync || has_no_priority).then(|| server.clone()));
+        resources.push(resource(member, model));
+        report_rest(member, model);
+        servers.push(server);
+    }
+    // The members' files say mostly the same.
+    for remarks in [&mut model.notes, &mut model.unsupported] {
+        let mut seen = BTreeSet::new();
+        remarks.retain(|remark| seen.insert(remark.text.clone()));
+    }
+    let whole = model.whole.clone();
+    let mut database = merge(&servers, resources, model).origin(&whole);
+    let network = match first_address {
+        Some(address) => model.network(address, None, &["interconnect"]),
+        None => model.ask(whole.clone(), "network", "Which [[network]] carries the replication?", "lan"),
+    };
+    database.set("network", network);
+    let promotable: Vec<String> =
+        model.servers().into_iter().filter(|it| !asynchronous.contains(it)).collect();
+    if !asynchronous.is_empty() {
+        database.set("asynchronous", asynchronous);
+    }
+    let (group, role) = (model.new_name(Kind::Group, "db"), model.new_name(Kind::Resource, "db-primary"));
+    let member =
+        |name: String, of: &str| Section::new("[[group.resource]]").with("name", name).with("type", of);
+    model.sections.extend([
+        database,
+        Section::new("[[group]]")
+            .with("name", group)
+            .with("servers", promotable)
+            .with("failover_delay", "1s"),
+        member(role, "promoted")
+            .with("of", RESOURCE)
+            .with("on_start_failure.retries", 0)
+            .with("on_start_failure.failovers", 2),
+    ]);
+    if let Some(port) = health_port {
+        model
+            .sections
+            .push(member("db-health".to_owned(), "health_port").with("port", port).with("protocol", "http"));
+        let text = format!(
+            "port {port} answers 200 on the primary, whatever the path; `read_port` replaces /replica"
+        );
+        model.note(whole.clone(), text);
+    }
+    for text in [
+        "only `bootstrap.dcs` was read of the dynamic configuration; compare it with `patronictl show-config`",
+        "write a new password to /etc/tasuki/replication.password on every server, and follow docs/postgresql-adoption.md",
+    ] {
+        model.note(whole.clone(), text);
+    }
+    Ok(())
+}
+
+fn address(text: &str) -> Option<IpAddr> {
+    text.parse::<SocketAddr>().map(|both| both.ip()).or_else(|_| text.parse()).ok()
+}
+
+fn port(text: &str) -> Option<i64> {
+    text.rsplit_once(':')?.1.parse::<u16>().ok().map(i64::from)
+}
+
+/// The resource as one member describes it.
+fn resource(member: &mut Member, model: &mut Model) -> Section {
+    let (mut section, at) = (Section::new("[[resource]]"), member.whole.clone());
+    let bindir = member.take("postgresql.bin_dir").unwrap_or_else(|| {
+        model.ask(
+            at.clone(),
+            "bindir",
+            "Which directory has PostgreSQL's programs?",
+            "/usr/lib/postgresql/15/bin",
+        )
+    });
+    section.set("bindir", bindir);
+    if let Some(data) = member.take("postgresql.data_dir") {
+        let parent = Path::new(&data).parent().map(|parent| parent.display().to_string());
+        section.set("directory", parent.unwrap_or_default());
+        section.set("data_directory", data);
+    }
+    for (key, path) in [
+        ("config_directory", "postgresql.config_dir"),
+        ("socket_directory", "postgresql.parameters.unix_socket_directories"),
+        ("user", "postgresql.authentication.superuser.username"),
+        ("sslmode", "postgresql.authentication.replication.sslmode"),
+        ("sslrootcert", "postgresql.authentication.replication.sslrootcert"),
+    ] {
+        let value = member.take(path).filter(|value| key != "socket_directory" || value.starts_with('/'));
+        value.into_iter().for_each(|value| section.set(key, value.split(',').next().unwrap_or_default()));
+    }
+    if section.get("user").is_some_and(|user| user.as_str() != Some("postgres")) {
+        model.note(at.clone(), "`user` is both the superuser and the system user that runs PostgreSQL");
+    }
+    model.note(at.clone(), "PostgreSQL listens on all addresses, and its socket is in `socket_directory`");
+    let listen = member.take("postgresql.listen");
+    listen.as_deref().and_then(port).into_iter().for_each(|port| section.set("port", port));
+    if member.flag("synchronous_mode") {
+        let count = member.take("synchronous_node_count").and_then(|count| count.parse::<i64>().ok());
+        section.set("synchronous_standbys", count.unwrap_or(1));
+    } else {
+        let text =
+            "Patroni replicated asynchronously. Here each commit waits for one standby, so that none is lost";
+        model.note(at, text);
+        section.set("synchronous_standbys", 1);
+    }
+    section.set("require_standby", member.flag("synchronous_mode_strict"));
+    let hba: Vec<String> =
+        member.take_all("postgresql.pg_hba").into_iter().map(|entry| entry.value).collect();
+    if !hba.is_empty() {
+        section.set("pg_hba", hba.join("\n"));
+    }
+    let slots = physical_slots(member, model);
+    if !slots.is_empty() {
+        section.set("slots", slots.join(" "));
+    }
+    section.set("parameters", parameters(member, model));
+    section
+}
+
+fn physical_slots(member: &mut Member, model: &mut Model) -> Vec<String> {
+    let mut slots = BTreeMap::new();
+    for Entry { path, value, at } in member.take_all("slots") {
+        let Some(name) = path.first() else { continue };
+        let is_logical = value == "logical" || path.last().is_some_and(|key| key == "plugin");
+        if is_logical && slots.get(name) != Some(&false) {
+            model.unsupported(
+                at,
+                format!("the logical slot {name} is left out; `logical_slots` needs PostgreSQL 17"),
+            );
+        }
+        *slots.entry(name.clone()).or_insert(true) &= !is_logical;
+    }
+    slots.into_iter().filter(|(_, is_physical)| *is_physical).map(|(name, _)| name).collect()
+}
+
+fn parameters(member: &mut Member, model: &mut Model) -> Table {
+    // The standbys must reach it on every network.
+    let mut table = Table::from_iter([("listen_addresses".to_owned(), Value::from("*"))]);
+    let entries =
+        [member.take_all("postgresql.recovery_conf"), member.take_all("postgresql.parameters")].concat();
+    for Entry { path, value, at } in entries {
+        let name = path.join(".");
+        match settings::refusal(&name, &value) {
+            Some(why) => model.note(at, format!("the parameter {name} is left out: {why}")),
+            None => drop(table.insert(name, value.into())),
+        }
+    }
+    table
+}
+
+/// One section for all members. What may differ between servers goes to `per_server`.
+fn merge(servers: &[String], resources: Vec<Section>, model: &mut Model) -> Section {
+    let mut all = Section::new("[[resource]]").with("name", RESOURCE).with("type", "postgresql");
+    all = all.with("cardinality", "uniform").with("password_file", PASSWORD_FILE);
+    let mut resources = servers.iter().zip(resources);
+    all.entries.extend(resources.next().into_iter().flat_map(|(_, first)| first.entries));
+    let mut per_server = Table::new();
+    for (server, resource) in resources {
+        let different = resource.entries.into_iter().filter(|(key, value)| all.get(key) != Some(value));
+        let (own, lost): (Table, Table) = different
+            .partition(|(key, _)| key.ends_with("directory") || key == "bindir" || key == "parameters");
+        for key in lost.keys() {
+            model.unsupported(
+                model.whole.clone(),
+                format!("{server} has another `{key}`, which cannot differ"),
+            );
+        }
+        per_server.extend((!own.is_empty()).then(|| (server.clone(), own.into())));
+    }
+    if !per_server.is_empty() {
+        all.set("per_server", per_server);
+    }
+    all
+}
+
+/// Lists each section that is left out once, without its values.
+fn report_rest(member: &mut Member, model: &mut Model) {
+    IMPLIED.into_iter().for_each(|path| drop(member.take_all(path)));
+    if let Some(entry) = STORES.into_iter().flat_map(|store| member.take_all(store)).next() {
+        model.note(entry.at, "no separate consensus store is needed");
+    }
+    let mut seen = BTreeSet::new();
+    for entry in member.entries.drain(..).filter(|entry| entry.value != "false") {
+        let key = entry.path.iter().take(2).cloned().collect::<Vec<_>>().join(".");
+        if seen.insert(key.clone()) {
+            let hint = match key.as_str() {
+                "postgresql.create_replica_methods" => "; set `create_standby` to the command",
+                "maximum_lag_on_failover" => "; only a standby with every commit is promoted",
+                _ => "",
+            };
+            model.unsupported(entry.at, format!("`{key}` is not converted{hint}"));
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The evidence of other servers. `psql` fetches it, so TLS and the password work as they do for the replication.
+
+use std::{
+    collections::BTreeMap,
+    io::Write as _,
+    net::{IpAddr, SocketAddr, TcpStream},
+    path::PathBuf,
+    process::Stdio,
+    thread,
+    time::Duration,
+};
+
+use serde::Deserialize;
+use tasuki_core::{
+    ids::ServerName,
+    postgresql::{
+        Record, Replica,
+        rejoin::Upstream,
+        wal::{History, Lsn, Position},
+    },
+};
+
+use crate::{
+    Error, Result,
+    connection::{SESSION_OPTIONS, json},
+    fail,
+    parameters::Parameters,
+    programs::{finish, spawn},
+    registry::Members,
+    until,
+};
+
+/// The timeouts for a connection and for the answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts(Duration, Duration);
+
+pub(crate) const FOR_REJOIN: Timeouts = Timeouts(Duration::from_millis(1500), Duration::from_secs(10));
+const FOR_PROMOTION: Timeouts = Timeouts(Duration::from_millis(300), Duration::from_millis(1500));
+/// It is usually dead or frozen, and the failover waits for these.
+const FOR_FORMER_PRIMARY: Timeouts = Timeouts(Duration::from_millis(50), Duration::from_millis(400));
+
+const SCRIPT: &str = r"
+IDENTIFY_SYSTEM \gset
+SELECT json_build_object(
+    'system', :systemid, 'timeline', :timeline, 'lsn', :'xlogpos', 'is_primary', NOT pg_is_in_recovery(),
+    'origin', encode(pg_read_binary_file('tasuki.origin', 0, 1000, true), 'escape'),
+    'history', encode(pg_read_binary_file(
+        'pg_wal/' || upper(lpad(to_hex(:timeline), 8, '0')) || '.history', 0, 100000000, true), 'escape'),
+    'oldest', (SELECT min(right(name, 16)) FROM pg_ls_dir('pg_wal', true, false) name WHERE name ~ '^[0-9A-F]{24}$'),
+    'segment_bytes', (pg_control_init()).bytes_per_wal_segment,
+    'checkpoint_timeline', (pg_control_checkpoint()).timeline_id,
+    'tablespaces', (SELECT json_object_agg(oid, pg_tablespace_location(oid)) FROM pg_tablespace
+                    WHERE pg_tablespace_location(oid) LIKE '/%'));
+";
+
+#[derive(Deserialize)]
+struct Answer {
+    system: u64,
+    timeline: u32,
+    lsn: String,
+    is_primary: bool,
+    origin: Option<String>,
+    history: Option<String>,
+    oldest: String,
+    segment_bytes: u64,
+    checkpoint_timeline: u32,
+    tablespaces: Option<BTreeMap<String, PathBuf>>,
+}
+
+/// Another server's PostgreSQL.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    /// The first of its addresses that answered.
+    pub address: IpAddr,
+    pub is_primary: bool,
+    pub replica: Replica,
+    pub upstream: Upstream,
+    /// Their locations by object id.
+    pub tablespaces: BTreeMap<String, PathBuf>,
+}
+
+pub(crate) fn ask(
+    parameters: &Parameters,
+    server: &ServerName,
+    addresses: &[IpAddr],
+    limits: Timeouts,
+) -> Result<Peer> {
+    let mut error = Error::Failed("it is no member of the cluster".to_owned());
+    for &address in addresses {
+        match TcpStream::connect_timeout(&SocketAddr::new(address, parameters.port), limits.0).map(drop) {
+            Ok(()) => return query(parameters, server, address, limits.1),
+            Err(why) => error = Error::Failed(format!("{address}: {why}")),
+        }
+    }
+    Err(error)
+}
+
+/// Also creates the slot through which this server would stream from there.
+fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: Duration) -> Result<Peer> {
+    // A WAL sender is available even when clients have used up `max_connections`.
+    let conninfo = format!("{} replication=database", parameters.conninfo(address));
+    // Only a superuser may set the others.
+    let options = SESSION_OPTIONS.split_once(" -c log_").map_or("", |(common, _)| common);
+    let mut psql = parameters.program("psql");
+    psql.args(["-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", &conninfo])
+        .env("PGOPTIONS", options)
+        .stdin(Stdio::piped());
+    let create_slot = parameters.standby_slot().map(|slot| {
+        format!(
+            "SELECT count(pg_create_physical_replication_slot('{slot}')) AS created \
+             WHERE '{slot}' NOT IN (SELECT slot_name FROM pg_replication_slots) \\gset\n"
+        )
+    });
+    let (script, mut child) = (create_slot.unwrap_or_default() + SCRIPT, spawn(&mut psql)?);
+    let _its_exit_says_more = child.stdin.take().map(|mut input| input.write_all(script.as_bytes()));
+    let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
+    let output = thread::scope(|scope| {
+        let reader = scope.spawn(|| finish("psql", child));
+        if !until(limit, || reader.is_finished()) {
+            let _it_may_have_just_ended = nix::sys::signal::kill(pid, nix::sys::signal::SIGKILL);
+            return Err(Error::Failed(format!("{address} does not answer")));
+        }
+        reader.join().unwrap_or_else(|_| fail("psql could not be read"))
+    });
+    let answer: Answer = json(&output?)?;
+    let oldest = Position::of_segment(&format!("00000000{}", answer.oldest), answer.segment_bytes);
+    let (Some(lsn), Some(oldest)) = (Lsn::parse(&answer.lsn), oldest) else {
+        return fail("it reports no position");
+    };
+    let history =
+        History::new(Position { timeline: answer.timeline, lsn }, &answer.history.unwrap_or_default());
+    let mut replica = Replica::empty(server.clone());
+    (replica.has_data, replica.origin) = (true, answer.origin);
+    (replica.system, replica.history) = (Some(answer.system), Some(history.clone()));
+    Ok(Peer {
+        address,
+        is_primary: answer.is_primary,
+        replica,
+        upstream: Upstream { history, oldest: oldest.lsn, checkpoint_timeline: answer.checkpoint_timeline },
+        tablespaces: answer.tablespaces.unwrap_or_default(),
+    })
+}
+
+/// Every other server that answers in time for a promotion.
+pub(crate) fn ask_all(parameters: &Parameters, members: &Members, record: &Record) -> Vec<Peer> {
+    let others = members.iter().filter(|(server, member)| **server != parameters.server && member.is_up);
+    thread::scope(|scope| {
+        let asked = others.map(|(server, member)| {
+            let limits = if *server == record.primary { FOR_FORMER_PRIMARY } else { FOR_PROMOTION };
+            scope.spawn(move || ask(parameters, server, &member.addresses, limits))
+        });
+        asked.collect::<Vec<_>>().into_iter().filter_map(|thread| thread.join().ok()?.ok()).collect()
+    })
+}

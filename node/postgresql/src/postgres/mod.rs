@@ -1,0 +1,147 @@
+//! The local PostgreSQL server. Everything here runs as the database's user.
+//!
+//! | in `directory` | holds |
+//! |---|---|
+//! | `data/` | the database, with the files of [`InData`] |
+//! | `data.new/` | an unfinished `initdb` or base backup |
+//! | `kept/TIME-WHAT/` | whatever a rewind or a base backup replaced; never deleted by the agent |
+//! | `unarchived/` | WAL that a former primary has yet to archive |
+//! | `log/`, `pgpass`, and the files of [`Marker`] | |
+
+mod archive;
+mod configuration;
+mod evidence;
+mod process;
+mod replace;
+mod slots;
+
+use std::path::PathBuf;
+
+use serde::de::DeserializeOwned;
+
+pub(crate) use self::{
+    archive::archive_leftovers, evidence::Observation, replace::Method, slots::create_logical_slots,
+};
+use crate::{
+    Error, Result,
+    connection::{Connection, Rows, first, json},
+    parameters::Parameters,
+    runtime::Runtime,
+};
+
+/// An empty file beside the data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Marker {
+    /// The operator's requests.
+    ForcePromotion,
+    ForceRebuild,
+    /// It exists until a promotion has finished.
+    Promoting,
+    /// It exists while the data is inconsistent.
+    Rewinding,
+}
+
+/// A file that goes with the data, into snapshots and backups too.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum InData {
+    StandbySignal,
+    RecoverySignal,
+    Origin,
+    Acknowledged,
+    /// It was the primary, and has followed no other since.
+    Demoted,
+    /// `create_standby` made it, and it has not streamed since.
+    FromBackup,
+    /// The declared slots that the agent has created.
+    Slots,
+}
+
+pub(crate) struct Postgres<'a> {
+    pub parameters: &'a Parameters,
+    runtime: &'a Runtime,
+    session: Option<Connection>,
+    /// Found once for each start.
+    hba_file: Option<PathBuf>,
+    progress: evidence::Progress,
+}
+
+impl<'a> Postgres<'a> {
+    pub fn new(parameters: &'a Parameters, runtime: &'a Runtime) -> Self {
+        Self { parameters, runtime, session: None, hba_file: None, progress: evidence::Progress::default() }
+    }
+
+    pub fn marker(&self, marker: Marker) -> PathBuf {
+        self.parameters.directory.join(match marker {
+            Marker::ForcePromotion => "force-promotion",
+            Marker::ForceRebuild => "force-rebuild",
+            Marker::Promoting => "promoting",
+            Marker::Rewinding => "rewinding",
+        })
+    }
+
+    pub fn file(&self, file: InData) -> PathBuf {
+        self.parameters.data.join(file.name())
+    }
+
+    pub fn has_data(&self) -> bool {
+        self.parameters.data.join("PG_VERSION").exists() && !self.marker(Marker::Rewinding).exists()
+    }
+
+    /// Also if it has crashed. The signal is missing for a moment while the data is replaced, so it is checked twice.
+    pub fn is_primary(&self) -> bool {
+        let is_standby = || self.file(InData::StandbySignal).exists();
+        !is_standby() && self.has_data() && !is_standby()
+    }
+
+    /// Runs a query in a session that stays open.
+    pub fn query(&mut self, sql: &str) -> Result<Rows> {
+        self.in_session(|session| session.query(sql))
+    }
+
+    fn in_session(&mut self, query: impl Fn(&mut Connection) -> Result<Rows>) -> Result<Rows> {
+        if let Some(mut session) = self.session.take() {
+            match query(&mut session) {
+                // The session has ended, but the server may be back.
+                Err(Error::NotReady) => {}
+                answer => return self.keep(session, answer),
+            }
+        }
+        // Only a WAL sender tells a standby's timeline. On the primary it would appear among the standbys.
+        let mut session = Connection::open(self.parameters, !self.is_primary())?;
+        let answer = query(&mut session);
+        self.keep(session, answer)
+    }
+
+    fn keep(&mut self, session: Connection, answer: Result<Rows>) -> Result<Rows> {
+        self.session = matches!(answer, Ok(_) | Err(Error::Sql { .. })).then_some(session);
+        answer
+    }
+
+    /// Runs a query for one JSON value.
+    pub fn value<T: DeserializeOwned>(&mut self, sql: &str) -> Result<T> {
+        json(first(&self.query(sql)?))
+    }
+
+    /// Like [`Postgres::value`], for the query of every round.
+    pub fn sample<T: DeserializeOwned>(&mut self, sql: &'static str) -> Result<T> {
+        json(first(&self.in_session(|session| session.query_prepared(sql))?))
+    }
+
+    pub fn disconnect(&mut self) {
+        self.session = None;
+    }
+}
+
+impl InData {
+    fn name(self) -> &'static str {
+        match self {
+            Self::StandbySignal => "standby.signal",
+            Self::RecoverySignal => "recovery.signal",
+            Self::Origin => "tasuki.origin",
+            Self::Acknowledged => "tasuki.acknowledged",
+            Self::Demoted => "tasuki.demoted",
+            Self::FromBackup => "tasuki.from-backup",
+            Self::Slots => "tasuki.slots",
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Starts, stops and promotes the server's processes.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{Read as _, Seek as _, SeekFrom},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use nix::{
+    sys::signal::{SIGHUP, SIGINT, SIGKILL, SIGQUIT, Signal, kill},
+    unistd::Pid,
+};
+use tasuki_core::postgresql::{
+    settings::{Installation, LIMITS, Purpose},
+    synchronous::NOBODY,
+};
+
+use super::{InData, Marker, Postgres};
+use crate::{Error, Result, connection::first, fail, files, programs::run, runtime::Started, until};
+
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a shutdown waits for the archiver and the WAL senders after its checkpoint.
+const LINGER_TIME: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size at which `start.log` replaces `start.log.old`, at the next start.
+const MAX_LOG_BYTES: u64 = 16 << 20;
+/// The content of the history file of a timeline that a promotion has skipped.
+const SKIPPED: &str = "# Skipped by Tasuki, because another promotion may have used this timeline.\n";
+
+impl Postgres<'_> {
+    pub fn postmaster(&self) -> Option<Pid> {
+        let text = fs::read_to_string(self.parameters.data.join("postmaster.pid")).ok()?;
+        self.own_process(text.lines().next()?)
+    }
+
+    /// Backends can outlive their postmaster.
+    pub fn processes(&self) -> Vec<Pid> {
+        files::names("/proc".as_ref()).iter().filter_map(|name| self.own_process(name)).collect()
+    }
+
+    /// Whether any process can still act. One that was killed while it waits for the disk never leaves the kernel.
+    pub fn has_live_processes(&self) -> bool {
+        let is_killed = |pid: &Pid| {
+            let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+            let pending = status
+                .lines()
+                .find_map(|line| u64::from_str_radix(line.strip_prefix("ShdPnd:")?.trim(), 16).ok());
+            pending.is_none_or(|signals| signals >> (SIGKILL as u32 - 1) & 1 == 1)
+        };
+        !self.processes().iter().all(is_killed)
+    }
+
+    /// Returns whether none was left.
+    pub fn kill_all(&self) -> bool {
+        let left = self.processes();
+        left.iter().for_each(|pid| _ = kill(*pid, SIGKILL));
+        left.is_empty()
+    }
+
+    fn own_process(&self, name: &str) -> Option<Pid> {
+        let pid: i32 = name.parse().ok()?;
+        let identity = |path: PathBuf| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+        let is_own = fs::read(format!("/proc/{pid}/comm")).ok()? == b"postgres\n"
+            && identity(format!("/proc/{pid}/cwd").into())? == identity(self.parameters.data.clone())?;
+        is_own.then(|| Pid::from_raw(pid))
+    }
+
+    fn signal(&self, signal: Signal) {
+        let _it_may_have_exited = self.postmaster().map(|pid| kill(pid, signal));
+    }
+
+    pub fn reload(&self) {
+        self.signal(SIGHUP);
+    }
+
+    /// Tells the node and the other processes what should be running.
+    pub fn publish_role(&self) -> Result<()> {
+        let postmaster = self.postmaster().map_or(0, Pid::as_raw);
+        Ok(self.runtime.set_started(Some(Started { postmaster, is_primary: self.is_primary() }))?)
+    }
+
+    pub fn installation(&self) -> Result<Installation> {
+        let (parameters, mut found) = (self.parameters, Installation::default());
+        let names = LIMITS.map(|(name, _)| name).into_iter().chain(["synchronous_commit", "wal_level"]);
+        found.configured = parameters.configured(&names.collect::<Vec<_>>())?;
+        let control = parameters.control(&parameters.data)?;
+        let required =
+            LIMITS.into_iter().filter_map(|(name, label)| Some((name.to_owned(), control.number(label)?)));
+        found.required = required.collect();
+        found.standby_slot = parameters.standby_slot();
+        found.version = self.version()?;
+        found.servers = u32::try_from(parameters.servers).unwrap_or(0);
+        Ok(found)
+    }
+
+    pub(super) fn version(&self) -> Result<u32> {
+        let version = files::read(&self.parameters.data.join("PG_VERSION"))?;
+        Ok(version.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+    }
+
+    /// Starts or restarts it as a standby, or towards the target of an operator's restore.
+    pub fn start(&mut self) -> Result<()> {
+        let is_restored = self.file(InData::RecoverySignal).exists();
+        self.start_for(if is_restored { Purpose::Restore } else { Purpose::Standby })
+    }
+
+    /// Only a promotion makes it accept writes. Does not wait for its recovery.
+    pub fn start_for(&mut self, purpose: Purpose) -> Result<()> {
+        self.stop_for_restart()?;
+        // No commit may be acknowledged between a promotion and its record.
+        self.configure(&[("synchronous_standby_names", NOBODY)])?;
+        self.hold_logical_slots_for(&BTreeSet::new())?;
+        self.apply_settings()?;
+        self.set_aside_unarchived()?;
+        self.forget_skipped_timelines()?;
+        let parameters = self.parameters;
+        let mut settings = self.installation()?.overrides(purpose);
+        settings.insert("port", parameters.port.to_string());
+        settings.insert("unix_socket_directories", parameters.socket_directory.display().to_string());
+        settings.insert("cluster_name", parameters.server.to_string());
+        let options =
+            settings.iter().map(|(name, value)| format!("--{name}={value}")).chain(parameters.locations());
+        let log = self.log();
+        if fs::metadata(&log).is_ok_and(|log| log.len() > MAX_LOG_BYTES) {
+            files::rename(&log, &files::with_suffix(&log, ".old"))?;
+        }
+        let earlier = fs::metadata(&log).map_or(0, |log| log.len());
+        let mut start = parameters.program("pg_ctl");
+        start.args(["start", "-W", "-D"]).arg(&parameters.data).arg("-l").arg(&log);
+        run(start.arg("-o").arg(options.collect::<Vec<_>>().join(" ")))?;
+        until(LAUNCH_TIMEOUT, || self.postmaster().is_some() || fatal_error(&log, earlier).is_some());
+        self.publish_role()
+    }
+
+    fn log(&self) -> PathBuf {
+        self.parameters.directory.join("log/start.log")
+    }
+
+    pub fn exit_reason(&self) -> String {
+        // With `logging_collector`, only the earliest errors are in start.log.
+        let directory = self.parameters.directory.join("log");
+        let logs = files::names(&directory)
+            .into_iter()
+            .filter(|name| name != "agent.log")
+            .map(|name| directory.join(name));
+        let newest = logs.max_by_key(|log| fs::metadata(log).and_then(|log| log.modified()).ok());
+        let why =
+            newest.and_then(|log| fatal_error(&log, 0)).map(|why| format!(": {why}")).unwrap_or_default();
+        format!("PostgreSQL has exited{why}; see {}/log (TSK-1966)", self.parameters.directory.display())
+    }
+
+    pub fn stop_for_restart(&mut self) -> Result<()> {
+        self.stop(RESTART_TIMEOUT)
+    }
+
+    /// A fast shutdown, then an immediate one. Leaves no process, and the data ready to start as a standby.
+    pub fn stop(&mut self, limit: Duration) -> Result<()> {
+        self.disconnect();
+        (self.hba_file, self.progress) = Default::default();
+        self.runtime.set_started(None)?;
+        if self.postmaster().is_some() {
+            self.shut_down(limit);
+        }
+        if !until(KILL_TIMEOUT, || self.kill_all()) {
+            return fail("processes of PostgreSQL have survived SIGKILL");
+        }
+        if self.has_data() {
+            // Its process id may have been reused.
+            files::remove(&self.parameters.data.join("postmaster.pid"))?;
+            if self.is_primary() {
+                self.detach()?;
+                files::write(&self.file(InData::Demoted), "")?;
+                files::write(&self.file(InData::StandbySignal), "")?;
+            }
+        }
+        Ok(files::remove(&self.marker(Marker::Promoting))?)
+    }
+
+    fn shut_down(&self, limit: Duration) {
+        let (deadline, is_gone) = (Instant::now() + limit, || self.postmaster().is_none());
+        let has_checkpointed = || {
+            self.parameters
+                .control(&self.parameters.data)
+                .is_ok_and(|control| control.state().starts_with("shut down"))
+        };
+        self.signal(SIGINT);
+        while !until(CHECK_INTERVAL, is_gone) && Instant::now() < deadline {
+            if has_checkpointed() {
+                until(LINGER_TIME, is_gone);
+                break;
+            }
+        }
+        self.signal(SIGQUIT);
+        until(Duration::from_secs(2), is_gone);
+    }
+
+    /// The timelines that have a history file here, in order.
+    fn timelines(&self) -> Vec<u32> {
+        let names = files::names(&self.parameters.data.join("pg_wal"));
+        names.iter().filter_map(|name| u32::from_str_radix(name.strip_suffix(".history")?, 16).ok()).collect()
+    }
+
+    pub fn highest_timeline(&self) -> u32 {
+        self.timelines().last().copied().unwrap_or(1)
+    }
+
+    pub(super) fn history_file(&self, timeline: u32) -> PathBuf {
+        self.parameters.data.join(format!("pg_wal/{timeline:08X}.history"))
+    }
+
+    /// Recovery would try to follow one that no real timeline comes after.
+    fn forget_skipped_timelines(&self) -> Result<()> {
+        for file in self.timelines().into_iter().rev().map(|timeline| self.history_file(timeline)) {
+            if files::read(&file)?.as_deref() != Some(SKIPPED) {
+                break;
+            }
+            files::remove(&file)?;
+        }
+        Ok(())
+    }
+
+    /// Promotes it from timeline `from` to `reserved` or a later one, and returns that when it accepts writes. The cluster
+    /// enforces the timeout.
+    pub fn promote(&mut self, from: u32, reserved: u32) -> Result<u32> {
+        // PostgreSQL takes the first timeline without a history file. Standbys fetch these files too.
+        for file in
+            (from + 1..reserved).map(|timeline| self.history_file(timeline)).filter(|file| !file.exists())
+        {
+            files::write(&file, SKIPPED)?;
+        }
+        while !self.is_primary() {
+            self.check_running()?;
+            // It is refused during crash recovery.
+            let is_asked = run(self
+                .parameters
+                .program("pg_ctl")
+                .args(["promote", "-W", "-D"])
+                .arg(&self.parameters.data));
+            until(if is_asked.is_ok() { CHECK_INTERVAL } else { CHECK_INTERVAL / 10 }, || self.is_primary());
+        }
+        let timeline = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) WHERE NOT pg_is_in_recovery()";
+        loop {
+            self.check_running()?;
+            match self.query(timeline).map(|rows| u32::from_str_radix(first(&rows), 16)) {
+                Ok(Ok(timeline)) => return Ok(timeline),
+                Ok(Err(_)) | Err(Error::NotReady) => std::thread::sleep(crate::POLL_INTERVAL),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    pub fn check_running(&self) -> Result<()> {
+        if self.postmaster().is_some() { Ok(()) } else { fail(self.exit_reason()) }
+    }
+}
+
+/// An error in the last lines of a log, after an offset.
+fn fatal_error(log: &Path, offset: u64) -> Option<String> {
+    let (mut log, mut tail) = (File::open(log).ok()?, Vec::new());
+    log.seek(SeekFrom::Start(offset.max(log.metadata().ok()?.len().saturating_sub(8192)))).ok()?;
+    log.read_to_end(&mut tail).ok()?;
+    let tail = String::from_utf8_lossy(&tail);
+    let mut lines = tail.lines().rev().take(6).take_while(|line| !line.contains("starting PostgreSQL"));
+    lines
+        .find_map(|line| Some(line.split_once("FATAL: ").or(line.split_once("PANIC: "))?.1.trim().to_owned()))
+}

@@ -1,0 +1,218 @@
+//! Creates, copies and rewinds the data. Whatever is replaced goes to `kept/`.
+
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+};
+
+use tasuki_core::postgresql::wal::{Lsn, Position};
+
+use super::{InData, Marker, Postgres};
+use crate::{
+    Result, fail,
+    files::{self, at},
+    peers::Peer,
+    programs::run,
+    registry::now,
+};
+
+/// Written once, to a new database. The operator may change them.
+const DEFAULTS: &str = "
+listen_addresses = '*'
+wal_keep_size = '1GB'
+wal_sender_timeout = '10s'
+wal_receiver_timeout = '10s'
+logging_collector = on
+log_filename = 'postgresql-%a.log'
+log_truncate_on_rotation = on
+";
+/// The directory inside a tablespace that receives its base backup.
+const NEW_TABLESPACE: &str = "tasuki.new";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Method {
+    BaseBackup,
+    /// The operator's `create_standby`.
+    Command,
+}
+
+impl Postgres<'_> {
+    pub fn create(&mut self) -> Result<()> {
+        let (parameters, new) = (self.parameters, self.staging()?);
+        let mut initdb = parameters.program("initdb");
+        initdb.arg("-D").arg(&new).args([
+            "--data-checksums",
+            "--auth-local=peer",
+            "--auth-host=scram-sha-256",
+        ]);
+        run(initdb.args(&parameters.initdb_options))?;
+        let file = new.join("postgresql.conf");
+        let log = if parameters.data.parent() == Some(&parameters.directory) {
+            "../log".into()
+        } else {
+            parameters.directory.join("log")
+        };
+        let (text, senders) = (files::read(&file)?.unwrap_or_default(), (2 * parameters.servers + 4).max(10));
+        let own = format!("log_directory = '{}'\nmax_wal_senders = {senders}\n", log.display());
+        files::write(&file, &format!("{text}{DEFAULTS}{own}"))?;
+        self.install(&new)
+    }
+
+    /// Leaves PostgreSQL stopped. The old data stays in use until the copy is complete.
+    pub fn rebuild(&mut self, primary: &Peer, method: Method) -> Result<()> {
+        let (parameters, new) = (self.parameters, self.staging()?);
+        if method == Method::Command {
+            fs::create_dir(&new).map_err(at(&new))?;
+            let mut shell = parameters.command("/bin/sh");
+            run(shell.args(["-c", &parameters.create_standby]).env("PGDATA", &new))?;
+            if parameters.control(&new)?.system() != primary.replica.system {
+                return fail("create_standby has restored another database");
+            }
+            files::write(&new.join(InData::FromBackup.name()), "")?;
+            files::write(
+                &new.join(InData::Origin.name()),
+                primary.replica.origin.as_deref().unwrap_or_default(),
+            )?;
+            // They may describe the history before a forced promotion, or a restore to a target.
+            for file in [InData::Acknowledged, InData::RecoverySignal, InData::Demoted] {
+                files::remove(&new.join(file.name()))?;
+            }
+            return self.install(&new);
+        }
+        let mut backup = parameters.program("pg_basebackup");
+        backup.args([
+            "-w",
+            "--checkpoint=fast",
+            "--no-manifest",
+            "-d",
+            &parameters.conninfo(primary.address),
+        ]);
+        for location in primary.tablespaces.values() {
+            files::remove_tree(&location.join(NEW_TABLESPACE))?;
+            let location = location.display().to_string().replace('=', "\\=");
+            backup.arg(format!("--tablespace-mapping={location}={location}/{NEW_TABLESPACE}"));
+        }
+        run(backup.arg("-D").arg(&new))?;
+        self.install(&new)
+    }
+
+    /// Keeps the WAL from `fork` to `end`, and the configuration files, which `pg_rewind` replaces too. Leaves PostgreSQL
+    /// stopped.
+    pub fn rewind(&mut self, primary: &Peer, fork: Position, end: Lsn) -> Result<()> {
+        self.stop_for_restart()?;
+        let (parameters, kept) = (self.parameters, self.kept("rewound")?);
+        let (data, wal) = (&parameters.data, parameters.data.join("pg_wal"));
+        let size = parameters.control(data)?.number("Bytes per WAL segment").unwrap_or(16 << 20);
+        let is_lost = |name: &String| {
+            Position::of_segment(name, size).is_some_and(|segment| {
+                segment.timeline == fork.timeline && fork.lsn.0 < segment.lsn.0 + size && segment.lsn <= end
+            })
+        };
+        let segments = files::names(&wal).into_iter().filter(is_lost).map(|name| wal.join(name));
+        let settings =
+            files::names(data).into_iter().filter(|name| name.ends_with(".conf")).map(|name| data.join(name));
+        segments.chain(settings).try_for_each(|file| files::copy_into(&file, &kept))?;
+
+        let mut rewind = parameters.program("pg_rewind");
+        rewind.arg("-D").arg(data).arg("--source-server").arg(parameters.conninfo(primary.address));
+        let is_inside = parameters.config_directory == *data;
+        if (is_inside || self.version()? >= 15) && !parameters.configured_value("restore_command")?.is_empty()
+        {
+            rewind.arg("--restore-target-wal");
+            if !is_inside {
+                rewind.arg("--config-file").arg(parameters.config_directory.join("postgresql.conf"));
+            }
+        }
+        files::write(&self.marker(Marker::Rewinding), "")?;
+        run(&mut rewind)?;
+        if !data.join("backup_label").exists() {
+            return fail("pg_rewind found nothing to rewind");
+        }
+        // It copies the primary's files of archived and unarchived WAL, which this server must not archive.
+        files::remove(&self.file(InData::Demoted))?;
+        files::write(&self.file(InData::StandbySignal), "")?;
+        Ok(files::remove(&self.marker(Marker::Rewinding))?)
+    }
+
+    fn staging(&self) -> Result<PathBuf> {
+        let new = files::with_suffix(&self.parameters.data, ".new");
+        files::remove_tree(&new)?;
+        Ok(new)
+    }
+
+    fn install(&mut self, new: &Path) -> Result<()> {
+        let data = &self.parameters.data;
+        files::write(&new.join(InData::StandbySignal.name()), "")?;
+        self.stop_for_restart()?;
+        // An interruption leaves no data, rather than a mixture.
+        files::write(&self.marker(Marker::Rewinding), "")?;
+        let kept = (!files::names(data).is_empty()).then(|| self.kept("data")).transpose()?;
+        let wal_directory = fs::read_link(data.join("pg_wal")).ok().map(|target| data.join(target));
+        if let Some(kept) = &kept {
+            files::rename(data, kept)?;
+        }
+        for link in files::names(&new.join("pg_tblspc")).into_iter().map(|id| new.join("pg_tblspc").join(id))
+        {
+            install_tablespace(&link, kept.as_deref())?;
+        }
+        files::rename(new, data)?;
+        if let Some((wal_directory, kept)) =
+            wal_directory.zip(kept).filter(|_| !data.join("pg_wal").is_symlink())
+        {
+            files::remove(&kept.join("pg_wal"))?;
+            self.move_entries(&wal_directory, &kept.join("pg_wal"))?;
+            self.move_entries(&data.join("pg_wal"), &wal_directory)?;
+            files::remove_tree(&data.join("pg_wal"))?;
+            symlink(&wal_directory, data.join("pg_wal"))?;
+            run(self.parameters.command("sync").arg("-f").arg(&wal_directory).arg(data))?;
+        }
+        Ok(files::remove(&self.marker(Marker::Rewinding))?)
+    }
+
+    /// Also from one file system to another.
+    fn move_entries(&self, from: &Path, to: &Path) -> Result<()> {
+        fs::create_dir_all(to).map_err(at(to))?;
+        for name in files::names(from).into_iter().filter(|name| name != "lost+found") {
+            run(self.parameters.command("mv").arg(from.join(name)).arg(to))?;
+        }
+        Ok(())
+    }
+
+    /// A path that does not exist yet.
+    fn kept(&self, what: &str) -> Result<PathBuf> {
+        let directory = self.parameters.directory.join("kept");
+        fs::create_dir_all(&directory).map_err(at(&directory))?;
+        let time: String = now().to_string().chars().filter(char::is_ascii_digit).collect();
+        let (day, time) = time.split_at(8);
+        Ok(directory.join(format!("{day}T{time}Z-{what}")))
+    }
+}
+
+/// Moves a tablespace's base backup into place. The old files stay on its file system, linked from the kept data.
+fn install_tablespace(link: &Path, kept: Option<&Path>) -> Result<()> {
+    let Some(new) = fs::read_link(link).ok().filter(|target| target.ends_with(NEW_TABLESPACE)) else {
+        return Ok(());
+    };
+    let location = new.parent().unwrap_or(&new);
+    let label =
+        kept.and_then(Path::file_name).map_or_else(|| now().0.to_string(), |name| name.display().to_string());
+    let aside = location.join(format!("kept-{label}"));
+    for version in files::names(&new) {
+        if location.join(&version).exists() {
+            fs::create_dir_all(&aside).map_err(at(&aside))?;
+            files::rename(&location.join(&version), &aside.join(&version))?;
+        }
+        files::rename(&new.join(&version), &location.join(&version))?;
+    }
+    files::remove_tree(&new)?;
+    let old_link = kept.zip(link.file_name()).map(|(kept, id)| kept.join("pg_tblspc").join(id));
+    let links =
+        old_link.iter().filter(|link| link.is_symlink()).map(|link| (link.as_path(), aside.as_path()));
+    for (link, target) in links.chain([(link, location)]) {
+        let temporary = files::with_suffix(link, ".new");
+        symlink(target, &temporary).map_err(at(&temporary))?;
+        files::rename(&temporary, link)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,271 @@
+//! The agent's attributes in the cluster's registry. Every read is confirmed by a quorum.
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, mpsc::SyncSender},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use tasuki_app::{AppError, plan::read_snapshot};
+use tasuki_core::{
+    config::ServerConfig,
+    ids::ServerName,
+    placement::takers::can_fail_over,
+    postgresql::{
+        Record,
+        health::Health,
+        promotion::Census,
+        record::{Request, checkpoint_name, data_name},
+    },
+    registry::{
+        Level, State,
+        roles::{AgentAttribute, score_name},
+    },
+    time::WallTime,
+};
+use tasuki_rpc::client::{Client, NodeEndpoint};
+use tokio::{runtime::Runtime, sync::OnceCell, time::timeout};
+
+use crate::{
+    Error, Result, fail,
+    parameters::{Environment, Parameters},
+};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+
+/// A resource's attributes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Snapshot {
+    /// Oldest first. From feature level 18 there is only one.
+    pub records: Vec<Record>,
+    pub health: Option<Health>,
+    pub checkpoint: u64,
+    pub has_data: BTreeMap<ServerName, bool>,
+    /// Of this server.
+    pub score: Option<i64>,
+    pub request: Option<Request>,
+}
+
+impl Snapshot {
+    pub fn record(&self) -> Option<&Record> {
+        self.records.last()
+    }
+
+    pub fn census(&self, parameters: &Parameters) -> Census<'_> {
+        Census { has_data: &self.has_data, servers: parameters.servers }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Member {
+    /// The one on the replication network comes first.
+    pub addresses: Vec<IpAddr>,
+    pub is_up: bool,
+    /// The agent of an earlier version follows a new primary only once the record no longer names it.
+    pub follows_while_recorded: bool,
+}
+
+pub(crate) type Members = BTreeMap<ServerName, Member>;
+
+pub(crate) struct Registry<'a> {
+    parameters: &'a Parameters,
+    /// Its thread stays root, which the node's socket requires.
+    pub tasks: Runtime,
+    endpoint: NodeEndpoint,
+    client: Arc<OnceCell<Client>>,
+    sequence: u64,
+}
+
+pub(crate) fn now() -> WallTime {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since.as_millis()).unwrap_or(0))
+}
+
+impl<'a> Registry<'a> {
+    /// Must be called as root.
+    pub fn new(parameters: &'a Parameters, environment: &Environment) -> Result<Self> {
+        let data = environment.get("TASUKI_DATA").map(Into::into).unwrap_or_default();
+        Ok(Self {
+            parameters,
+            tasks: tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
+            endpoint: NodeEndpoint { data, address: None, identity: None },
+            client: Arc::default(),
+            sequence: 0,
+        })
+    }
+
+    fn call<T, F>(&mut self, request: impl FnOnce(Client) -> F + Send + 'static) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, AppError>> + Send,
+    {
+        let (endpoint, client) = (self.endpoint.clone(), self.client.clone());
+        let call = async move { request(client.get_or_try_init(|| endpoint.connect()).await?.clone()).await };
+        let why = match self.tasks.block_on(self.tasks.spawn(async { timeout(CALL_TIMEOUT, call).await })) {
+            Ok(Ok(Ok(answer))) => return Ok(answer),
+            Ok(Ok(Err(error))) => error.to_string(),
+            _ => "it does not answer".to_owned(),
+        };
+        self.client = Arc::default();
+        // The rest is the transport's own description.
+        fail(format!("the registry is not available: {}", why.split(": code: ").next().unwrap_or_default()))
+    }
+
+    fn list(&mut self, prefix: &'static str) -> Result<BTreeMap<String, serde_json::Value>> {
+        let (items, _) = self.call(async move |client| client.registry_list(prefix.to_owned()).await)?;
+        Ok(items.into_iter().map(|item| (item.key, item.value)).collect())
+    }
+
+    pub fn read(&mut self) -> Result<Snapshot> {
+        let Parameters { resource, server, .. } = self.parameters;
+        let parse = |(key, value): (String, _)| {
+            Some((key.strip_prefix("notes/")?.to_owned(), serde_json::from_value(value).ok()?))
+        };
+        let all: BTreeMap<String, AgentAttribute> =
+            self.list("notes")?.into_iter().filter_map(parse).collect();
+        let of_cluster = |name: String| all.get(&name)?.cluster.as_deref();
+        let of_server = |name: String| Some(all.get(&name)?.servers.get(server)?.value.as_str());
+        let records =
+            all.iter().filter_map(|(name, attribute)| Record::decode(name, attribute.cluster.as_ref()?));
+        let mut records: Vec<_> =
+            records.filter(|(of, _)| of == resource).map(|(_, record)| record).collect();
+        records.sort_by_key(Record::order);
+        let reports = all.get(&data_name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
+        Ok(Snapshot {
+            records,
+            health: of_cluster(Health::name(resource)).and_then(Health::decode),
+            checkpoint: of_cluster(checkpoint_name(resource)).and_then(|text| text.parse().ok()).unwrap_or(0),
+            has_data: reports.map(|(server, report)| (server.clone(), report.value == "present")).collect(),
+            score: of_server(score_name(resource)).and_then(|text| text.parse().ok()),
+            request: of_server(Request::name(resource)).and_then(Request::decode),
+        })
+    }
+
+    pub fn members(&mut self) -> Result<Members> {
+        let Parameters { network, server: me, .. } = self.parameters;
+        let (all, mut members) = (self.list("servers")?, Members::new());
+        for (key, value) in &all {
+            let Some(name) = key.strip_prefix("servers/").and_then(|rest| rest.strip_suffix("/config"))
+            else {
+                continue;
+            };
+            let Ok(config) = serde_json::from_value::<ServerConfig>(value.clone()) else { continue };
+            let mut addresses: Vec<_> = config.addresses.iter().collect();
+            addresses.sort_by_key(|(name, _)| name.as_str() != network);
+            if config.role.runs_groups()
+                && addresses.first().is_some_and(|(name, _)| name.as_str() == network)
+            {
+                let addresses = addresses.into_iter().map(|(_, address)| *address).collect();
+                let presence = all.get(&format!("servers/{name}/presence")).cloned().unwrap_or_default();
+                let follows_while_recorded =
+                    presence["speaks"]["level"].as_u64() >= Some(Level::POSTGRESQL.0.into());
+                members.insert(
+                    name.into(),
+                    Member { addresses, is_up: presence["up"] == true, follows_while_recorded },
+                );
+            }
+        }
+        match members.contains_key(me) {
+            true => Ok(members),
+            false => Err(Error::Unfit(format!("{me} has no address on a network named {network}"))),
+        }
+    }
+
+    /// The whole registry, which only the rare decisions to stop PostgreSQL need.
+    fn state(&mut self) -> Result<State> {
+        let read = async |client: Client| read_snapshot(&client.plan_picture().await?, "the node's answer");
+        Ok(self.call(read)?.state)
+    }
+
+    /// Whether this server's instance is in maintenance, or the cluster is suspended.
+    pub fn is_unmanaged(&mut self) -> Result<bool> {
+        self.state().map(|state| self.is_unmanaged_in(&state))
+    }
+
+    fn is_unmanaged_in(&self, state: &State) -> bool {
+        let Parameters { resource, server, .. } = self.parameters;
+        state.instance_on(resource, server).is_some_and(|(group, _)| state.is_unmanaged(group))
+    }
+
+    /// Whether a standby would be promoted if the primary ended.
+    pub fn can_fail_over(&mut self) -> Result<bool> {
+        let (state, resource) = (self.state()?, &self.parameters.resource);
+        Ok(!self.is_unmanaged_in(&state)
+            && state.promoter(resource).is_some_and(|group| can_fail_over(&state, group)))
+    }
+
+    /// Also above that of a write whose outcome is unknown, by this process or an earlier one.
+    pub fn next_sequence(&mut self, after: Option<&Record>) -> u64 {
+        self.sequence = (self.sequence + 1).max(after.map_or(0, |record| record.sequence + 1)).max(now().0);
+        self.sequence
+    }
+
+    /// Stores a new record, and checks that it is the newest.
+    pub fn commit(&mut self, record: &Record) -> Result<Snapshot> {
+        self.store(record)?;
+        let snapshot = self.read()?;
+        if snapshot.record() == Some(record) {
+            Ok(snapshot)
+        } else {
+            fail("another server has been promoted")
+        }
+    }
+
+    pub fn store(&mut self, record: &Record) -> Result<()> {
+        self.set_of_cluster(record.name(&self.parameters.resource), Some(record.encode()))
+    }
+
+    pub fn delete(&mut self, record: &Record) -> Result<()> {
+        self.set_of_cluster(record.name(&self.parameters.resource), None)
+    }
+
+    pub fn set_health(&mut self, health: &Health) -> Result<()> {
+        self.set_of_cluster(Health::name(&self.parameters.resource), Some(health.encode()))
+    }
+
+    pub fn set_score(&mut self, score: Option<i64>) -> Result<()> {
+        self.set_of_server(score_name(&self.parameters.resource), score.map(|score| score.to_string()))
+    }
+
+    pub fn report_data(&mut self, has_data: Option<bool>) -> Result<()> {
+        let value = has_data.map(|has_data| if has_data { "present" } else { "absent" }.to_owned());
+        self.set_of_server(data_name(&self.parameters.resource), value)
+    }
+
+    pub fn delete_request(&mut self) -> Result<()> {
+        self.set_of_server(Request::name(&self.parameters.resource), None)
+    }
+
+    fn set_of_cluster(&mut self, name: String, value: Option<String>) -> Result<()> {
+        self.call(async move |client| client.agent_note(name, None, value, false).await).map(drop)
+    }
+
+    fn set_of_server(&mut self, name: String, value: Option<String>) -> Result<()> {
+        let server = Some(self.parameters.server.clone());
+        self.call(async move |client| client.agent_note(name, server, value, true).await).map(drop)
+    }
+
+    /// Sends a message whenever the resource's attributes may have changed.
+    pub fn watch(&self, wake: SyncSender<()>) {
+        let (endpoint, resource) = (self.endpoint.clone(), self.parameters.resource.clone());
+        self.tasks.spawn(async move {
+            loop {
+                let changes =
+                    async { endpoint.connect().await?.registry_watch(None, "notes".to_owned()).await };
+                if let Ok(mut changes) = changes.await {
+                    let _is_awake_already = wake.try_send(());
+                    while let Ok(watched) = changes.next().await {
+                        if watched.gap
+                            || watched.change.keys.iter().any(|key| key.to_string().contains(&resource))
+                        {
+                            let _is_awake_already = wake.try_send(());
+                        }
+                    }
+                }
+                tokio::time::sleep(RECONNECT_DELAY).await;
+            }
+        });
+    }
+}

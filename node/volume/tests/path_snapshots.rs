@@ -1,0 +1,179 @@
+//! Two volumes of one group: the secondary's replicas, and its snapshots, show one moment.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    sync::{Arc, atomic::Ordering::SeqCst},
+};
+
+use tasuki_core::{config::SnapshotConfig, ids::VolumeName, mirror::DiskState};
+use tasuki_storage::volume::{Area, memory::Operation};
+use tasuki_volume::{
+    block::{BlockError, VolumeHandle},
+    path::VolumeGroup,
+};
+
+use crate::path_common::{EXTENT, Pair, block, name, read, run, until, write};
+
+/// A log disk and a data disk, with server 0 as their primary.
+async fn group() -> ([Pair; 2], [VolumeHandle; 2]) {
+    let mut pairs = [Pair::named("log"), Pair::named("data")];
+    for server in 0..2 {
+        let group = Arc::new(VolumeGroup::default());
+        for pair in &pairs {
+            pair.up(server).volume.set_topology(&BTreeSet::from([name(1 - server)]), &group);
+            configure(pair, |_| ());
+        }
+    }
+    let handles = [pairs[0].promote(0).await, pairs[1].promote(0).await];
+    (pairs, handles)
+}
+
+fn configure(pair: &Pair, change: impl FnOnce(&mut SnapshotConfig)) {
+    let mut config = SnapshotConfig::default();
+    config.directory = Some(pair.saved());
+    change(&mut config);
+    pair.up(1).volume.configure_snapshots(config);
+}
+
+fn both() -> [VolumeName; 2] {
+    ["log".into(), "data".into()]
+}
+
+fn on_secondary(pair: &Pair) -> u8 {
+    let mut byte = [0];
+    pair.hosts[1].data.read_at(&mut byte, 0).unwrap();
+    byte[0]
+}
+
+#[test]
+fn r51_a_secondary_that_misses_a_write_on_one_volume_gets_none_on_the_other() {
+    run(async {
+        let ([log, data], handles) = group().await;
+        for value in 1..=3 {
+            for handle in &handles {
+                write(handle, 0, block(value)).await.unwrap();
+            }
+            log.cable.cut();
+        }
+        until(|| data.up(0).volume.report().waits_for == ["log".into()]).await;
+        assert_eq!((on_secondary(&log), on_secondary(&data)), (1, 1));
+        assert_eq!(data.up(1).volume.copy().disk, DiskState::Consistent);
+        log.cable.mend();
+        tokio::join!(log.both_good(), data.both_good());
+        assert_eq!((on_secondary(&log), on_secondary(&data)), (3, 3));
+    });
+}
+
+#[test]
+fn r53_a_snapshot_under_writes_has_the_data_no_later_than_its_log() {
+    run(async {
+        let (pairs, handles) = group().await;
+        let (secondary, committed) = (&pairs[0].up(1).volume, std::sync::atomic::AtomicU64::new(0));
+        let writer = async {
+            for number in 1_u64.. {
+                for handle in &handles {
+                    write(handle, EXTENT, number.to_le_bytes().repeat(512)).await.unwrap();
+                }
+                committed.store(number, SeqCst);
+            }
+        };
+        let snapshots = async {
+            for _ in 0..30 {
+                let before = committed.load(SeqCst);
+                secondary.take_snapshot("s", &both()).await.unwrap();
+                let after = committed.load(SeqCst);
+                until(|| committed.load(SeqCst) > after + 2).await;
+                let mut numbers = Vec::new();
+                for pair in &pairs {
+                    let handle = pair.up(1).volume.snapshot_handle("s").unwrap();
+                    let bytes = read(&handle, EXTENT, 8).await.unwrap();
+                    numbers.push(u64::from_le_bytes(bytes[..].try_into().unwrap()));
+                    assert_eq!(write(&handle, 0, block(1)).await, Err(BlockError::ReadOnly));
+                    pair.up(1).volume.delete_snapshot("s").await.unwrap();
+                }
+                let (log, data) = (numbers[0], numbers[1]);
+                assert!(
+                    (data..=data + 1).contains(&log) && (before..=after + 1).contains(&data),
+                    "{numbers:?}"
+                );
+            }
+        };
+        tokio::select! { () = writer => {}, () = snapshots => {} }
+    });
+}
+
+#[test]
+fn r53_a_full_store_ends_the_snapshot_and_fails_no_write() {
+    run(async {
+        let ([log, _data], [handle, _]) = group().await;
+        write(&handle, 0, vec![1; 1 << 20]).await.unwrap();
+        configure(&log, |config| config.limit = Some(64 << 10));
+        let secondary = &log.up(1).volume;
+        secondary.take_snapshot("s", &both()).await.unwrap();
+        let snapshot = secondary.snapshot_handle("s").unwrap();
+        write(&handle, 100, vec![2; 100]).await.unwrap();
+        assert_eq!(read(&snapshot, 50, 200_000).await.unwrap(), vec![1; 200_000]);
+        write(&handle, 512 << 10, block(2)).await.unwrap();
+        assert_eq!(read(&snapshot, 512 << 10, 4096).await, Err(BlockError::Io));
+        assert_eq!(secondary.report().snapshots[0].ended.as_deref(), Some("its store is full"));
+        assert!(log.equal() && log.facts.lock().unwrap().good.len() == 2);
+    });
+}
+
+#[test]
+fn a_command_that_fails_for_one_volume_leaves_no_snapshot_of_the_other() {
+    run(async {
+        let ([log, data], _handles) = group().await;
+        let (script, calls) = (log.saved().join("hook"), log.saved().join("calls"));
+        fs::write(&script, format!("#!/bin/sh\necho \"$@\" >>{}\necho /dev/vg/$3\n", calls.display()))
+            .unwrap();
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+        configure(&log, |config| config.command = Some(script));
+        let secondary = &log.up(1).volume;
+        secondary.take_snapshot("kept", &both()).await.unwrap();
+        configure(&data, |config| config.command = Some("/bin/false".into()));
+        let refused = secondary.take_snapshot("undone", &both()).await.unwrap_err();
+        assert!(refused.to_string().contains("`/bin/false create` failed"), "{refused}");
+        let locations: Vec<_> = secondary.report().snapshots.into_iter().map(|it| it.location).collect();
+        assert_eq!(locations, [Some("/dev/vg/kept".into())]);
+        let expected = "create memory kept\ncreate memory undone\ndelete memory undone\n";
+        assert_eq!(fs::read_to_string(calls).unwrap(), expected);
+    });
+}
+
+#[test]
+fn the_target_of_a_resync_keeps_its_moment_until_it_is_consistent() {
+    run(async {
+        let mut pair = Pair::new(None);
+        configure(&pair, |config| config.before_resync = true);
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        pair.cable.cut();
+        write(&handle, 0, block(2)).await.unwrap();
+        let (go_on, stalled) = std::sync::mpsc::channel::<()>();
+        let (stalled, has_written) =
+            (std::sync::Mutex::new(stalled), std::sync::atomic::AtomicBool::new(false));
+        pair.hosts[1].data.watch(move |operation| {
+            has_written.fetch_or(matches!(operation, Operation::Write(..)), SeqCst);
+            if operation == Operation::Flush && has_written.load(SeqCst) {
+                let _released_by_the_drop = stalled.lock().unwrap().recv();
+            }
+            Ok(())
+        });
+        pair.cable.mend();
+        until(|| on_secondary(&pair) == 2).await;
+        let secondary = &pair.up(1).volume;
+        let snapshot = secondary.snapshot_handle("before-resync").unwrap();
+        assert_eq!(read(&snapshot, 0, 4096).await.unwrap(), block(1));
+        secondary.delete_snapshot("before-resync").await.unwrap();
+        drop(go_on);
+        pair.both_good().await;
+        pair.cable.cut();
+        write(&handle, 0, block(3)).await.unwrap();
+        pair.cable.mend();
+        pair.both_good().await;
+        until(|| secondary.report().snapshots.is_empty()).await;
+    });
+}

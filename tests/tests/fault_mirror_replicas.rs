@@ -1,0 +1,133 @@
+//! The life of a replica on real hosts: a large sparse mirror, a snapshot, a move to another server, and a
+//! device that the kernel holds.
+
+use std::{
+    fs::File,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+    path::Path,
+    process::Command,
+    time::Duration,
+};
+
+use nix::sys::signal::Signal;
+use tasuki_tests::{
+    hosts::{
+        Cluster, ClusterOptions, GROUP, NAMES, mirrored::MirroredCluster, raw_disk::RawDisk, witness::Witness,
+    },
+    ledger::Writer,
+    process::succeeded,
+};
+
+const SIZE: u64 = 2 << 40;
+
+#[test]
+fn r52_a_sparse_mirror_stays_thin_is_snapshotted_and_moves_without_losing_its_secondary() {
+    if let Some(why) = MirroredCluster::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(4)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let disk = RawDisk::new(&cluster, "big", areas.path());
+    for (server, size) in [SIZE, SIZE, SIZE / 2].into_iter().enumerate() {
+        File::create(disk.data_area(server)).unwrap().set_len(size).unwrap();
+    }
+    File::options().write(true).open(disk.data_area(0)).unwrap().write_all_at(b"old!", SIZE / 2).unwrap();
+    disk.push("initial_mkfs = false").unwrap();
+    assert_eq!(disk.await_in_sync().unwrap(), 0);
+    let tasuki = |line: &str| succeeded(&cluster.tasuki(2, &line.split(' ').collect::<Vec<_>>()).unwrap());
+    let sh = |server: usize, line: &str| succeeded(&cluster.lab().run(server, &["sh", "-ec", line]).unwrap());
+    let middle =
+        |path: &str| format!("dd if={path} bs=4096 skip={} count=1 status=none | head -c4", SIZE / 8192);
+    let detail = tasuki("mirror detail big").unwrap();
+    assert!(detail.contains("  backend ") && detail.contains("  latency "), "{detail}");
+
+    let taken = tasuki("mirror snapshot big-group --name night").unwrap();
+    assert!(taken.contains(NAMES[1]), "{taken}");
+    assert!(tasuki("mirror snapshot big-group --name night").unwrap_err().to_string().contains("TSK-1866"));
+    sh(0, &format!("printf new! | dd of=/dev/tasuki/big bs=4096 seek={} conv=fsync,notrunc", SIZE / 8192))
+        .unwrap();
+    assert!(tasuki("mirror snapshot export big-group night").unwrap().contains("/dev/tasuki/big@night"));
+    assert_eq!(sh(1, &middle("/dev/tasuki/big@night")).unwrap(), "old!");
+    assert_eq!(sh(1, "blockdev --getro /dev/tasuki/big@night").unwrap().trim(), "1");
+    tasuki("mirror snapshot delete big-group night").unwrap();
+    assert!(tasuki("mirror snapshot list").unwrap().contains("no snapshots"));
+
+    let generation = disk.status().unwrap()["generation"].as_u64().unwrap();
+    let moved = disk.section("initial_mkfs = false").replace(NAMES[1], NAMES[2]);
+    cluster.push(0, &(cluster.config() + &moved)).unwrap();
+    disk.await_status("a newcomer that is too small", |status| status.to_string().contains("TSK-1826"))
+        .unwrap();
+    assert!(tasuki("mirror status").unwrap().contains("TSK-1868"));
+    File::options().write(true).open(disk.data_area(2)).unwrap().set_len(SIZE + (1 << 30)).unwrap();
+    let status = disk.await_status("the new secondary", |status| status["good"][1] == NAMES[2]).unwrap();
+    // An outdated secondary would have cost another generation.
+    assert_eq!(status["generation"], generation + 1, "{status}");
+    assert_eq!(status["copies"].as_array().unwrap().len(), 2);
+    assert_eq!(sh(2, &middle(&disk.data_area(2).display().to_string())).unwrap(), "new!");
+    assert!((0..3).all(|server| disk.data_area(server).metadata().unwrap().blocks() < 8192));
+}
+
+#[test]
+fn a_disk_that_the_kernel_holds_is_cut_off_and_moves_with_its_data() {
+    if let Some(why) = MirroredCluster::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let stage =
+        MirroredCluster::form(Duration::from_secs(4), 64, |_| Ok("sh -c 'exec sleep 1000000'".to_owned()))
+            .unwrap();
+    let _witness = Witness::join(&stage.cluster).unwrap();
+    stage.await_whole().unwrap();
+    let old = stage.active().unwrap();
+    let holder =
+        stage.on_disk(old, "truncate -s 1M image && losetup -f --show image && echo kept >file").unwrap();
+    let moved = stage.must(old, &["group", "move", GROUP, "--to", NAMES[1 - old]]);
+    Command::new("losetup").args(["-d", holder.trim()]).status().unwrap();
+    stage.told(moved).unwrap();
+    assert_eq!(stage.on_disk(1 - old, "cat file").unwrap().trim(), "kept");
+    stage.await_whole().unwrap();
+    stage.must(old, &["group", "move", GROUP, "--to", NAMES[old]]).unwrap();
+}
+
+/// Freezes the disk under a writer, causes a fault on its server, and checks that the service comes back.
+fn recovers_from_freeze_and(fault: impl FnOnce(&MirroredCluster, usize)) {
+    if let Some(why) = MirroredCluster::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let ledger = tasuki_tests::ledger::program();
+    let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
+    let stage = MirroredCluster::form(Duration::from_secs(4), 64, service).unwrap();
+    let _witness = Witness::join(&stage.cluster).unwrap();
+    stage.await_whole().unwrap();
+    let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());
+    stage.await_lines(&writer, 10).unwrap();
+    let active = stage.active().unwrap();
+    // The writer blocks during the pause.
+    stage.on_disk(active, "fsfreeze --freeze . && sleep 1").unwrap();
+    fault(&stage, active);
+    stage.await_lines(&writer, 10).unwrap();
+    stage.check_ledger(&writer).unwrap();
+}
+
+/// Its writer cannot even be killed, and no path leads to the file system.
+#[test]
+fn a_frozen_disk_that_is_unmounted_lazily_is_thawed_and_mounted_again() {
+    recovers_from_freeze_and(|stage, active| {
+        stage.on_disk(active, &format!("umount --lazy {}", stage.mount.display())).unwrap();
+    });
+}
+
+/// The next node detaches the mount of the dead device, after which no path would lead to the file system.
+#[test]
+fn a_frozen_disk_whose_device_has_died_is_thawed_before_it_is_detached() {
+    recovers_from_freeze_and(|stage, active| {
+        for process in [stage.cluster.node(active), stage.cluster.mirror_process(active)] {
+            process.unwrap().signal(Signal::SIGKILL).unwrap();
+        }
+    });
+}

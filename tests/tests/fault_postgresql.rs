@@ -1,0 +1,431 @@
+//! A DBA's work on PostgreSQL with streaming replication. `TASUKI_PG_BINDIR` selects another version.
+
+mod maintenance;
+mod stage;
+mod upgrade;
+
+use std::{fs, path::Path};
+
+use tasuki_tests::{hosts::SERVERS, network::Network};
+
+use self::stage::{Stage, until};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+#[test]
+fn r54_a_restored_snapshot_of_the_primary_is_not_promoted_even_as_the_only_replica() {
+    let Some(stage) = Stage::start("") else { return };
+    let old = stage.primary();
+    stage.sh(old, "pg_basebackup -c fast -D snapshot");
+    stage.write_and_record();
+    stage.stop();
+    stage.sh(old, "rm -r data && mv snapshot data");
+    stage.tasuki(&format!("resource start pg --on {}", SERVERS[old]));
+    stage.await_status(old, "it is outdated");
+    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[old]));
+    let explanation = stage.tasuki("explain db");
+    for text in ["every acknowledged commit of pg is on", "resource pg: not promotable: it is outdated"] {
+        assert!(explanation.contains(text), "{explanation}");
+    }
+    stage.tasuki("--idempotent resource start pg");
+    stage.tasuki("group stop db");
+    stage.tasuki("group start db --no-wait");
+    assert_ne!(stage.primary(), old);
+    stage.check_rows();
+}
+
+/// The registry is put back as a forced recovery of the cluster would do it.
+#[test]
+fn r55_replicas_that_are_ahead_of_an_outdated_registry_wait_for_the_operator() {
+    let Some(stage) = Stage::start("") else { return };
+    let old = stage.primary();
+    stage.write_and_record();
+    let record = stage.record();
+    stage.sh(old, "pg_basebackup -c fast -D snapshot");
+    stage.write_and_record();
+    let [ahead, discarded] = Stage::others(old);
+    let noted = |server| stage.sh(server, "cat data/tasuki.acknowledged");
+    until("the noted position", || [ahead, discarded].iter().all(|it| stage.record().ends_with(&noted(*it))));
+    stage.stop();
+    stage.sh(old, "rm -r data && mv snapshot data");
+    stage.restore_record(&record);
+    stage.tasuki(&format!("resource start pg --on {}", SERVERS[old]));
+    // Without a candidate, the group would start the other instances, and they would be compared.
+    stage.await_status(old, "has every commit");
+    stage.tasuki(&format!("group start db --on {}", SERVERS[old]));
+    stage.tasuki("resource start pg");
+    for server in [ahead, discarded] {
+        stage.await_status(server, "split brain");
+        stage.check_rows_on(server);
+    }
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[discarded]));
+    stage.await_status(discarded, "synchronous standby of");
+    stage.sh(discarded, "ls kept/*-data/PG_VERSION");
+
+    let promote = format!("postgresql promote pg --server {}", SERVERS[ahead]);
+    assert!(!stage.succeeds(&format!("{promote} --accept-loss")), "there is a primary");
+    stage.tasuki("group stop db");
+    assert!(!stage.succeeds(&promote));
+    stage.tasuki(&format!("{promote} --accept-loss"));
+    stage.tasuki(&format!("group start db --on {}", SERVERS[ahead]));
+    assert_eq!(stage.primary(), ahead);
+    stage.check_rows();
+}
+
+/// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
+#[test]
+fn r54_a_promotion_that_is_interrupted_leaves_the_others_eligible_on_another_timeline() {
+    let Some(mut stage) = Stage::start("") else { return };
+    let old = stage.primary();
+    let [failing, next] = Stage::others(old);
+    let directory = stage.directory(failing).display().to_string();
+    let hold = format!("cp pg_wal/*.history {directory}; sleep 600");
+    stage.sql(failing, &format!("ALTER SYSTEM SET recovery_end_command = '{hold}'; SELECT pg_reload_conf()"));
+    stage.tasuki(&format!("group move db --to {} --no-wait", SERVERS[failing]));
+    until("the end of its recovery", || stage.sh(failing, "ls").contains(".history"));
+    stage.power_off(failing);
+    let primary = stage.await_commit();
+    assert!([old, next].contains(&primary));
+    assert_eq!(stage.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), "00000004");
+    stage.power_on(failing);
+    stage.check_rows();
+}
+
+#[test]
+fn settings_are_reloaded_and_limits_rise_and_fall_in_a_rolling_restart() {
+    let settings = |connections, memory| {
+        let hostile =
+            "default_transaction_isolation = \"serializable\", statement_timeout = 1, search_path = \"none\"";
+        format!(
+            "parameters = {{ max_connections = {connections}, work_mem = \"{memory}\", \"auto.x\" = \"it's\", {hostile} }}"
+        )
+    };
+    let Some(stage) = Stage::start(&settings(40, "1MB")) else { return };
+    let everywhere = |sql: &str| ALL.map(|server| stage.sql(server, sql));
+    let started = everywhere("SELECT pg_postmaster_start_time()");
+    assert!(stage.try_configure("parameters = { work_mem = \"much\" }").unwrap_err().contains("work_mem"));
+    assert!(stage.try_configure("parameters = { fsync = false }").unwrap_err().contains("Tasuki sets it"));
+    stage.configure(&settings(60, "2MB"));
+    ALL.iter().for_each(|server| stage.await_status(*server, "pending restart: max_connections"));
+    assert_eq!(
+        (everywhere("SHOW work_mem"), everywhere("SHOW auto.x")),
+        (["2MB"; 3].map(String::from), ["it's"; 3].map(String::from))
+    );
+    assert_eq!(everywhere("SELECT pg_postmaster_start_time()"), started);
+    stage.tasuki("postgresql restart pg");
+    assert_eq!(everywhere("SHOW max_connections"), ["60"; 3]);
+    stage.configure(&settings(30, "2MB"));
+    until("the new file", || {
+        ALL.iter().all(|server| stage.sh(*server, "cat data/tasuki.conf").contains("'30'"))
+    });
+    stage.tasuki("postgresql restart pg");
+    let primary = stage.primary();
+    assert_eq!(stage.sql(primary, "SHOW max_connections"), "30");
+
+    // By hand, and on one server only.
+    let [raised, other] = Stage::others(primary);
+    stage.sql(raised, "ALTER SYSTEM SET max_connections = 90");
+    stage.sql(other, "ALTER SYSTEM SET synchronous_commit = local");
+    stage.sql(other, "ALTER SYSTEM SET recovery_target_time = '2020-01-01'");
+    stage.tasuki(&format!("resource restart pg --on {}", SERVERS[raised]));
+    stage.switch_over(raised);
+    stage.write();
+    stage.switch_over(other);
+    assert_eq!(stage.sql(other, "SHOW synchronous_commit"), "on");
+    stage.check_rows();
+}
+
+#[test]
+fn resetting_settings_and_changing_the_password_disturb_nothing() {
+    let Some(stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    let [standby, _] = Stage::others(primary);
+    for (keys, expected) in [("parameters = { work_mem = \"77MB\" }", "77MB"), ("", "4MB")] {
+        stage.configure(keys);
+        until(expected, || stage.sql(standby, "SHOW work_mem") == expected);
+    }
+    let reset = "ALTER SYSTEM RESET ALL; SELECT setting FROM pg_file_settings WHERE name = 'synchronous_standby_names' AND applied";
+    assert_ne!(stage.sql(primary, reset), "", "commits would wait for no standby");
+    stage.sql(primary, "SELECT pg_reload_conf()");
+    stage.sql(primary, "ALTER ROLE tasuki_replication PASSWORD 'a:new\\one'");
+    stage.tasuki(&format!("resource restart pg --on {}", SERVERS[standby]));
+    until("a warning", || stage.check() == 1);
+    assert!(!stage.succeeds("postgresql restart pg"));
+    fs::write(stage.directory(0).with_file_name("password"), "a:new\\one").unwrap();
+    stage.switch_over(standby);
+    stage.check_rows();
+
+    stage.sh(standby, "echo 'host all all all md5 no=option' >>data/pg_hba.conf; pg_ctl -D data reload");
+    stage.await_status(standby, "pg_hba.conf would prevent a start");
+}
+
+#[test]
+fn a_primary_that_cannot_commit_is_critical_and_a_cable_does_not_stop_it() {
+    let Some(stage) = Stage::start("read_port = 8009\nparameters = { max_connections = 10 }") else { return };
+    let primary = stage.primary();
+    let [first, second] = Stage::others(primary);
+    until("the read ports", || {
+        ALL.map(|it| stage.http(it, 8009)) == ALL.map(|it| if it == primary { 503 } else { 200 })
+    });
+    stage.lab().cut(primary, &[Network::Interconnect]).unwrap();
+    stage.await_status(first, &format!(" at {}", Network::Public.address(primary)));
+    stage.write();
+    stage.lab().heal(primary, &[Network::Interconnect]).unwrap();
+    assert_eq!(stage.primary(), primary);
+
+    for server in [first, second] {
+        stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[server]));
+    }
+    stage.await_status(primary, "commits wait for a standby");
+    until("a closed health port", || stage.http(primary, 8008) == 503 && stage.check() == 2);
+    // The clients' waiting sessions use up the connections.
+    stage.sh(primary, "for n in $(seq 12); do timeout 0.3 psql -c \"INSERT INTO public.t VALUES (-$n)\" postgres || true; done");
+    stage.tasuki("resource start pg");
+    until("an open health port", || stage.http(primary, 8008) == 200 && stage.check() == 0);
+    stage.check_rows();
+}
+
+#[test]
+fn a_primary_whose_disk_hangs_fails_over_while_its_processes_cannot_end() {
+    let Some(stage) = Stage::form() else { return };
+    let mounts = ALL.map(|server| stage.own_file_system(server));
+    stage.begin("disk_timeout = \"6s\"");
+    let old = stage.primary();
+    let frozen = mounts[old].freeze();
+    until("another primary", || Stage::others(old).iter().any(|server| stage.http(*server, 8008) == 200));
+    drop(frozen);
+    stage.check_rows();
+}
+
+#[test]
+fn a_report_on_a_standby_is_ended_and_a_silent_recovery_is_promoted() {
+    let Some(mut stage) = Stage::start("parameters = { max_standby_streaming_delay = -1 }") else { return };
+    let primary = stage.primary();
+    stage.sql(primary, "CREATE TABLE public.locked ()");
+    for server in Stage::others(primary) {
+        until("the table", || stage.sql(server, "SELECT to_regclass('public.locked') IS NOT NULL") == "t");
+        stage.in_background(server, "BEGIN; TABLE public.locked; SELECT pg_sleep(600)");
+    }
+    stage.sql(primary, "DROP TABLE public.locked");
+    stage.write();
+    stage.power_off(primary);
+    let next = stage.await_commit();
+    stage.power_on(primary);
+    assert_eq!(stage.primary(), next);
+
+    // With so many subtransactions open, no standby accepts connections after a crash.
+    let savepoints = "SAVEPOINT s; INSERT INTO public.open VALUES (1); ".repeat(70);
+    stage.sql(next, "CREATE TABLE public.open (n int)");
+    stage.in_background(next, &format!("BEGIN; {savepoints} SELECT pg_sleep(600)"));
+    stage.sql(next, "CHECKPOINT");
+    stage.write();
+    for server in Stage::others(next) {
+        stage.await_replay(server);
+        stage.sql(server, "CHECKPOINT");
+    }
+    ALL.into_iter().for_each(|server| stage.power_off(server));
+    ALL.into_iter().for_each(|server| stage.power_on(server));
+    stage.write();
+    stage.check_rows();
+}
+
+#[test]
+fn slots_follow_the_primary_and_only_the_chosen_standbys_are_synchronous() {
+    let Some(mut stage) = Stage::start("slots = \"archiver\"") else { return };
+    let old = stage.primary();
+    let [new, far] = Stage::others(old);
+    let slots =
+        |server| stage.sql(server, "SELECT slot_name, restart_lsn FROM pg_replication_slots ORDER BY 1");
+    until("the declared slot", || slots(old).starts_with("archiver|"));
+    stage.write();
+    stage.sql(old, "SELECT pg_replication_slot_advance('archiver', pg_current_wal_lsn())");
+    let declared = slots(old);
+    until("the advanced slots", || slots(new) == declared && slots(far) == declared);
+    stage.sql(old, "SELECT pg_create_physical_replication_slot('by_hand', true)");
+    stage.switch_over(new);
+    let again = stage.tasuki(&format!("--json --idempotent group move db --to {}", SERVERS[new]));
+    assert!(again.contains("\"changed\": false"), "{again}");
+    until("the dropped slot", || slots(old) == declared);
+    assert_eq!(slots(new), declared);
+
+    stage.configure(&format!("synchronous_standbys = 1\nasynchronous = [\"{}\"]", SERVERS[far]));
+    stage.await_status(far, "asynchronous standby of");
+    until("no slots", || ALL.map(slots) == [""; 3]);
+    assert!(!stage.succeeds(&format!("group move db --to {}", SERVERS[far])));
+    assert!(stage.record().contains(&format!("standbys={} ", SERVERS[old])));
+
+    ALL.into_iter().for_each(|server| stage.power_off(server));
+    for (server, outcome, group) in
+        [(old, "is promoted if its WAL", "starts here"), (far, "--accept-loss", "pg has no")]
+    {
+        let plan = stage.plan_recovery(server);
+        assert!(
+            plan.contains(outcome) && plan.lines().any(|it| it.starts_with("db ") && it.contains(group)),
+            "{plan}"
+        );
+    }
+}
+
+#[test]
+fn a_logical_slot_follows_the_primary_from_version_17_on() {
+    let Some(stage) = Stage::form() else { return };
+    let keys = "logical_slots = \"cdc:postgres:test_decoding\"";
+    if stage.sh(0, "postgres -C server_version_num -D / --config_file=/dev/null").as_str() < "17" {
+        assert!(stage.try_configure(keys).unwrap_err().contains("needs PostgreSQL 17"));
+        return println!("skipped in part, because PostgreSQL is older than version 17");
+    }
+    stage.begin(keys);
+    let has_slot = |server| {
+        stage.sql(
+            server,
+            "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'cdc' AND NOT temporary",
+        ) == "1"
+    };
+    let consume =
+        |server| stage.sql(server, "SELECT data FROM pg_logical_slot_get_changes('cdc', NULL, NULL)");
+    let first = stage.primary();
+    until("the slot", || has_slot(first));
+    for (row, old, new) in [(-1, first, (first + 1) % 3), (-2, (first + 1) % 3, first)] {
+        let is_synced = "SELECT bool_and(synced) FROM pg_replication_slots WHERE slot_name = 'cdc'";
+        until("its copy", || {
+            stage.sql(old, "SELECT pg_log_standby_snapshot()");
+            consume(old);
+            has_slot(new) && stage.sql(new, is_synced) == "t"
+        });
+        stage.sql(old, &format!("INSERT INTO public.t VALUES ({row})"));
+        stage.switch_over(new);
+        assert!(consume(new).contains(&format!("n[integer]:{row}")));
+    }
+}
+
+fn archive_settings(archive: &Path) -> String {
+    let archive = archive.display();
+    format!(
+        "parameters = {{ archive_mode = \"on\", wal_keep_size = 0, max_wal_size = \"32MB\", min_wal_size = \"32MB\", \
+         archive_command = \"while test -e {archive}/hangs; do sleep 1; done; cp %p {archive}/%f\", \
+         restore_command = \"cp {archive}/%f %p\" }}"
+    )
+}
+
+#[test]
+fn the_archive_has_no_gap_and_serves_a_late_standby_and_a_restore() {
+    let Some(stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    stage.begin(&archive_settings(&archive));
+    let old = stage.primary();
+    let [new, late] = Stage::others(old);
+    stage.sh(new, "pg_basebackup -c fast -D backup");
+    let switch = |server| {
+        stage.write();
+        stage.sql(server, "SELECT pg_walfile_name(pg_switch_wal() - 1)")
+    };
+    fs::write(archive.join("hangs"), "").unwrap();
+    let unarchived = [switch(old), switch(old)];
+    stage.switch_over(new);
+    stage.await_status(old, "it has WAL left to archive");
+    fs::remove_file(archive.join("hangs")).unwrap();
+    until("the archived segments", || unarchived.iter().all(|name| archive.join(name).exists()));
+
+    stage.tasuki(&format!("resource stop pg --on {}", SERVERS[late]));
+    let needed = switch(new);
+    until("a removed segment", || {
+        stage.sql(new, "SELECT pg_switch_wal(); CHECKPOINT");
+        !stage.directory(new).join("data/pg_wal").join(&needed).exists()
+    });
+    stage.tasuki("resource start pg");
+    stage.check_rows();
+    assert!(!stage.directory(late).join("kept").exists(), "it has caught up from the archive");
+
+    stage.sql(new, "SELECT pg_create_restore_point('good')");
+    stage.sql(new, "DELETE FROM public.t");
+    let last = stage.sql(new, "SELECT pg_walfile_name(pg_switch_wal() - 1)");
+    until("the last segment", || archive.join(&last).exists());
+    stage.stop();
+    let target = "echo \"recovery_target_name = 'good'\" >>data/postgresql.auto.conf";
+    stage.sh(new, &format!("rm -r data && mv backup data && touch data/recovery.signal && {target}"));
+    stage.tasuki("resource start pg");
+    stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[new]));
+    stage.tasuki(&format!("group start db --on {}", SERVERS[new]));
+    stage.check_rows();
+    stage.switch_over(old);
+    stage.check_rows();
+}
+
+#[test]
+fn pgbackrest_builds_a_standby() {
+    if std::process::Command::new("pgbackrest").arg("version").output().is_err() {
+        return println!("skipped, because pgbackrest is not installed");
+    }
+    let Some(stage) = Stage::form() else { return };
+    let repository = stage.shared_directory("repository").display().to_string();
+    let tool = format!(
+        "pgbackrest --stanza=shop --repo1-path={repository} --lock-path={repository}/lock --log-level-file=off"
+    );
+    stage.begin(&format!(
+        "create_standby = \"{tool} --pg1-path=$PGDATA --type=preserve restore\"\n\
+         parameters = {{ archive_mode = \"on\", archive_command = \"{tool} --pg1-path=$PWD archive-push %p\", \
+         restore_command = \"{tool} --pg1-path=$PWD archive-get %f %p\" }}"
+    ));
+    let primary = stage.primary();
+    let local = format!("{tool} --pg1-path=$PWD/data --pg1-socket-path=$PWD");
+    stage.sh(primary, &format!("{local} stanza-create && {local} --start-fast --compress-type=none backup"));
+    stage.write();
+    let [standby, _] = Stage::others(primary);
+    stage.sh(standby, ": >log/agent.log");
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[standby]));
+    until("the new copy", || stage.directory(standby).join("kept").exists());
+    stage.switch_over(standby);
+    stage.check_rows();
+    let log = stage.sh(standby, "cat log/agent.log");
+    assert!(log.contains("running create_standby") && !log.contains("copying the database"), "{log}");
+}
+
+#[test]
+fn debians_layout_with_a_tablespace_linked_wal_and_tls_is_taken_over() {
+    let Some(stage) = Stage::form() else { return };
+    let space = stage.private_directory("tablespace");
+    for server in ALL {
+        stage.sh(
+            server,
+            "initdb -N -D main -X $PWD/wal -A peer --locale=C.UTF-8 && mkdir etc && mv main/pg_*.conf main/postgresql.conf etc
+             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout etc/key -out etc/crt
+             printf \"%s = '%s'\\n\" hba_file $PWD/etc/pg_hba.conf ident_file $PWD/etc/pg_ident.conf listen_addresses '*' \
+                 data_directory $PWD/main ssl on ssl_key_file $PWD/etc/key ssl_cert_file $PWD/etc/crt wal_keep_size 1GB cluster_name 15/main \
+                 >>etc/postgresql.conf",
+        );
+    }
+    let create = format!("CREATE TABLESPACE big LOCATION '{}'", space.display());
+    stage.sh(
+        1,
+        &format!(
+            "pg_ctl -w -D etc -l old.log -o \"-k $PWD\" start && psql -c \"{create}\" postgres
+             psql -c 'CREATE TABLE t (n int) TABLESPACE big' postgres && pg_ctl -w -D etc stop"
+        ),
+    );
+    stage.configure_servers("sslmode = \"require\"", |server| {
+        let own = stage.directory(server).display().to_string();
+        format!("data_directory = \"{own}/main\", config_directory = \"{own}/etc\",")
+    });
+    stage.await_status(1, "there is a database on");
+    stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[1]));
+    assert_eq!(stage.primary(), 1);
+    assert!(
+        !stage.tasuki("postgresql status pg").contains("pending restart"),
+        "`cluster_name` is overridden"
+    );
+    stage.write();
+    assert_eq!(
+        stage.sql(1, "SELECT count(*) FROM pg_stat_ssl JOIN pg_stat_replication USING (pid) WHERE ssl"),
+        "2"
+    );
+    stage.switch_over(0);
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[1]));
+    until("the new copy", || stage.directory(1).join("kept").exists());
+    stage.switch_over(1);
+    stage.check_rows();
+    assert_eq!(
+        stage.sql(1, "SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 'big'"),
+        space.display().to_string()
+    );
+    stage.sh(1, "test -L main/pg_wal && ls kept/*-data/pg_wal/0* kept/*-data/pg_tblspc/*/PG_*");
+}

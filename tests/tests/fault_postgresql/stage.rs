@@ -1,0 +1,322 @@
+//! Three servers with a replicated database, and the rows whose commits were acknowledged.
+
+use std::{
+    cell::Cell,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+use tasuki_tests::{
+    hosts::{
+        ClusterOptions, SERVERS, await_some, await_true, postgres,
+        replicated::{ReplicatedDatabase, UnderTasuki},
+    },
+    network::{Lab, Network},
+};
+
+pub struct Stage {
+    pub database: UnderTasuki,
+    /// The rows are numbered from 1 to this.
+    rows: Cell<u32>,
+}
+
+/// Dropping one thaws it, because a frozen file system would outlive its machine.
+pub struct FileSystem<'a>(&'a Stage, usize);
+
+impl FileSystem<'_> {
+    pub fn freeze(&self) -> Self {
+        printed("fsfreeze", &self.fsfreeze("--freeze")).unwrap();
+        Self(self.0, self.1)
+    }
+
+    fn fsfreeze(&self, option: &str) -> Output {
+        self.0.lab().run(self.1, &["fsfreeze", option, self.0.directory(self.1).to_str().unwrap()]).unwrap()
+    }
+}
+
+impl Drop for FileSystem<'_> {
+    fn drop(&mut self) {
+        self.fsfreeze("--unfreeze");
+    }
+}
+
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    await_true(what, || Ok(condition())).unwrap();
+}
+
+fn printed(what: &str, output: &Output) -> Result<String, String> {
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(format!("{what}: {}\n{}", text(&output.stderr), text(&output.stdout))),
+    }
+}
+
+impl Stage {
+    /// `None` if the test is skipped, with a notice.
+    pub fn form() -> Option<Self> {
+        Self::form_with(ClusterOptions::automatic().unwrap())
+    }
+
+    pub fn form_with(options: ClusterOptions) -> Option<Self> {
+        let no_postgres = || postgres::programs().is_none().then(|| "PostgreSQL is not installed".to_owned());
+        if let Some(why) = Lab::impossible().or_else(no_postgres) {
+            println!("skipped, because {why}");
+            return None;
+        }
+        let stage = Self { database: UnderTasuki::form(options).unwrap(), rows: Cell::new(0) };
+        SERVERS.iter().for_each(|name| _ = stage.shared_directory(name));
+        Some(stage)
+    }
+
+    pub fn start(keys: &str) -> Option<Self> {
+        Self::form().inspect(|stage| stage.begin(keys))
+    }
+
+    pub fn begin(&self, keys: &str) {
+        self.configure(keys);
+        self.sql(self.primary(), "CREATE TABLE public.t (n int)");
+        self.write();
+    }
+
+    pub fn configure(&self, keys: &str) {
+        self.try_configure(keys).unwrap();
+    }
+
+    pub fn try_configure(&self, keys: &str) -> Result<(), String> {
+        self.database.configure(keys, |_| String::new()).map_err(|error| error.to_string())
+    }
+
+    pub fn configure_servers(&self, keys: &str, own_keys: impl Fn(usize) -> String) {
+        self.database.configure(keys, own_keys).unwrap();
+    }
+
+    pub fn lab(&self) -> &Lab {
+        self.database.lab()
+    }
+
+    pub fn directory(&self, server: usize) -> PathBuf {
+        self.database.directory(server)
+    }
+
+    /// A directory of the user `postgres` that all servers see.
+    pub fn shared_directory(&self, name: &str) -> PathBuf {
+        let path = self.directory(0).with_file_name(name);
+        fs::create_dir(&path)
+            .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o700)))
+            .unwrap();
+        assert!(Command::new("chown").arg("postgres:").arg(&path).status().unwrap().success());
+        path
+    }
+
+    /// A path at which each server has a directory of its own.
+    pub fn private_directory(&self, name: &str) -> PathBuf {
+        let path = self.shared_directory(name);
+        for (server, host) in SERVERS.iter().enumerate() {
+            let own = self.shared_directory(&format!("{name}-{host}"));
+            let mount = ["mount", "--bind", own.to_str().unwrap(), path.to_str().unwrap()];
+            printed("mount", &self.lab().run(server, &mount).unwrap()).unwrap();
+        }
+        path
+    }
+
+    /// Mounts one in place of a server's directory.
+    pub fn own_file_system(&self, server: usize) -> FileSystem<'_> {
+        let directory = self.directory(server).display().to_string();
+        let image = format!("{directory}.image");
+        let script = format!(
+            "mkfs.ext4 -q {image} 300M && mount -o loop {image} {directory} && chown postgres {directory}"
+        );
+        printed(&script, &self.lab().run(server, &["sh", "-c", &script]).unwrap()).unwrap();
+        FileSystem(self, server)
+    }
+
+    pub fn others(server: usize) -> [usize; 2] {
+        [(server + 1) % 3, (server + 2) % 3]
+    }
+
+    pub fn power_off(&mut self, server: usize) {
+        self.database.power_off(server).unwrap();
+    }
+
+    pub fn power_on(&mut self, server: usize) {
+        self.database.power_on(server).unwrap();
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let server = (0..SERVERS.len()).find(|server| self.lab().is_on(*server)).unwrap();
+        self.database.cluster().tasuki(server, &line.split(' ').collect::<Vec<_>>()).unwrap()
+    }
+
+    pub fn tasuki(&self, line: &str) -> String {
+        printed(line, &self.run(line)).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    pub fn succeeds(&self, line: &str) -> bool {
+        self.run(line).status.success()
+    }
+
+    /// The exit code of `tasuki check`.
+    pub fn check(&self) -> i32 {
+        self.run("check").status.code().unwrap()
+    }
+
+    /// The dry run of a forced recovery, on a server that is off.
+    pub fn plan_recovery(&self, server: usize) -> String {
+        self.lab().power_on(server).unwrap();
+        let plan = self.database.cluster().tasuki(server, &["cluster", "recover", "--dry-run"]).unwrap();
+        printed("cluster recover", &plan).unwrap()
+    }
+
+    pub fn stop(&self) {
+        self.tasuki("group stop db");
+        self.tasuki("resource stop pg");
+    }
+
+    pub fn switch_over(&self, to: usize) {
+        self.primary();
+        self.tasuki(&format!("group move db --to {}", SERVERS[to]));
+        assert_eq!(self.primary(), to);
+    }
+
+    fn instances(&self) -> Vec<serde_json::Value> {
+        let status =
+            serde_json::from_slice::<serde_json::Value>(&self.run("--json postgresql status pg").stdout);
+        status.ok().and_then(|status| status["instances"].as_array().cloned()).unwrap_or_default()
+    }
+
+    /// Waits until it has two synchronous standbys.
+    pub fn primary(&self) -> usize {
+        let settled = || {
+            let all = self.instances();
+            let streams = |it: &&serde_json::Value| {
+                it["role"] == "synchronous" && it["status"].to_string().contains("standby of")
+            };
+            let primary = all.iter().find(|it| it["role"] == "primary")?["server"].as_str()?;
+            self.lab().number(primary).filter(|_| all.iter().filter(streams).count() == 2)
+        };
+        await_some("synchronous standbys", || Ok(settled())).unwrap()
+    }
+
+    pub fn await_status(&self, server: usize, text: &str) {
+        let says = |it: &serde_json::Value| {
+            it["server"] == SERVERS[server] && it["status"].to_string().contains(text)
+        };
+        until(text, || self.instances().iter().any(says));
+    }
+
+    /// The value of the newest record.
+    pub fn record(&self) -> String {
+        let notes: Vec<serde_json::Value> =
+            serde_json::from_str(&self.tasuki("--json registry list notes")).unwrap();
+        let record = notes.iter().find(|note| note["key"].to_string().contains("pg-sync")).unwrap();
+        record["value"]["cluster"].as_str().unwrap().to_owned()
+    }
+
+    pub fn restore_record(&self, value: &str) {
+        let notes = self.tasuki("registry list notes");
+        let name = notes.split(['/', ' ', '\n']).find(|word| word.starts_with("pg-sync")).unwrap();
+        let set =
+            ["__stand-in", "crm_attribute", "--", "--type", "crm_config", "--name", name, "--update", value];
+        printed(name, &self.database.cluster().tasuki(0, &set).unwrap()).unwrap();
+    }
+
+    fn try_sh(&self, server: usize, script: &str) -> Result<String, String> {
+        let (directory, bin) = (self.directory(server), postgres::programs().unwrap());
+        let script =
+            format!("cd {}; export PGHOST=$PWD PATH={}:$PATH; {script}", directory.display(), bin.display());
+        let user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "env", "HOME=/"];
+        printed(&script, &self.lab().run(server, &[&user[..], &["sh", "-ec", &script]].concat()).unwrap())
+    }
+
+    /// Runs a script as `postgres` in the instance's directory.
+    pub fn sh(&self, server: usize, script: &str) -> String {
+        self.try_sh(server, script).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    pub fn has_postmaster(&self, server: usize) -> bool {
+        !self.lab().processes(server, &["-D"]).unwrap().is_empty()
+    }
+
+    fn psql(sql: &str) -> String {
+        let options = r"-c statement_timeout=0 -c default_transaction_isolation=read\ committed";
+        format!("PGOPTIONS='{options}' psql -XAtq -v ON_ERROR_STOP=1 postgres <<'END'\n{sql}\nEND\n")
+    }
+
+    pub fn sql(&self, server: usize, sql: &str) -> String {
+        self.sh(server, &Self::psql(sql))
+    }
+
+    /// Returns when the session has reached its `pg_sleep`.
+    pub fn in_background(&self, server: usize, sql: &str) {
+        self.sh(server, &format!("({}) </dev/null >/dev/null 2>&1 &", Self::psql(sql)));
+        until("a sleeping session", || {
+            self.sql(server, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "1"
+        });
+    }
+
+    pub fn http(&self, server: usize, port: u16) -> u16 {
+        let url = format!("http://{}:{port}/", Network::Public.address(server));
+        self.sh(server, &format!("curl -s --noproxy '*' -o /dev/null -w '%{{http_code}}' {url} || true"))
+            .parse()
+            .unwrap()
+    }
+
+    /// Waits until some server has acknowledged a new row, and returns that server.
+    pub fn await_commit(&self) -> usize {
+        let insert = Self::psql(&format!("INSERT INTO public.t VALUES ({})", self.rows.get() + 1));
+        let commits = |server: &usize| self.lab().is_on(*server) && self.try_sh(*server, &insert).is_ok();
+        let server = await_some("a commit", || Ok((0..SERVERS.len()).find(commits))).unwrap();
+        self.rows.set(self.rows.get() + 1);
+        server
+    }
+
+    pub fn write(&self) {
+        self.await_commit();
+    }
+
+    /// Writes a row, and waits until the record's position is beyond it.
+    pub fn write_and_record(&self) {
+        let primary = self.await_commit();
+        let written = self.sql(primary, "SELECT pg_current_wal_lsn()");
+        until("a recorded position", || {
+            let recorded = self.record().rsplit(':').next().unwrap().to_owned();
+            self.sql(primary, &format!("SELECT '{recorded}'::pg_lsn > '{written}'")) == "t"
+        });
+    }
+
+    fn rows_on(&self, server: usize) -> Result<String, String> {
+        self.try_sh(server, &Self::psql("SELECT count(DISTINCT n) FROM public.t WHERE n > 0"))
+    }
+
+    pub fn await_replay(&self, server: usize) {
+        until("all rows", || self.rows_on(server) == Ok(self.rows.get().to_string()));
+    }
+
+    pub fn check_rows_on(&self, server: usize) {
+        assert_eq!(self.rows_on(server), Ok(self.rows.get().to_string()), "rows on {}", SERVERS[server]);
+    }
+
+    /// Checks that the primary has every acknowledged row, and that a new one reaches all servers.
+    pub fn check_rows(&self) {
+        self.check_rows_on(self.primary());
+        self.write();
+        (0..SERVERS.len()).for_each(|server| self.await_replay(server));
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        for (server, name) in SERVERS.iter().enumerate() {
+            let mut tail = Command::new("sh");
+            let logs = tail.args(["-c", "tail -n 15 log/*"]).current_dir(self.directory(server)).output();
+            eprintln!("{name}:\n{}", String::from_utf8_lossy(&logs.map(|it| it.stdout).unwrap_or_default()));
+        }
+        eprintln!("{}", self.database.cluster().last_words(15));
+    }
+}
