@@ -451,7 +451,7 @@ pub(crate) fn record_error(error: io::Error) -> AgentError {
 
 #[cfg(test)]
 mod tests {
-    use tasuki_core::types::{POSTGRESQL, TYPES};
+    use tasuki_core::types::{ALL_TYPES, POSTGRESQL};
 
     use super::*;
 
@@ -463,8 +463,11 @@ mod tests {
         let launcher = Programs::new(layout.clone(), boot.clone()).launcher();
         let agents = typed_agents(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
         // Requests name `postgresql` by its OCF agent.
-        let types =
-            TYPES.into_iter().filter(|of| of.facts.by_table && of.name != POSTGRESQL).map(|of| of.name);
+        let types = ALL_TYPES
+            .iter()
+            .copied()
+            .filter(|of| of.facts.by_table && of.name != POSTGRESQL)
+            .map(|of| of.name);
         assert_eq!(types.collect::<Vec<_>>(), agents);
         Ok(())
     }

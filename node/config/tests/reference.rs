@@ -13,7 +13,7 @@ use tasuki_config::{
 };
 use tasuki_core::{
     config::Value,
-    types::{AttributeKind, BuiltIn, Preset, ResourceType, TYPES, find},
+    types::{ALL_TYPES, AttributeKind, BuiltIn, Preset, ResourceType, find},
 };
 use tasuki_probes::{PROBE_TYPES, ProbeType};
 
@@ -223,7 +223,7 @@ fn default(row: &BuiltIn) -> String {
 fn parts() -> Vec<Part> {
     let mut parts: Vec<Part> = SECTIONS.iter().map(|name| section(name)).collect();
     let at = SECTIONS.iter().position(|name| *name == "resource_type").unwrap();
-    parts.splice(at..at, TYPES.into_iter().filter(|of| of.gives_way()).map(table));
+    parts.splice(at..at, ALL_TYPES.iter().copied().filter(|of| of.gives_way()).map(table));
     let at = parts.iter().position(|part| part.title == "`[[monitor]]`").unwrap() + 1;
     parts.splice(at..at, PROBE_TYPES.iter().filter(|probe| !probe.keys.is_empty()).map(probe_part));
     parts

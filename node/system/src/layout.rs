@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_core::types::{SYSTEMD, TYPES};
+use tasuki_core::types::{ALL_TYPES, SYSTEMD};
 
 /// Creates a directory with mode 0700, and its parents. An existing one keeps its mode.
 ///
@@ -63,7 +63,7 @@ impl Layout {
             self.disk_records(),
             self.logs(),
         ];
-        let by_table = TYPES.into_iter().filter(|of| of.facts.by_table);
+        let by_table = ALL_TYPES.iter().copied().filter(|of| of.facts.by_table);
         own.into_iter().chain(by_table.map(|of| self.records_of(of.name))).try_for_each(fs::create_dir_all)
     }
 

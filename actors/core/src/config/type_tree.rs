@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ids::TypeName,
-    types::{self, AttributeKind, BuiltIn, CLUSTER, LOCAL, ResourceType, STATE_WORDS, TYPES},
+    types::{self, ALL_TYPES, AttributeKind, BuiltIn, CLUSTER, LOCAL, ResourceType, STATE_WORDS},
 };
 
 mod fault;
@@ -111,7 +111,7 @@ impl TypeTree {
             let comment = of.doc.to_owned();
             (TypeName::from(of.name), Node { base, comment, built_in: true, own: BTreeMap::new() })
         };
-        Self { types: TYPES.into_iter().map(node).collect() }
+        Self { types: ALL_TYPES.iter().copied().map(node).collect() }
     }
 
     /// The built-in types together with the user-defined ones.

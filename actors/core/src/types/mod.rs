@@ -25,7 +25,7 @@
 //!   └ promoted          the promoted role of a promotable OCF agent
 //! ```
 //!
-//! A new type needs a file here with its table and validation, a line in [`TYPES`], and an agent in `node`
+//! A new type needs a file here with its table and validation, a line in [`ALL_TYPES`], and an agent in `node`
 //! (`edge/system/agents`). Its resources are stored as [`ResourceKind::Typed`](crate::config::ResourceKind),
 //! so no other code has to know it.
 
@@ -82,8 +82,8 @@ use crate::{
     ids::ResourceName,
 };
 
-/// Every built-in type, each after its base.
-pub const TYPES: [&ResourceType; 21] = [
+/// Every built-in type, each after its base. A new one goes at the end.
+pub const ALL_TYPES: &[&ResourceType] = &[
     &common::ROOT_TYPE,
     &common::LOCAL_TYPE,
     &common::CLUSTER_TYPE,
@@ -96,7 +96,6 @@ pub const TYPES: [&ResourceType; 21] = [
     &script::TYPE,
     &lsb::TYPE,
     &ocf::TYPE,
-    &postgresql::TYPE,
     &promoted::TYPE,
     &vip::VIP_TYPE,
     &vip::SCAN_VIP_TYPE,
@@ -105,6 +104,7 @@ pub const TYPES: [&ResourceType; 21] = [
     &health_port::TYPE,
     &listener::LISTENER_TYPE,
     &listener::SCAN_LISTENER_TYPE,
+    &postgresql::TYPE,
 ];
 
 /// The definition of a built-in type.
@@ -224,7 +224,7 @@ pub fn class_of(name: &str) -> Option<&'static str> {
 #[must_use]
 pub fn find(name: &str) -> Option<&'static ResourceType> {
     let name = class_of(name).unwrap_or(name);
-    TYPES.into_iter().find(|of| of.name == name)
+    ALL_TYPES.iter().copied().find(|of| of.name == name)
 }
 
 /// The properties of the built-in type of this name.
@@ -242,7 +242,7 @@ pub fn base_of(name: &str) -> Option<&'static str> {
 
 /// Every attribute, with the type that defines it. Several types may use the same name.
 pub fn attributes() -> impl Iterator<Item = (&'static ResourceType, &'static BuiltIn)> {
-    TYPES.into_iter().flat_map(|of| of.attributes.iter().map(move |attribute| (of, attribute)))
+    ALL_TYPES.iter().copied().flat_map(|of| of.attributes.iter().map(move |attribute| (of, attribute)))
 }
 
 /// The first attribute of this name in any type.
@@ -269,6 +269,10 @@ pub fn attribute_of(
 // Former names.
 #[doc(hidden)]
 pub use self::{TypeProperties as Facts, ValidationContext as Given};
+
+/// The built-in types of feature level 16. The length is part of an array's type, so only [`ALL_TYPES`] grows.
+#[doc(hidden)]
+pub const TYPES: [&ResourceType; 20] = *ALL_TYPES.first_chunk().expect("no type is ever removed");
 
 #[cfg(test)]
 mod tests;

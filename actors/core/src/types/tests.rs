@@ -11,10 +11,10 @@ use crate::config::{
 
 #[test]
 fn names_are_unique_on_a_type_and_have_a_sentence() {
-    for (index, of) in TYPES.iter().enumerate() {
+    for (index, of) in ALL_TYPES.iter().enumerate() {
         let names: BTreeSet<&str> = of.attributes.iter().map(|attribute| attribute.name).collect();
         assert_eq!(names.len(), of.attributes.len(), "{}", of.name);
-        let base = of.base.map(|base| TYPES.iter().position(|other| other.name == base).unwrap());
+        let base = of.base.map(|base| ALL_TYPES.iter().position(|other| other.name == base).unwrap());
         assert!(base.is_none_or(|base| base < index), "{}", of.name);
         for attribute in of.attributes {
             assert!(attribute.doc.ends_with('.'), "{}", attribute.name);
@@ -26,7 +26,7 @@ fn names_are_unique_on_a_type_and_have_a_sentence() {
 /// Types defined by a table alone use only attributes that the table can parse, and declare their timeouts.
 #[test]
 fn tables_can_be_read_by_themselves() {
-    for of in TYPES.into_iter().filter(|of| of.facts.by_table) {
+    for of in ALL_TYPES.iter().copied().filter(|of| of.facts.by_table) {
         assert!(!of.facts.keeps_its_words, "{}: stored types may have attributes called so", of.name);
         // Networks and routes run nothing.
         let runs = ![NETWORK, ROUTE].contains(&of.name);

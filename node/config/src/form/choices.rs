@@ -2,7 +2,7 @@
 
 use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
-    types::{LSB, OCF, TYPES, VIP},
+    types::{ALL_TYPES, LSB, OCF, VIP},
 };
 use tasuki_probes::PROBE_TYPES;
 
@@ -32,16 +32,20 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
         if !fits || [OCF, LSB].contains(&name.as_str()) {
             continue;
         }
-        let order = TYPES.iter().position(|of| of.name == name.as_str()).unwrap_or(TYPES.len());
+        let order = ALL_TYPES.iter().position(|of| of.name == name.as_str()).unwrap_or(ALL_TYPES.len());
         // These types exist only for compatibility.
         let old = ["application", "cluster_resource"].contains(&name.as_str());
         let about = tree.comment(&name).unwrap_or_default().to_owned();
         choices.push((old, order, Choice { word: name.to_string(), about }));
     }
     let about = "an OCF resource agent; complete its name, such as ocf:heartbeat:Filesystem";
-    choices.push((false, TYPES.len(), Choice { word: "ocf:heartbeat:".to_owned(), about: about.to_owned() }));
+    choices.push((
+        false,
+        ALL_TYPES.len(),
+        Choice { word: "ocf:heartbeat:".to_owned(), about: about.to_owned() },
+    ));
     let about = "an init script; complete its name, such as lsb:vsftpd";
-    choices.push((false, TYPES.len(), Choice { word: "lsb:".to_owned(), about: about.to_owned() }));
+    choices.push((false, ALL_TYPES.len(), Choice { word: "lsb:".to_owned(), about: about.to_owned() }));
     choices.sort_by_key(|(old, order, _)| (*old, *order));
     choices.into_iter().map(|(_, _, choice)| choice).collect()
 }

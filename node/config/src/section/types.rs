@@ -8,7 +8,7 @@ use tasuki_core::{
         type_tree::{Attribute, AttributeFault, Scope, TypeFault, TypeTree},
     },
     ids::TypeName,
-    types::{self, AttributeKind, EXEC, FLOATING_IP, MIRROR_DISK, ROOT, ResourceType, TYPES},
+    types::{self, ALL_TYPES, AttributeKind, EXEC, FLOATING_IP, MIRROR_DISK, ROOT, ResourceType},
 };
 use toml::{Spanned, de::DeValue};
 
@@ -66,7 +66,7 @@ impl<'a> Types<'a> {
     /// Puts the tree together, and reports what is wrong with it.
     pub(crate) fn new(reading: &Reading, drafts: &[TypeDraft], defaults: &'a Defaults<'a>) -> Self {
         // The most common types come first; no resource has the root type itself.
-        let built_in = TYPES.iter().map(|of| of.name).filter(|name| *name != ROOT);
+        let built_in = ALL_TYPES.iter().map(|of| of.name).filter(|name| *name != ROOT);
         let mut names: Vec<String> = built_in.map(ToOwned::to_owned).collect();
         let by_table = |name: &str| types::find(name).is_some_and(|of| of.facts.by_table);
         names.sort_by_key(|name| (name != EXEC, name != FLOATING_IP, name != MIRROR_DISK, !by_table(name)));

@@ -8,7 +8,7 @@ use std::{
 use crate::{
     config::{ClusterConfig, spelling::differ_by_case},
     ids::{ResourceName, TypeName},
-    types::TYPES,
+    types::ALL_TYPES,
 };
 
 /// A namespace.
@@ -80,7 +80,7 @@ pub fn name_problems(config: &ClusterConfig) -> Vec<NameProblem> {
     let once: BTreeSet<&str> = resources.iter().map(|name| name.as_str()).collect();
     by_case(NameKind::Resource, once.into_iter().collect());
     // A user-defined type may have the name of a built-in type that was added later.
-    let built_in = TYPES.iter().filter(|of| !of.facts.by_table).map(|of| of.name);
+    let built_in = ALL_TYPES.iter().filter(|of| !of.facts.by_table).map(|of| of.name);
     by_case(NameKind::Type, built_in.chain(config.types.keys().map(TypeName::as_str)).collect());
     by_case(NameKind::Pool, config.pools.keys().map(|name| name.as_str()).collect());
     by_case(NameKind::Monitor, config.monitors.keys().map(|name| name.as_str()).collect());
