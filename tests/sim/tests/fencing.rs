@@ -127,6 +127,34 @@ async fn r36_no_takeover_happens_until_the_failing_fence_works() {
     assert!(kikis, "nobody else is fenced");
 }
 
+async fn request_fencing(cluster: &TestCluster, server: &str) {
+    let server = ServerName::from(server);
+    let incarnation = cluster.node(&server).unwrap().state().presence(&server).unwrap().incarnation;
+    propose(cluster, Command::RequestFence { server, incarnation, because: "an operator".into() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r36_a_leader_that_is_to_be_fenced_hands_over_and_is_fenced_by_its_successor() {
+    let cluster = three(&[&["ipmi"]]).await;
+    assert_eq!(cluster.node(&kiki()).unwrap().status().raft.leader, Some(kiki()));
+    request_fencing(&cluster, "kiki").await;
+    cluster.until_online("web", &cluster.others(&kiki())).await;
+    assert_eq!(cluster.power().tries(), [("ipmi".into(), kiki(), true)]);
+    cluster.assert_one_owner_at_a_time();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_unless_it_is_to_be_fenced_and_has_a_successor_that_is_not() {
+    let cluster = three(&[&["ipmi"]]).await;
+    cluster.power().break_device("ipmi");
+    let before = term(&cluster);
+    for server in ["lala", "mimi", "kiki"] {
+        request_fencing(&cluster, server).await;
+        tokio::time::sleep(DETECT * 3).await;
+        assert_eq!(term(&cluster), before, "after the request for {server}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn r13_an_operators_word_ends_the_wait_for_a_fence_that_fails() {
     let cluster = three(&[&["ipmi"]]).await;

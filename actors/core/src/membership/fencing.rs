@@ -165,6 +165,17 @@ pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<FencingTask> {
     duties
 }
 
+/// Whether this incarnation of a leader must hand its leadership over. Only a leader fences, and never itself, so its
+/// own fencing would stay pending, and its groups down.
+#[must_use]
+pub fn must_step_down(state: &State, me: &ServerName, incarnation: Incarnation) -> bool {
+    let fencing = state.servers.get(me).and_then(|entry| entry.fencing.as_ref()).map(|item| &item.value);
+    fencing.is_some_and(|fencing| {
+        fencing.incarnation == incarnation
+            && matches!(fencing.state, FencingState::Requested | FencingState::Failed)
+    })
+}
+
 /// The reservation devices with which a server must register to reach its disks.
 #[must_use]
 pub fn registered_with(state: &State, server: &ServerName) -> Vec<FenceName> {

@@ -16,6 +16,7 @@ use tasuki_core::{
     leaving::{self, ExitAction, Leave},
     membership::{
         boot::{self, NewBoot},
+        fencing::is_withheld,
         view::PeerView,
     },
     planted::{self, Planted},
@@ -478,10 +479,12 @@ async fn give_up_vote(context: &Arc<Context>) {
 }
 
 /// Transfers leadership, which saves the others an election.
-async fn transfer_leadership(context: &Arc<Context>) {
+pub(crate) async fn transfer_leadership(context: &Arc<Context>) {
     let Some(raft) = context.raft.borrow().clone() else { return };
     let up = |server: &ServerName| {
-        context.state().presence(server).is_some_and(|p| p.up && p.mode == ServerMode::Active)
+        let state = context.state();
+        state.presence(server).is_some_and(|p| p.up && p.mode == ServerMode::Active)
+            && !is_withheld(&state, server)
     };
     let mut successors: Vec<_> = raft
         .members()

@@ -15,8 +15,8 @@ use tasuki_core::{
     config::FenceKind,
     ids::{FenceName, Incarnation, ServerName},
     membership::fencing::{
-        FenceTieBreakError, FencingAttempt, FencingStep, FencingTask, duties, gives_way, is_withheld, pause,
-        proving_levels, registered_with,
+        FenceTieBreakError, FencingAttempt, FencingStep, FencingTask, duties, gives_way, is_withheld,
+        must_step_down, pause, proving_levels, registered_with,
     },
     registry::{Author, Command, State as Registry, fencing::FencingState},
 };
@@ -29,6 +29,7 @@ use super::{
 use crate::{
     context::Context,
     follow::TaskGuard,
+    ohas::registry::presence_actor::transfer_leadership,
     ports::{FenceAction, FenceAttempt},
     propose::{propose, read},
     status::RegistryError,
@@ -72,6 +73,7 @@ pub struct State {
     registered: BTreeSet<FenceName>,
     unfence_task: Option<Task>,
     reregister_task: Option<Task>,
+    step_down_task: Option<Task>,
     _follow: [TaskGuard; 3],
 }
 
@@ -114,6 +116,7 @@ impl Actor for FencingActor {
             registered: BTreeSet::new(),
             unfence_task: None,
             reregister_task: None,
+            step_down_task: None,
             _follow: follow,
         })
     }
@@ -153,6 +156,9 @@ impl State {
     fn reconcile(&mut self, me: &ActorRef<FencingMsg>) {
         let registry = self.context.state();
         let leads = self.context.leading.borrow().is_some();
+        if leads && must_step_down(&registry, self.context.me(), *self.context.incarnation.borrow()) {
+            self.step_down();
+        }
         let duties = duties(&registry, self.context.me(), leads);
         // Abort operations that are no longer requested or no longer this server's to run. A confirmed one
         // finishes by itself.
@@ -202,6 +208,17 @@ impl State {
                     }
                 };
                 let _ = me.cast(message); // the actor may have ended
+            })));
+        }
+    }
+
+    /// Makes one attempt in two `detect` at most, so that a leader whose successor is dead has time to notice that.
+    fn step_down(&mut self) {
+        if self.step_down_task.as_ref().is_none_or(|task| task.0.is_finished()) {
+            let context = self.context.clone();
+            self.step_down_task = Some(Task(task::spawn(async move {
+                transfer_leadership(&context).await;
+                tokio::time::sleep(context.timing().detect * 2).await;
             })));
         }
     }
