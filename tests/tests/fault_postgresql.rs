@@ -4,11 +4,14 @@ mod maintenance;
 mod stage;
 mod upgrade;
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, thread};
 
-use tasuki_tests::{hosts::SERVERS, network::Network};
+use tasuki_tests::{
+    hosts::{SERVERS, await_some},
+    network::Network,
+};
 
-use self::stage::{Stage, until};
+use self::stage::{DETECT, Stage, until};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
@@ -88,6 +91,42 @@ fn r54_a_promotion_that_is_interrupted_leaves_the_others_eligible_on_another_tim
     assert!([old, next].contains(&primary));
     assert_eq!(stage.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), "00000004");
     stage.power_on(failing);
+    stage.check_rows();
+}
+
+/// Moves the group to a standby, and cuts servers off before that promotion writes its second record.
+fn promote_during_outage(stage: &Stage, standby: usize, cut_off: &[usize]) {
+    let hold = "mv ../hold ../held; while test -e ../held; do sleep 0.1; done";
+    stage.sh(standby, "touch hold");
+    stage.sql(standby, &format!("ALTER SYSTEM SET recovery_end_command = '{hold}'; SELECT pg_reload_conf()"));
+    stage.tasuki(&format!("group move db --to {} --no-wait", SERVERS[standby]));
+    let held = stage.directory(standby).join("held");
+    until("the end of its recovery", || held.exists());
+    cut_off.iter().for_each(|server| stage.lab().black_hole(*server, &Network::ALL).unwrap());
+    fs::remove_file(held).unwrap();
+}
+
+#[test]
+fn a_promotion_rides_through_a_loss_of_quorum_and_does_not_prevent_a_takeover() {
+    let Some(stage) = Stage::start("") else { return };
+    let [chosen, lost] = Stage::others(stage.primary());
+    promote_during_outage(&stage, chosen, &ALL);
+    // A call of the registry fails within 5 s.
+    thread::sleep(DETECT * 2);
+    for server in [chosen].into_iter().chain(Stage::others(chosen)) {
+        stage.lab().heal(server, &Network::ALL).unwrap();
+    }
+    let (primary, history) = (stage.primary(), stage.tasuki("history --limit 500"));
+    assert!(primary == chosen && !history.contains("did not start"), "{history}");
+    stage.check_rows();
+
+    promote_during_outage(&stage, lost, &[lost]);
+    let is_primary = |server: &usize| !stage.directory(*server).join("data/standby.signal").exists();
+    let successor =
+        await_some("a takeover", || Ok(Stage::others(lost).into_iter().find(is_primary))).unwrap();
+    stage.lab().heal(lost, &Network::ALL).unwrap();
+    stage.await_status(lost, "synchronous standby of");
+    assert_eq!(stage.primary(), successor);
     stage.check_rows();
 }
 

@@ -134,7 +134,7 @@ impl Call<'_> {
             postgres.set_password(&password)?;
             postgres.stop(parameters.shutdown_time())
         })?;
-        Registry::new(parameters, self.environment)?.set_score(None)?;
+        Registry::for_action(parameters, self.environment)?.set_score(None)?;
         self.runtime.set_status("starting")?;
         self.spawn_supervisor()
     }
@@ -227,7 +227,7 @@ impl Call<'_> {
         if self.runtime.supervisor().is_none() {
             return fail("its instance is not running");
         }
-        let mut registry = Registry::new(self.parameters, self.environment)?;
+        let mut registry = Registry::for_action(self.parameters, self.environment)?;
         self.with_postgres(|postgres| promote(postgres, &mut registry, epoch))?;
         Ok(self.runtime.set_status("promoted")?)
     }

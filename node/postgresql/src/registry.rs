@@ -4,10 +4,11 @@ use std::{
     collections::BTreeMap,
     net::IpAddr,
     sync::{Arc, mpsc::SyncSender},
+    thread,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use tasuki_app::{AppError, plan::read_snapshot};
+use tasuki_app::{AppError, error::Exit, plan::read_snapshot};
 use tasuki_core::{
     config::ServerConfig,
     ids::ServerName,
@@ -28,11 +29,14 @@ use tasuki_rpc::client::{Client, NodeEndpoint};
 use tokio::{runtime::Runtime, sync::OnceCell, time::timeout};
 
 use crate::{
-    Error, Result, fail,
+    Error, Result, Stopwatch, fail,
     parameters::{Environment, Parameters},
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an action repeats a call that finds no quorum or no node. A freeze or a slow call counts only briefly.
+const ACTION_RETRY_TIME: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A resource's attributes.
@@ -76,6 +80,7 @@ pub(crate) struct Registry<'a> {
     endpoint: NodeEndpoint,
     client: Arc<OnceCell<Client>>,
     sequence: u64,
+    retry_time: Duration,
 }
 
 pub(crate) fn now() -> WallTime {
@@ -93,22 +98,38 @@ impl<'a> Registry<'a> {
             endpoint: NodeEndpoint { data, address: None, identity: None },
             client: Arc::default(),
             sequence: 0,
+            retry_time: Duration::ZERO,
         })
     }
 
-    fn call<T, F>(&mut self, request: impl FnOnce(Client) -> F + Send + 'static) -> Result<T>
+    /// For a start or a promotion, which an election or a short outage must not fail. The supervisor has its next round
+    /// instead. A repeated write is harmless, because it sets the same attribute to the same value.
+    pub fn for_action(parameters: &'a Parameters, environment: &Environment) -> Result<Self> {
+        Ok(Self { retry_time: ACTION_RETRY_TIME, ..Self::new(parameters, environment)? })
+    }
+
+    fn call<T, F>(&mut self, request: impl FnOnce(Client) -> F + Clone + Send + 'static) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, AppError>> + Send,
     {
-        let (endpoint, client) = (self.endpoint.clone(), self.client.clone());
-        let call = async move { request(client.get_or_try_init(|| endpoint.connect()).await?.clone()).await };
-        let why = match self.tasks.block_on(self.tasks.spawn(async { timeout(CALL_TIMEOUT, call).await })) {
-            Ok(Ok(Ok(answer))) => return Ok(answer),
-            Ok(Ok(Err(error))) => error.to_string(),
-            _ => "it does not answer".to_owned(),
+        let mut failing = Stopwatch::default();
+        let why = loop {
+            let (endpoint, client, request) = (self.endpoint.clone(), self.client.clone(), request.clone());
+            let call =
+                async move { request(client.get_or_try_init(|| endpoint.connect()).await?.clone()).await };
+            let error =
+                match self.tasks.block_on(self.tasks.spawn(async { timeout(CALL_TIMEOUT, call).await })) {
+                    Ok(Ok(Ok(answer))) => return Ok(answer),
+                    Ok(Ok(Err(error))) => error,
+                    _ => AppError::Unreachable("it does not answer".to_owned()),
+                };
+            self.client = Arc::default();
+            if error.exit() != Exit::Unreachable || failing.observe(true) >= self.retry_time {
+                break error.to_string();
+            }
+            thread::sleep(RETRY_DELAY);
         };
-        self.client = Arc::default();
         // The rest is the transport's own description.
         fail(format!("the registry is not available: {}", why.split(": code: ").next().unwrap_or_default()))
     }

@@ -6,6 +6,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::PathBuf,
     process::{Command, Output},
+    time::Duration,
 };
 
 use tasuki_tests::{
@@ -15,6 +16,9 @@ use tasuki_tests::{
     },
     network::{Lab, Network},
 };
+
+/// These tests are not about timing, so a short stall of the host must not end a lease.
+pub const DETECT: Duration = Duration::from_secs(3);
 
 pub struct Stage {
     pub database: UnderTasuki,
@@ -57,7 +61,7 @@ fn printed(what: &str, output: &Output) -> Result<String, String> {
 impl Stage {
     /// `None` if the test is skipped, with a notice.
     pub fn form() -> Option<Self> {
-        Self::form_with(ClusterOptions::automatic().unwrap())
+        Self::form_with(ClusterOptions::with_detect(DETECT).unwrap())
     }
 
     pub fn form_with(options: ClusterOptions) -> Option<Self> {
@@ -151,7 +155,11 @@ impl Stage {
     }
 
     pub fn tasuki(&self, line: &str) -> String {
-        printed(line, &self.run(line)).unwrap_or_else(|why| panic!("{why}"))
+        printed(line, &self.run(line)).unwrap_or_else(|why| {
+            // The command's error does not say why a resource has failed.
+            let alerts = String::from_utf8_lossy(&self.run("alert list").stdout).into_owned();
+            panic!("{why}{}", alerts.lines().rev().take(5).collect::<Vec<_>>().join("\n"))
+        })
     }
 
     pub fn succeeds(&self, line: &str) -> bool {
