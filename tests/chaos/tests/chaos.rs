@@ -1,16 +1,13 @@
-//! A short run of each workload, and the saved plans in `scenarios/`. Needs root.
-//!
-//! `TASUKI_SEED` (default 1) selects the runs. With `TASUKI_OLDER_PROGRAM`, one more upgrades from that program.
+//! Replays the saved plans, so that a new action changes nothing that CI runs. Needs root.
 
 #![allow(clippy::unwrap_used)]
 
-use std::{env, fs, path::Path};
+use std::{fs, path::Path};
 
 use tasuki_chaos::{
-    plan::{Choices, Plan},
+    plan::Plan,
     run::{Error, run},
     verdict::Verdict,
-    workloads,
 };
 
 fn passes(plan: &Plan) -> Option<Verdict> {
@@ -31,55 +28,46 @@ fn passes(plan: &Plan) -> Option<Verdict> {
     Some(verdict)
 }
 
-fn draw(workload: &str, choices: &Choices) -> Plan {
-    let seed = env::var("TASUKI_SEED").map_or(1, |text| text.parse().unwrap());
-    Plan::draw(workloads::find(workload).unwrap(), seed, choices)
-}
-
-fn seeded(workload: &str) {
-    passes(&draw(workload, &Choices { rounds: 3, longest_seconds: 9, ..Choices::default() }));
-}
-
-fn scenario_plan(name: &str) -> Plan {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/{name}.toml"));
+fn read(name: &str) -> Plan {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("{name}.toml"));
     Plan::parse(&fs::read_to_string(file).unwrap()).unwrap()
+}
+
+fn replay(name: &str) {
+    passes(&read(&format!("plans/{name}")));
 }
 
 /// A scenario must pass without a known failure too, so that none can hide a regression.
 fn scenario(name: &str) {
-    if let Some(verdict) = passes(&scenario_plan(name)) {
+    if let Some(verdict) = passes(&read(&format!("scenarios/{name}"))) {
         assert!(verdict.known.is_empty(), "{verdict}");
     }
 }
 
-#[test]
-fn proxy() {
-    seeded("proxy");
+/// Defines a test for each workload, which calls `$run` with the workload's name.
+macro_rules! for_each_workload {
+    ($run:ident) => {
+        for_each_workload!($run: proxy, postgres_mirror, postgres_replication, mariadb, mariadb_spare, redis, generated);
+    };
+    ($run:ident: $($name:ident),*) => {
+        const _: () = assert!(
+            [$(stringify!($name)),*].len() == tasuki_chaos::workloads::ALL.len(),
+            "every workload needs a test"
+        );
+        $(
+            #[test]
+            fn $name() {
+                $run(&stringify!($name).replace('_', "-"));
+            }
+        )*
+    };
 }
 
-#[test]
-fn postgres_mirror() {
-    seeded("postgres-mirror");
-}
+for_each_workload!(replay);
 
 #[test]
-fn postgres_replication() {
-    seeded("postgres-replication");
-}
-
-#[test]
-fn mariadb() {
-    seeded("mariadb");
-}
-
-#[test]
-fn redis() {
-    seeded("redis");
-}
-
-#[test]
-fn generated() {
-    seeded("generated");
+fn r54_an_old_postgresql_replica_is_not_promoted() {
+    replay("postgres-old-replica");
 }
 
 #[test]
@@ -87,18 +75,43 @@ fn a_mirrored_database_survives_each_single_failure() {
     scenario("mirror-failures");
 }
 
-#[test]
-fn failures_overlap_an_upgrade_from_the_previous_release() {
-    if env::var_os("TASUKI_OLDER_PROGRAM").is_none() {
-        return println!("skipped, because TASUKI_OLDER_PROGRAM is not set");
+/// Plans that are drawn from `TASUKI_SEED` (default 1), for `.ci/run whole`.
+mod drawn {
+    use std::env;
+
+    use tasuki_chaos::{
+        plan::{Choices, Plan},
+        workloads,
+    };
+
+    use super::{passes, read};
+
+    fn draw(workload: &str, choices: &Choices) -> Plan {
+        let seed = env::var("TASUKI_SEED").map_or(1, |text| text.parse().unwrap());
+        Plan::draw(workloads::find(workload).unwrap(), seed, choices)
     }
-    let actions = ["upgrade", "power-loss", "cut-off", "kill", "group-move"].map(str::to_owned).into();
-    let mut plan =
-        draw("postgres-mirror", &Choices { rounds: 6, actions, longest_seconds: 9, ..Choices::default() });
-    // One server is upgraded first, so that the versions are mixed, and all are at the end.
-    let upgrades = scenario_plan("upgrade");
-    plan.features = upgrades.features;
-    plan.rounds.insert(0, upgrades.rounds[0].clone());
-    plan.rounds.extend_from_slice(&upgrades.rounds[1..]);
-    passes(&plan);
+
+    fn seeded(workload: &str) {
+        passes(&draw(workload, &Choices { rounds: 3, longest_seconds: 9, ..Choices::default() }));
+    }
+
+    for_each_workload!(seeded);
+
+    #[test]
+    fn failures_overlap_an_upgrade_from_the_previous_release() {
+        if env::var_os("TASUKI_OLDER_PROGRAM").is_none() {
+            return println!("skipped, because TASUKI_OLDER_PROGRAM is not set");
+        }
+        let actions = ["upgrade", "power-loss", "cut-off", "kill", "group-move"].map(str::to_owned).into();
+        let mut plan = draw(
+            "postgres-mirror",
+            &Choices { rounds: 6, actions, longest_seconds: 9, ..Choices::default() },
+        );
+        // One server is upgraded first, so that the versions are mixed, and all are at the end.
+        let upgrades = read("scenarios/upgrade");
+        plan.features = upgrades.features;
+        plan.rounds.insert(0, upgrades.rounds[0].clone());
+        plan.rounds.extend_from_slice(&upgrades.rounds[1..]);
+        passes(&plan);
+    }
 }
