@@ -148,7 +148,7 @@ install_python_linters() {
 
 # Starts a private Docker engine if none answers: temporary data, no firewall rules, no default bridge.
 start_docker() {
-  [ "$mode" = whole ] && have docker && have dockerd && [ "$(id -u)" = 0 ] || return 0
+  have docker && have dockerd && [ "$(id -u)" = 0 ] || return 0
   docker info >/dev/null 2>&1 && return
   docker_place="$(mktemp -d /tmp/tasuki-docker.XXXXXX)" # socket paths must be short
   local socket="unix://$docker_place/socket" end=$((SECONDS + 30))

@@ -65,6 +65,15 @@ impl Dice {
     }
 }
 
+/// Asserts an upper bound on a time if `TASUKI_ASSERT_SPEED` is set, as by `.ci/tests whole`, and otherwise only
+/// prints it, because a busy host can exceed any bound. A bound that a safety rule depends on needs a plain assertion.
+#[track_caller]
+pub fn assert_speed(what: &str, measured: Duration, limit: Duration) {
+    let report = format!("{what}: {measured:?}, with a limit of {limit:?}");
+    assert!(measured <= limit || std::env::var_os("TASUKI_ASSERT_SPEED").is_none(), "{report}");
+    println!("{report}");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@ use std::{
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, await_true},
     network::{Lab, Network, presence::Activity},
+    numbers::assert_speed,
 };
 
 fn three(detect: Duration) -> Option<Cluster> {
@@ -71,7 +72,8 @@ fn r5_a_server_that_reboots_within_its_lease_rejoins_when_the_lease_has_run_out(
     cluster.power_on(2).unwrap();
     await_true("the service", || Ok((0..3).any(|server| cluster.service(server).is_ok()))).unwrap();
     let took = off.elapsed();
-    assert!(took > DETECT * 8 / 10 && took < DETECT * 2, "{took:?}\n{}", cluster.last_words(20));
+    assert!(took > DETECT * 8 / 10, "{took:?}\n{}", cluster.last_words(20));
+    assert_speed("the takeover", took, DETECT * 2);
     cluster.await_whole().unwrap();
     let alerts = alerts(&cluster);
     assert!(!alerts.contains("clone") && !alerts.contains("is lost"), "{alerts}");

@@ -7,6 +7,7 @@ use tasuki_tests::{
     client::{Client, History, Pace},
     hosts::{Cluster, ClusterOptions, GROUP, LIMIT, await_some},
     network::Lab,
+    numbers::assert_speed,
 };
 
 /// How far the drill's figure may be from the outside client's.
@@ -97,5 +98,6 @@ fn every_fault_is_measured_as_an_outside_client_sees_it_and_undone() {
         closest = closest.min(figure.abs_diff(seen));
     }
     // Wide ranges always overlap, so the figures themselves must agree at least once.
-    assert!(closest <= TOLERANCE_MS, "{closest} ms");
+    let [closest, tolerance] = [closest, TOLERANCE_MS].map(Duration::from_millis);
+    assert_speed("the least difference between the clients", closest, tolerance);
 }

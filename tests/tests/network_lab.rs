@@ -16,6 +16,7 @@ use nix::{
 use tasuki_tests::{
     client::{Client, Pace},
     network::{Lab, Network, floating_v4, floating_v6, holders::HolderProbe},
+    numbers::assert_speed,
 };
 
 const SERVICE: &str = "TASUKI_TEST_SERVICE";
@@ -103,13 +104,13 @@ fn an_outage_and_a_hand_over_are_measured_as_they_were_made() {
 
         let outage = history.outage(fault, back.ended).unwrap();
         println!("{outage}; {}; looks {:?}", holders.hand_overs()[0], holders.looks());
-        assert!(
-            outage.length() >= Duration::from_millis(300) && outage.length() < Duration::from_millis(800)
-        );
+        assert!(outage.length() >= Duration::from_millis(300));
+        assert_speed("the outage", outage.length(), Duration::from_millis(800));
         assert!(history.overlaps().is_empty() && holders.overlap().is_zero());
         assert_eq!((holders.runs().len(), holders.looks().1), (2, 0));
         let gap = holders.hand_overs()[0].gap;
-        assert!(gap >= Duration::from_millis(300) && gap < Duration::from_millis(500), "{gap:?}");
+        assert!(gap >= Duration::from_millis(300), "{gap:?}");
+        assert_speed("the gap", gap, Duration::from_millis(500));
     }
 }
 

@@ -13,7 +13,7 @@ use nix::{
     unistd::Pid,
 };
 use tasuki_core::timing::Timing;
-use tasuki_tests::{hosts::await_some, process::Trio};
+use tasuki_tests::{hosts::await_some, numbers::assert_speed, process::Trio};
 
 /// The thread of a process with this name.
 fn thread(process: Pid, name: &str) -> Option<Pid> {
@@ -63,7 +63,7 @@ fn a_watcher_that_hangs_alone_ends_its_node_within_misscount() {
         lease.as_millis()
     );
     assert!(took >= lease * 8 / 10, "{took:?}: not for a pause that is shorter");
-    assert!(took <= lease * 2, "{took:?}");
+    assert_speed("the kill", took, lease * 2);
     await_some("new node", || Ok(trio.servers[0].node().filter(|new| *new != node))).unwrap();
     let log = trio.servers[0].log();
     assert!(log.contains("the synchronisation agent did not move"), "{log}");

@@ -147,6 +147,11 @@ async fn a_refusal_is_an_answer_and_is_not_asked_for_twice() {
     assert!(peers.silent_addresses(&"kiki".into()).is_empty());
 }
 
+/// A busy host can exceed any upper bound on a time, so only `.ci/tests whole` checks them.
+fn asserts_speed() -> bool {
+    std::env::var_os("TASUKI_ASSERT_SPEED").is_some()
+}
+
 #[tokio::test]
 async fn r21_a_path_that_swallows_everything_costs_one_hedge_delay() {
     let cluster = Cluster::new();
@@ -165,8 +170,7 @@ async fn r21_a_path_that_swallows_everything_costs_one_hedge_delay() {
     let start = Instant::now();
     peers.call(&to, PeerMethod::Append, Bytes::new(), TTL).await.unwrap();
     let first = start.elapsed();
-    // Hedge delay, two handshakes at the same time, and a busy machine.
-    assert!(first >= HEDGE && first < HEDGE + Duration::from_secs(1), "{first:?}");
+    assert!(first >= HEDGE, "{first:?}");
     assert_eq!(peers.silent_addresses(&"kiki".into()), ["127.0.0.2".parse::<IpAddr>().unwrap()]);
 
     let mut times = Vec::new();
@@ -177,7 +181,11 @@ async fn r21_a_path_that_swallows_everything_costs_one_hedge_delay() {
     }
     times.sort();
     println!("first call past a black hole {first:?}, then median {:?}", times[10]);
-    assert!(times[10] < HEDGE, "the working path is tried first: {times:?}");
+    assert!(times[0] < HEDGE, "the working path is tried first: {times:?}");
+    if asserts_speed() {
+        // The first call also makes two handshakes.
+        assert!(first < HEDGE + Duration::from_secs(1) && times[10] < HEDGE, "{first:?}, then {times:?}");
+    }
 }
 
 #[tokio::test]
@@ -205,7 +213,8 @@ async fn a_call_ends_when_its_time_is_up() {
     let (start, ttl) = (Instant::now(), Duration::from_millis(150));
     let error = peers_of(cluster.lala()).call(&to, PeerMethod::Append, "wait".into(), ttl).await.unwrap_err();
     assert!(matches!(error, PeerError::Timeout(t) if t == ttl), "{error}");
-    assert!(start.elapsed() >= ttl && start.elapsed() < Duration::from_secs(2));
+    assert!(start.elapsed() >= ttl);
+    assert!(!asserts_speed() || start.elapsed() < Duration::from_secs(2));
 }
 
 #[tokio::test]
