@@ -33,7 +33,9 @@ fn has_spare_server(layout: &Layout, service: &Service) -> bool {
 fn move_replica(step: &Context<'_>) {
     let Some(spare) = step.cluster.layout.servers.last() else { return };
     let replace = |old: &str, new: &str| {
-        push_through(&format!(r#"sed '/^name = "{}"/,/^servers/s/"{old}"/"{new}"/'"#, step.group)) + " --yes"
+        // The cluster may have the group's name, so the search begins at the first group.
+        let edit = format!(r#"/^name *= "{}"/,/^servers/s/"{old}"/"{new}"/"#, step.group);
+        push_through(&format!(r"sed '/^\[\[group]]/,${{{edit}}}'")) + " --yes"
     };
     step.on_group(Impact::Moves);
     step.admin(&replace(step.how, spare));
