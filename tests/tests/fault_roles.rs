@@ -128,6 +128,13 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     assert_eq!(redis(first, &["set", "k", "one"]).as_deref(), Some("OK"));
     await_value(&[0, 1, 2], "one");
 
+    // The agent disconnects a replica's clients when it has handled the notification of the promotion.
+    await_true("the end of the notifications", || {
+        let notes = cluster.tasuki(first, &["registry", "list", "notes"])?;
+        Ok(notes.status.success() && !String::from_utf8_lossy(&notes.stdout).contains("heard-cache"))
+    })
+    .unwrap();
+
     // A replica that someone promotes by hand is restarted, and follows the primary again.
     let replica = (first + 1) % 3;
     assert_eq!(redis(replica, &["replicaof", "no", "one"]).as_deref(), Some("OK"));
