@@ -301,7 +301,7 @@ impl Cluster {
     fn process(&self, server: usize, subcommand: &str) -> io::Result<Process> {
         let mut found = self.lab.processes(server, &["tasuki", subcommand])?;
         // `--data /…/node` would match too; the subcommand may come before or after it.
-        found.retain(|process| !process.words.iter().any(|it| it == "__run"));
+        found.retain(|process| !process.words.iter().any(|it| it == "__run") && !process.is_fork());
         found.pop().ok_or_else(|| io::Error::other(format!("no {subcommand} runs on {}", NAMES[server])))
     }
 

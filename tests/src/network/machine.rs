@@ -163,6 +163,12 @@ impl Process {
         Some(Self { pid, words, ended })
     }
 
+    /// Whether it had its parent's command line when it was found, as a child has until it executes its program.
+    /// Also if it is gone.
+    pub(crate) fn is_fork(&self) -> bool {
+        parent_of(self.pid).and_then(Self::read).is_none_or(|parent| parent.words == self.words)
+    }
+
     /// Whether it has exited since it was found.
     #[must_use]
     pub fn has_ended(&self) -> bool {
