@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 use std::{
-    os::unix::process::CommandExt,
-    process::Command,
+    os::unix::process::{CommandExt, ExitStatusExt},
+    process::{Child, Command, Stdio},
     sync::{Arc, Mutex},
 };
 
@@ -98,6 +98,13 @@ impl Drop for Inner {
 fn run(program: &str, arguments: &[&str]) {
     let ended = Command::new(program).args(arguments).output().unwrap();
     assert!(ended.status.success(), "{program} {arguments:?}: {ended:?}");
+}
+
+/// Starts a shell script, and waits for its first output.
+fn spawn(script: &str) -> Child {
+    let mut child = Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+    io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    child
 }
 
 struct Bench {
@@ -204,7 +211,7 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
 }
 
 /// A shell in the mount that ignores SIGTERM.
-fn shell_in(mount: &Path) -> std::process::Child {
+fn shell_in(mount: &Path) -> Child {
     let ready = mount.join("ready");
     let _of_the_one_before = fs::remove_file(&ready);
     let script = "trap '' HUP TERM; touch ready; while :; do sleep 1; done";
@@ -228,13 +235,45 @@ async fn users_of_a_mount_are_named_and_killed() {
     let mut other = Command::new("sleep").arg("600").current_dir(&beside).spawn().unwrap();
     let (ended, stopped) = bench.disks.stop(&request, config).await;
     stopped.unwrap();
-    // The mount namespace of a concurrent test may have had a copy of the mount, which is reported next.
-    assert!(ended[0].contains(&format!("sh (process {})", user.id())), "{ended:?}");
+    assert!(ended.iter().any(|remark| remark.contains(&format!("sh (process {})", user.id()))), "{ended:?}");
     assert_eq!(mounts::at(&mount).unwrap(), None);
     assert!(!user.wait().unwrap().success());
     assert!(other.try_wait().unwrap().is_none(), "it runs on");
     other.kill().unwrap();
     other.wait().unwrap();
+}
+
+#[tokio::test]
+async fn a_process_that_opens_the_device_briefly_is_not_signalled() {
+    let Some(bench) = bench() else { return };
+    let (config, request) = (&bench.config, make_request(&bench.config));
+    let mount = config.mount.as_ref().unwrap().display();
+    for is_mount_busy in [true, false] {
+        let _ended = bench.disks.start(&request, config).await.unwrap();
+        let device = bench.mirror.device(&"md".into()).unwrap().1;
+        let user = is_mount_busy.then(|| spawn(&format!("cd {mount}; echo; exec sleep 600")));
+        let mut scanner = spawn(&format!("exec <{}; echo; exec sleep 0.4", device.display()));
+        let (remarks, stopped) = bench.disks.stop(&request, config).await;
+        stopped.unwrap();
+        assert!(scanner.wait().unwrap().success(), "{remarks:?}");
+        assert!(user.is_none_or(|mut user| !user.wait().unwrap().success()));
+    }
+}
+
+#[tokio::test]
+async fn a_process_that_keeps_the_device_open_is_terminated_and_then_killed() {
+    let Some(bench) = bench() else { return };
+    let (config, request) = (&bench.config, make_request(&bench.config));
+    let _ended = bench.disks.start(&request, config).await.unwrap();
+    let device = bench.mirror.device(&"md".into()).unwrap().1;
+    let readers = ["HUP", "HUP TERM"]
+        .map(|ignored| spawn(&format!("trap '' {ignored}; exec <{}; echo; exec sleep 60", device.display())));
+    let (remarks, stopped) = bench.disks.stop(&request, config).await;
+    stopped.unwrap();
+    for (mut reader, signal) in readers.into_iter().zip([nix::libc::SIGTERM, nix::libc::SIGKILL]) {
+        assert_eq!(reader.wait().unwrap().signal(), Some(signal));
+        assert_eq!(remarks.concat().matches(&format!("(process {})", reader.id())).count(), 1, "{remarks:?}");
+    }
 }
 
 #[tokio::test]
@@ -349,14 +388,8 @@ async fn a_disk_is_unmounted_whatever_holds_it() {
     let holders =
         format!("mkdir {at}/dir {at}/below; mount --bind {at}/dir {export}; mount -t tmpfs none {at}/below");
     run("sh", &["-ec", &holders]);
-    let spawn = |script: String| {
-        let mut child =
-            Command::new("sh").args(["-c", &script]).stdout(std::process::Stdio::piped()).spawn().unwrap();
-        io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
-        child
-    };
-    let mut container = spawn("exec unshare -m --propagation private sh -c 'echo; exec sleep 600'".into());
-    let mut reader = spawn(format!("exec <{node}; echo; exec sleep 600"));
+    let mut container = spawn("exec unshare -m --propagation private sh -c 'echo; exec sleep 600'");
+    let mut reader = spawn(&format!("exec <{node}; echo; exec sleep 600"));
     run("fsfreeze", &["-f", &at.to_string()]);
 
     let (remarks, stopped) = bench.disks.stop(&request, &config).await;

@@ -35,6 +35,8 @@ use self::{release::Release, users::User};
 const UNMOUNT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A signalled process is killed after this, or after half of the timeout if that is shorter.
 const KILL_GRACE: Duration = Duration::from_secs(5);
+/// udev, `blkid`, LVM and `losetup --find` open devices that are not theirs, and get this long to close them.
+const BRIEF_OPEN: Duration = Duration::from_secs(1);
 /// An attempt to unmount that had less time than this says nothing about the disk.
 const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 /// How often a mounted disk checks itself.
@@ -118,10 +120,13 @@ impl Mounts {
     ) -> Result<(), AgentError> {
         let limit = until.saturating_duration_since(Instant::now());
         let (grace_period, name) = ((limit / 2).min(KILL_GRACE), disk.mount.unwrap_or(disk.device));
-        let (mut signalled_at, mut holders, mut is_first): (Option<Instant>, Vec<User>, _) =
-            (None, Vec::new(), true);
+        // Retries are counted instead of time, so that a stall of the server does not make a brief open look long.
+        let brief_open_retries =
+            BRIEF_OPEN.min(grace_period / 2).div_duration_f32(UNMOUNT_RETRY_INTERVAL).ceil() as u32;
+        let (mut signalled_at, mut holders): (Option<Instant>, Vec<User>) = (None, Vec::new());
         let mut process_seen_at = Instant::now();
         loop {
+            let is_first = signalled_at.is_none();
             let (mut release, device) = (Release::new(disk.device, disk.mount), disk.device.to_owned());
             let is_removed_next = disk.is_removed_next;
             let tried = tokio::task::spawn_blocking(move || {
@@ -139,7 +144,7 @@ impl Mounts {
                     let tried = tried.map_err(|error| failed("TSK-1814", error))?;
                     let (release, found) = tried.map_err(|why| failed("TSK-1814", why))?;
                     ended.extend(release.remarks);
-                    holders = found;
+                    holders = users::count_retries(found, &holders);
                     !release.busy.is_empty()
                 }
                 Err(_) if is_last_retry => true,
@@ -170,16 +175,20 @@ impl Mounts {
                 return Err(failed("TSK-1814", format!("{} is in use by {users}", name.display())));
             }
             let kill = signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
-            // udev opens a device briefly after its unmount.
-            if (is_mounted || !is_first) && (signalled_at.is_none() || kill) {
-                let those = self.users_to_kill(group, holders.clone(), users);
-                if signalled_at.is_none() && !those.is_empty() {
-                    ended.push(format!("{} still used {}: ended", names(&those), name.display()));
-                }
-                those.iter().for_each(|user| if kill { user.kill() } else { user.terminate(name) });
-                signalled_at.get_or_insert_with(Instant::now);
+            let is_brief = |user: &User| !user.uses_mount && user.retries < brief_open_retries;
+            let blockers = holders.iter().filter(|user| !is_brief(user)).cloned().collect();
+            let is_due =
+                |user: &User| if user.uses_mount { is_first } else { user.retries == brief_open_retries };
+            let (to_terminate, others): (Vec<_>, Vec<_>) =
+                self.users_to_kill(group, blockers, users).into_iter().partition(is_due);
+            if !to_terminate.is_empty() {
+                ended.push(format!("{} still used {}: ended", names(&to_terminate), name.display()));
             }
-            is_first = false;
+            to_terminate.iter().for_each(|user| user.terminate(name));
+            if kill {
+                others.iter().for_each(User::kill);
+            }
+            signalled_at.get_or_insert_with(Instant::now);
             tokio::time::sleep(UNMOUNT_RETRY_INTERVAL).await;
         }
     }

@@ -13,11 +13,15 @@ use tasuki_system::process::{self, ProcessId};
 
 use super::table::MountEntry;
 
-/// A process that uses a mount.
+/// A process that uses a mount or its device.
 #[derive(Clone, Debug)]
 pub(super) struct User {
     pub(super) process: ProcessId,
     name: String,
+    /// If not, the process only has the device open.
+    pub(super) uses_mount: bool,
+    /// How many attempts in a row had found this process before.
+    pub(super) retries: u32,
 }
 
 impl fmt::Display for User {
@@ -71,35 +75,45 @@ pub(super) fn find(mounts: &[MountEntry], device: Option<&Path>) -> Vec<User> {
         .flat_map(|it| of_root(it).map(|dir| dir.dev()).into_iter().chain([it.number]))
         .collect();
     let device = device.and_then(|device| fs::metadata(device).ok()).map(|device| device.rdev());
-    let is_held = |link: PathBuf| {
-        let Ok(target) = fs::read_link(&link) else { return false };
-        if mounts.iter().any(|mount| target.starts_with(&mount.point)) {
-            // A container may have another file system under the same name. One that has shut down fails the call.
-            return fs::metadata(&link).map_or_else(
+    let is_in_mount = |link: PathBuf| {
+        let is_below = |target: PathBuf| mounts.iter().any(|mount| target.starts_with(&mount.point));
+        // A container may have another file system under the same name. One that has shut down fails the call.
+        fs::read_link(&link).is_ok_and(is_below)
+            && fs::metadata(&link).map_or_else(
                 |error| error.raw_os_error() == Some(nix::libc::EIO),
                 |file| numbers.contains(&file.dev()),
-            );
-        }
-        let is_it = |file: fs::Metadata| file.file_type().is_block_device() && Some(file.rdev()) == device;
-        device.is_some() && target.starts_with("/dev") && fs::metadata(&link).is_ok_and(is_it)
+            )
     };
-    let uses = |process: &ProcessId| {
+    let is_device = |link: PathBuf| {
+        let is_it = |file: fs::Metadata| file.file_type().is_block_device() && Some(file.rdev()) == device;
+        fs::read_link(&link).is_ok_and(|target| target.starts_with("/dev"))
+            && fs::metadata(&link).is_ok_and(is_it)
+    };
+    let as_user = |process: ProcessId| {
         let directory = PathBuf::from(format!("/proc/{}", process.pid));
-        let any_in = |name| {
-            fs::read_dir(directory.join(name)).into_iter().flatten().flatten().any(|it| is_held(it.path()))
-        };
-        let uses_mount =
-            || ["cwd", "root", "exe"].iter().any(|link| is_held(directory.join(link))) || any_in("map_files");
-        (any_in("fd") || !mounts.is_empty() && uses_mount()) && !is_mirror_process(&directory)
+        let links_in =
+            |name| fs::read_dir(directory.join(name)).into_iter().flatten().flatten().map(|it| it.path());
+        let own_links = ["cwd", "root", "exe"].map(|link| directory.join(link));
+        let uses_mount = !mounts.is_empty()
+            && links_in("fd").chain(own_links).chain(links_in("map_files")).any(is_in_mount);
+        let is_user = uses_mount || device.is_some() && links_in("fd").any(is_device);
+        (is_user && !is_mirror_process(&directory)).then(|| {
+            let name = fs::read_to_string(directory.join("comm")).unwrap_or_default();
+            User { process, name: name.trim().to_owned(), uses_mount, retries: 0 }
+        })
     };
     let guard = getppid().map_or(1, |parent| parent.as_raw_nonzero().get());
     let own = i32::try_from(std::process::id()).unwrap_or_default();
     let all = process::all().unwrap_or_default().into_iter().map(|stat| stat.id);
-    let named = |process: ProcessId| {
-        let name = fs::read_to_string(format!("/proc/{}/comm", process.pid)).unwrap_or_default();
-        User { process, name: name.trim().to_owned() }
-    };
-    all.filter(|process| ![1, own, guard].contains(&process.pid)).filter(uses).map(named).collect()
+    all.filter(|process| ![1, own, guard].contains(&process.pid)).filter_map(as_user).collect()
+}
+
+/// Counts a retry for each of the users that the previous attempt found too.
+pub(super) fn count_retries(mut users: Vec<User>, previous: &[User]) -> Vec<User> {
+    for user in &mut users {
+        user.retries = previous.iter().find(|it| it.process == user.process).map_or(0, |it| it.retries + 1);
+    }
+    users
 }
 
 fn is_mirror_process(directory: &Path) -> bool {
