@@ -130,6 +130,7 @@ install_tools() {
   install_conda grpcurl grpcurl
   install_conda cargo-nextest cargo-nextest
   install_conda cargo-deny cargo-deny=0.19
+  .ci/python-packages || echo "the Python packages of the tests are not installed"
   have rustup || return 0
   cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy

@@ -8,12 +8,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use nix::fcntl::{Flock, FlockArg};
+use crate::process::{python, succeeded};
 
-use crate::process::succeeded;
-
-/// A package that bundles axe-core, the accessibility checker.
-const AXE: &str = "axe-playwright-python==0.1.8";
 /// Chromium's certificate store, below its home directory.
 const CERTIFICATE_STORE: &str = ".pki/nssdb";
 
@@ -31,13 +27,12 @@ fn scripts() -> PathBuf {
 }
 
 impl Browser {
-    /// Finds the installed tools, or prints why they are missing. Downloads are slow, so they are cached in
-    /// `kept`.
+    /// Finds the installed tools, or prints why they are missing. `kept` has the Python environments.
     #[must_use]
     pub fn find(kept: &Path) -> Option<Self> {
         let all = || {
             let (program, home) = (installed()?, tempfile::tempdir()?);
-            let browser = Self { program, python: python(&kept.join("web-python"))?, home };
+            let browser = Self { program, python: python(&kept.join("web-python"), &scripts())?, home };
             fs::create_dir_all(browser.home.path().join(CERTIFICATE_STORE))?;
             let created = browser.certutil(&["-N", "--empty-password"]);
             created
@@ -105,30 +100,4 @@ fn installed() -> io::Result<PathBuf> {
     found
         .find(|candidate| candidate.is_file())
         .ok_or_else(|| io::Error::other("there is no Chromium (package chromium)"))
-}
-
-/// Python with Playwright, and with axe-core if available.
-fn python(venv: &Path) -> io::Result<PathBuf> {
-    // Concurrent tests share the environment.
-    let lock = fs::File::create(venv.with_extension("lock"))?;
-    let _lock = Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, error)| error)?;
-    let requirements = scripts().join("requirements.txt");
-    let wanted = fs::read_to_string(&requirements)?;
-    let (python, ready) = (venv.join("bin/python"), venv.join("requirements.txt"));
-    let pip = |args: &[&str]| {
-        let quietly = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--retries", "1"];
-        succeeded(&Command::new(&python).args(quietly).args(args).output()?)
-    };
-    if fs::read_to_string(&ready).ok().as_ref() != Some(&wanted) {
-        succeeded(&Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv).output()?)?;
-        pip(&["-r", &requirements.to_string_lossy()])?;
-        fs::write(&ready, &wanted)?;
-    }
-    let has_axe =
-        Command::new(&python).args(["-c", "import axe_playwright_python"]).output()?.status.success();
-    // Playwright, its dependency, is already installed.
-    if !has_axe && let Err(error) = pip(&["--no-deps", AXE]) {
-        println!("    axe-core cannot be fetched: {error}");
-    }
-    Ok(python)
 }

@@ -22,7 +22,7 @@ use tokio::{
 };
 
 pub use self::history::{Gap, History, Overlap};
-use crate::network::Machine;
+use crate::{failure::TWO_OWNERS, network::Machine};
 
 /// The demo service's identity: one line of JSON in the response body.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -155,6 +155,12 @@ impl Client {
 impl Drop for Client {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
+        // A test that fails in a wait does not reach its assertions on the history.
+        if std::thread::panicking() {
+            for Overlap { old, new, length } in self.so_far().overlaps() {
+                eprintln!("{TWO_OWNERS}: {old:?} still answered {length:?} after {new:?}");
+            }
+        }
     }
 }
 

@@ -41,10 +41,13 @@ use tasuki_core::timing::Timing;
 use tasuki_proto::v1 as wire;
 
 pub(crate) use self::health::missing;
-pub use self::make::{ClusterOptions, Groups, Version, build_for_benchmark, program, programs};
 use self::{
     calls::Calls,
     health::{missing_servers, not_at_home, online, unheard},
+};
+pub use self::{
+    health::is_only_jitter,
+    make::{ClusterOptions, Groups, Version, build_for_benchmark, program, programs},
 };
 use crate::network::{Lab, Network, Process, floating_v4};
 
@@ -56,6 +59,8 @@ pub const NAMES: [&str; 16] = [
     "wawa", "yaya", "zaza",
 ];
 pub const GROUP: &str = "demo";
+/// The `detect` of tests that are not about timing. Its lease outlasts the stalls of a busy host.
+pub const DETECT: Duration = Duration::from_secs(3);
 /// A generous timeout for every wait; not a performance target.
 pub const LIMIT: Duration = Duration::from_secs(180);
 /// The shortest polling interval.
@@ -352,7 +357,7 @@ impl Cluster {
                         "the cluster is not whole within {LIMIT:?}: {what}"
                     )));
                 }
-                Some(_) => std::thread::sleep(POLL_INTERVAL),
+                Some(_) => std::thread::sleep(poll_interval(began)),
             }
         }
     }
@@ -368,6 +373,17 @@ impl Cluster {
             status.is_ok_and(|status| unheard(&status).is_none() && quorum(&status))
         };
         await_true("all servers with a quorum to spare", || Ok((0..self.size()).all(are)))
+    }
+
+    /// Waits until `tasuki check` on a server reports nothing but jitter.
+    pub fn await_check(&self, server: usize) -> io::Result<()> {
+        let mut line = String::new();
+        let passed = await_true("passing check", || {
+            let checked = self.tasuki(server, &["check"])?;
+            line = String::from_utf8_lossy(&checked.stdout).into_owned();
+            Ok(checked.status.success() || is_only_jitter(&line))
+        });
+        passed.map_err(|error| io::Error::other(format!("{error}: {line}")))
     }
 
     /// The current `detect`, according to the first server.

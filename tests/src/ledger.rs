@@ -24,15 +24,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// is not built.
 #[must_use]
 pub fn program() -> String {
-    // target/debug/deps/NAME-HASH
-    let exe = std::env::current_exe().unwrap_or_default();
-    let program = exe.ancestors().nth(2).map(|dir| dir.join("examples/ledger")).unwrap_or_default();
-    assert!(
-        program.is_file(),
-        "{} is not built; run `cargo build -p tasuki-tests --examples` first",
-        program.display()
-    );
-    program.display().to_string()
+    crate::process::example("ledger").display().to_string()
 }
 
 /// A running client.

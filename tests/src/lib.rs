@@ -2,6 +2,7 @@
 
 pub mod browser;
 pub mod client;
+pub mod failure;
 pub mod hosts;
 pub mod ledger;
 pub mod network;

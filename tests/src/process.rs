@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, OpenOptions},
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::{
         linux::net::SocketAddrExt as _,
         unix::{self, net::UnixDatagram},
@@ -64,6 +64,18 @@ impl Subnet {
             reserved.insert(self.0, socket);
         }
         reserved.contains_key(&self.0)
+    }
+
+    /// A port that is free on 127.0.0.1, like the one after it, and that is reserved with the subnet. It is below the
+    /// ephemeral ports, so no outgoing connection takes it meanwhile.
+    pub fn localhost_port(self) -> io::Result<u16> {
+        let is_free = |port| {
+            TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+                && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+        };
+        let first = 20_000 + 20 * u16::from(self.0);
+        let found = (first..first + 19).find(|port| is_free(*port) && is_free(port + 1));
+        found.ok_or_else(|| io::Error::other(format!("no port from {first} on is free")))
     }
 
     /// A server's public address.
@@ -323,6 +335,33 @@ pub fn succeeded(output: &Output) -> io::Result<String> {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
     }
+}
+
+/// An example program that was built with the tests. Panics if it is missing. A test must not build it, because Cargo
+/// would see the test's `CARGO_*` variables and rebuild `ring`, and with it most of the workspace.
+#[must_use]
+pub fn example(name: &str) -> PathBuf {
+    // target/debug/deps/NAME-HASH
+    let exe = std::env::current_exe().unwrap_or_default();
+    let program = exe.ancestors().nth(2).map(|dir| dir.join("examples").join(name)).unwrap_or_default();
+    assert!(
+        program.is_file(),
+        "{} is not built; run `cargo build --workspace --examples` first",
+        program.display()
+    );
+    program
+}
+
+/// The Python of an environment into which `.ci/python-packages` has installed the requirements of `source`.
+pub fn python(environment: &Path, source: &Path) -> io::Result<PathBuf> {
+    let wanted = fs::read(source.join("requirements.txt"))?;
+    if fs::read(environment.join("requirements.txt")).is_ok_and(|installed| installed == wanted) {
+        return Ok(environment.join("bin/python"));
+    }
+    Err(io::Error::other(format!(
+        "{} is missing or outdated; run .ci/python-packages",
+        environment.display()
+    )))
 }
 
 /// The content of every file under a directory, except those that a running node changes constantly.

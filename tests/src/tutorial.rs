@@ -21,6 +21,10 @@ const CLIENT: &str = "a client";
 const TOKEN: &str = "tasuki1.…";
 /// The timeout for one step, which allows for a busy host.
 const STEP_SECONDS: u32 = 120;
+/// Stands in for `tasuki check` in a wait. After a stall of the host, the warning about jitter lasts for longer than a
+/// step may take, so it passes if it is the only one.
+pub const HEALTHY: &str =
+    "{ tasuki check || tasuki check | grep -qx 'WARNING: [^;]*;[^;]*(TSK-1790)[^;]*'; }";
 
 /// A machine, with the last octets of its addresses in 10.1.0.0/24 and 192.168.0.0/24.
 #[derive(Clone, Copy, Debug)]
@@ -220,6 +224,7 @@ impl Site {
             // The packages are installed already, and there is no network.
             let lines = step.lines.iter().filter(|line| !line.starts_with("apt-get install"));
             let lines: String = lines.map(|line| self.with_token(line) + "\n").collect();
+            let lines = lines.replace("until tasuki check;", &format!("until {HEALTHY};"));
             let script = format!("timeout {STEP_SECONDS} sh -exc '{}'", lines.replace('\'', r"'\''"));
             for name in step.on {
                 let output = match name {
@@ -304,6 +309,19 @@ fn run(command: &mut Command) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wait_for_health_ignores_only_the_warning_about_jitter() {
+        let passes = |line: &str, code: u8| {
+            let script = format!("tasuki() {{ echo '{line}'; return {code}; }}; {HEALTHY}");
+            run(Command::new("sh").args(["-c", &script])).is_ok()
+        };
+        let jitter = "detect = 3s is too low for the heartbeat jitter; use 5s (TSK-1790)";
+        assert!(passes("OK", 0) && passes(&format!("WARNING: {jitter}"), 1));
+        assert!(!passes(&format!("WARNING: lala is down; {jitter}"), 1));
+        assert!(!passes(&format!("WARNING: {jitter}; lala is down"), 1));
+        assert!(!passes("CRITICAL: front is offline", 2));
+    }
 
     #[test]
     fn only_shell_blocks_of_the_section_are_steps_and_only_names_of_machines_start_one() {

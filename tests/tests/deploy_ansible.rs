@@ -232,7 +232,7 @@ impl Site {
     }
 
     fn wait_until_healthy(&self) {
-        self.hosts[1].until("the cluster is healthy", || self.hosts[1].is("tasuki check"));
+        self.hosts[1].until("the cluster is healthy", || self.hosts[1].is(tasuki_tests::tutorial::HEALTHY));
     }
 }
 

@@ -22,7 +22,7 @@ fn possible() -> bool {
 }
 
 fn default() -> ClusterOptions {
-    ClusterOptions::with_detect(std::time::Duration::from_secs(2)).unwrap()
+    ClusterOptions::new().unwrap()
 }
 
 fn has(cluster: &Cluster, server: usize, address: IpAddr) -> bool {

@@ -6,7 +6,6 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, Output},
-    time::Duration,
 };
 
 use nix::sys::signal::Signal;
@@ -42,10 +41,7 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
         println!("skipped, because {why}");
         return;
     }
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
-        .unwrap()
-        .form()
-        .unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
     cluster.await_whole().unwrap();
 
     let refused = add(&cluster, &format!("parameters.ipp={ADDRESS}"));
@@ -159,7 +155,7 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     );
     fs::write(path("nginx.conf"), nginx).unwrap();
 
-    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::new().unwrap();
     make.cluster = format!(
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{outlet}\"\n"
     );

@@ -1,6 +1,6 @@
 //! Debian's `ethmonitor` sets a server attribute through the shims, and a placement rule follows it.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
@@ -37,7 +37,7 @@ fn a_group_leaves_a_server_whose_link_ethmonitor_reports_down() {
         println!("skipped, because {why}");
         return;
     }
-    let options = ClusterOptions::with_detect(Duration::from_secs(3)).unwrap();
+    let options = ClusterOptions::new().unwrap();
     let cluster = Cluster::prepare(options).unwrap().form().unwrap();
     cluster.await_whole().unwrap();
     let ip = |server: usize, args: &str| {

@@ -28,7 +28,7 @@ impl Fixture {
             println!("skipped, because {why}");
             return None;
         }
-        let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap()).unwrap();
+        let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
         cluster.await_newest_level().unwrap();
         Some(Self { cluster, echo: EchoService::install().unwrap() })
     }
@@ -84,11 +84,15 @@ impl Fixture {
         self.cluster.lab().number(&online?.server)
     }
 
-    /// The host pids of the processes with this last argument.
-    fn pids(argument: &str) -> Vec<u32> {
+    /// The host pids of the servers' processes with this last argument. Their containers share their networks.
+    fn pids(&self, argument: &str) -> Vec<u32> {
+        let network = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+        let init = |server| self.cluster.lab().with_machine(server, |it| it.init().cast_unsigned()).ok();
+        let own: Vec<PathBuf> = ALL.into_iter().filter_map(init).filter_map(network).collect();
         let has_it = |pid: &u32| {
             let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             line.ends_with(format!("\0{argument}\0").as_bytes())
+                && network(*pid).is_some_and(|it| own.contains(&it))
         };
         let names = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.file_name());
         names.filter_map(|name| name.to_str()?.parse().ok()).filter(has_it).collect()
@@ -162,8 +166,8 @@ fn r47_an_orphan_that_leaves_late_is_moved_back_and_one_that_leaves_last_is_froz
     it.push(&[("jobs", daemon("runner", &start))]);
     let spawn = |time: &str| {
         fs::write(&fifo, format!("{time}\n")).unwrap();
-        it.until("the job", || Fixture::pids(time).len() == 1);
-        Fixture::pids(time)[0]
+        it.until("the job", || it.pids(time).len() == 1);
+        it.pids(time)[0]
     };
 
     let late = spawn("100471");
@@ -174,7 +178,7 @@ fn r47_an_orphan_that_leaves_late_is_moved_back_and_one_that_leaves_last_is_froz
     assert!(Fixture::is_in(last, "jobs.runner"));
     assert_eq!(it.cluster.activity(0, "jobs", "runner"), Activity::Frozen);
     it.reconnect(&[0]);
-    it.until("the jobs' end", || ["100471", "100472"].iter().all(|time| Fixture::pids(time).is_empty()));
+    it.until("the jobs' end", || ["100471", "100472"].iter().all(|time| it.pids(time).is_empty()));
 }
 
 #[test]
@@ -187,13 +191,10 @@ fn r47_a_daemon_that_is_restarted_by_hand_in_maintenance_is_adopted_and_frozen()
     assert_eq!(it.tasuki(&["group", "maintenance", "shop"]).0, 0);
     it.until("the maintenance", || it.tasuki(&["group", "status", "shop"]).1.contains("aintenance"));
 
-    Command::new("kill").args(Fixture::pids("8147").iter().map(u32::to_string)).status().unwrap();
+    Command::new("kill").args(it.pids("8147").iter().map(u32::to_string)).status().unwrap();
     it.until("the daemon's end", || !listens());
     it.sh(0, &format!("setsid -f {command} </dev/null >/dev/null 2>&1"));
-    it.until(
-        "the adoption",
-        || matches!(Fixture::pids("8147")[..], [pid] if Fixture::is_in(pid, "shop.app")),
-    );
+    it.until("the adoption", || matches!(it.pids("8147")[..], [pid] if Fixture::is_in(pid, "shop.app")));
 
     it.disconnect(&[0]);
     it.until("the isolation", || it.cluster.activity(0, "shop", "app") == Activity::Frozen);
@@ -256,8 +257,8 @@ fn r47_a_podman_container_is_frozen_with_split_cgroups_and_killed_without() {
     let payload = |time| {
         let is_sleep =
             |pid: &u32| fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it == "sleep\n");
-        it.until("the container", || Fixture::pids(time).iter().any(is_sleep));
-        Fixture::pids(time).into_iter().find(is_sleep).unwrap()
+        it.until("the container", || it.pids(time).iter().any(is_sleep));
+        it.pids(time).into_iter().find(is_sleep).unwrap()
     };
     let (split, apart) = (payload("100473"), payload("100474"));
     assert!(Fixture::is_in(split, "pod.split"));
@@ -266,13 +267,13 @@ fn r47_a_podman_container_is_frozen_with_split_cgroups_and_killed_without() {
     it.await_failover("pod");
     assert_eq!(it.cluster.activity(0, "pod", "split"), Activity::Frozen);
     let is_confined = Fixture::is_in(apart, "pod.apart");
-    assert!(is_confined || !Fixture::pids("100474").contains(&apart), "the container runs on two servers");
+    assert!(is_confined || !it.pids("100474").contains(&apart), "the container runs on two servers");
     it.reconnect(&[0]);
     it.until("the end of both", || {
-        !Fixture::pids("100473").contains(&split) && !Fixture::pids("100474").contains(&apart)
+        !it.pids("100473").contains(&split) && !it.pids("100474").contains(&apart)
     });
     assert_eq!(it.tasuki(&["group", "stop", "pod"]).0, 0);
-    it.until("the stop", || Fixture::pids("100473").is_empty() && Fixture::pids("100474").is_empty());
+    it.until("the stop", || it.pids("100473").is_empty() && it.pids("100474").is_empty());
 }
 
 #[test]
@@ -293,12 +294,16 @@ fn r47_the_guard_removes_a_docker_container_before_the_takeover() {
          start = \"docker {host} run -d --rm --name {name} --network none -v /usr:/usr:ro {name} sleep 100475\""
     );
     it.push(&[("queue", format!("failover_delay = \"3s\"\n{}", resource("broker", &keys)))]);
-    let first = Fixture::pids("100475");
+    let containers = || {
+        let listed = docker(&["ps", "--quiet", "--filter", &format!("ancestor={name}")]).unwrap();
+        String::from_utf8_lossy(&listed.stdout).lines().map(str::to_owned).collect::<Vec<_>>()
+    };
+    let first = containers();
     assert_eq!(first.len(), 1);
 
     it.disconnect(&[0]);
     it.await_failover("queue");
-    let second = Fixture::pids("100475");
+    let second = containers();
     assert_eq!(it.tasuki(&["group", "stop", "queue"]).0, 0);
     docker(&["rmi", "-f", &name]);
     assert!(second.len() == 1 && second != first, "{first:?}, then {second:?}");
@@ -314,7 +319,8 @@ fn r45_groups_that_no_server_may_take_resume_with_their_processes() {
         ("free", daemon("free-app", "sleep 100478")),
     ]);
     assert_eq!(it.tasuki(&["group", "maintenance", "shop"]).0, 0);
-    let pids = || ["100476", "100477"].map(Fixture::pids);
+    let pids = || ["100476", "100477"].map(|time| it.pids(time));
+    it.until("both programs", || pids().iter().all(|found| !found.is_empty()));
     let before = pids();
 
     it.disconnect(&[0]);
@@ -468,13 +474,13 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     fs::write(&config, "defaults\n mode http\n timeout client 5s\nfrontend front\n bind :8149\n").unwrap();
     it.push(&[("proxy", daemon("front", &format!("haproxy -db -f {config}")))]);
     let reload = || {
-        let old = Fixture::pids(&config)[0];
+        let old = it.pids(&config)[0];
         let status = fs::read_to_string(format!("/proc/{old}/status")).unwrap();
         let inner =
             status.lines().find(|line| line.starts_with("NSpid:")).unwrap().rsplit('\t').next().unwrap();
         it.sh(0, &format!("setsid -f haproxy -db -sf {inner} -f {config} </dev/null >/dev/null 2>&1"));
-        it.until("the old process's end", || matches!(Fixture::pids(&config)[..], [new] if new != old));
-        Fixture::pids(&config)[0]
+        it.until("the old process's end", || matches!(it.pids(&config)[..], [new] if new != old));
+        it.pids(&config)[0]
     };
     // The end of a maintenance runs the search that learns the listener.
     it.until("the listener", || it.sh(0, "ss -ltn").contains(":8149 "));
@@ -486,5 +492,5 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     let third = reload();
     assert!(it.group("proxy").unwrap().failed_at_ms.is_empty());
     assert_eq!(it.tasuki(&["group", "move", "proxy", "--to", SERVERS[1]]).0, 0);
-    assert!(!Fixture::pids(&config).contains(&third));
+    assert!(!it.pids(&config).contains(&third));
 }

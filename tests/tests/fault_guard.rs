@@ -1,6 +1,6 @@
 //! Agents that do not stop, or that stop slowly, when a lease expires (R42).
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, floating},
@@ -40,7 +40,7 @@ fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_
     let link = |server: usize| directory.path().join(SERVERS[server]);
     let parameters =
         |server| format!("parameters = {{ link = \"{}\", target = \"/\" }}", link(server).display());
-    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::new().unwrap();
     make.group = format!(
         "[[group.resource]]\nname = \"link\"\ntype = \"ocf:heartbeat:symlink\"\ncheck_interval = \"1h\"\n{}\n\
          per_server = {{ {} = {{ {} }}, {} = {{ {} }} }}\n",
@@ -77,7 +77,7 @@ fn r42_a_server_keeps_its_routes_when_a_group_with_ipsrcaddr_leaves_it() {
     if is_skipped("IPsrcaddr") {
         return;
     }
-    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::new().unwrap();
     // Less than the agent's stop takes.
     make.cluster = "timing = { guard_budget = \"20ms\" }\n".into();
     make.group = format!(

@@ -8,7 +8,8 @@
 use std::{env, time::Duration};
 
 use tasuki_tests::{
-    hosts::{Cluster, ClusterOptions, fault::Fault},
+    failure::TWO_OWNERS,
+    hosts::{Cluster, ClusterOptions, await_true, fault::Fault},
     network::Lab,
 };
 
@@ -27,17 +28,28 @@ fn a_service_survives_every_fault() {
     let detect = Duration::from_millis(number("TASUKI_DETECT", 3000));
     let cluster = Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap();
     println!("three servers formed from nothing: {:?}", cluster.formation());
-    let mut failed = Vec::new();
     for fault in Fault::wanted() {
         for _ in 0..rounds {
-            match cluster.suffer(fault) {
-                Ok(round) => println!("{round}"),
-                Err(error) => {
-                    println!("FAILED: {error}");
-                    failed.push(fault);
-                }
-            }
+            println!("{}", cluster.suffer(fault).unwrap_or_else(|error| panic!("{error}")));
         }
     }
-    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[test]
+fn a_planted_second_owner_is_reported_before_a_failed_wait() {
+    if let Some(why) = Lab::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
+    let report = |commands: &str| {
+        let observed = cluster.observe::<()>(|client| {
+            cluster.lab().with_machine(2, |machine| machine.ip(commands))??;
+            await_true("200 requests", || Ok(client.so_far().samples().len() > 200))?;
+            panic!("a wait timed out")
+        });
+        observed.unwrap_err().to_string()
+    };
+    assert_eq!(report(""), "the probes saw no safety violation, but: panic: a wait timed out");
+    let planted = report(&format!("address add {}/32 dev lo\n", cluster.address()));
+    assert!(planted.starts_with(TWO_OWNERS) && planted.ends_with("a wait timed out"), "{planted}");
 }

@@ -171,8 +171,7 @@ impl Fixture<'_> {
     fn await_healthy(&self) {
         self.await_colour("green");
         self.await_alert(false);
-        let passes = await_true("passing check", || Ok(self.stage.said(0, &["check"])?.0));
-        assert!(passes.is_ok(), "{:?}", self.stage.said(0, &["check"]));
+        self.stage.cluster.await_check(0).unwrap();
     }
 
     fn await_reported(&self, file: &str) {

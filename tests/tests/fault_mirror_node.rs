@@ -13,6 +13,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasuki_core::timing::Timing;
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::{
         ClusterOptions, GROUP, LIMIT, NAMES, await_some, await_true,
         mirrored::MirroredCluster,
@@ -125,7 +126,12 @@ fn r46_postgres_commits_through_hangs_kills_and_an_upgrade_of_the_node() {
     done(bench.end());
     done(stage.told(cluster.move_to(1 - primary)));
     let found = done(await_ready(&stage, || bench.look()));
-    assert!(found.missing.is_empty() && found.balanced, "{:?}, {}", found.missing, found.balanced);
+    assert!(
+        found.missing.is_empty() && found.balanced,
+        "{LOST_WRITES}: {:?}, balanced: {}",
+        found.missing,
+        found.balanced
+    );
     println!("{} acknowledged transactions, none is missing", found.acknowledged);
 }
 

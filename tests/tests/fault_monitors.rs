@@ -4,7 +4,7 @@ use std::{
     fs::{self, OpenOptions},
     io::Write as _,
     os::unix::fs::PermissionsExt as _,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use tasuki_proto::v1::MonitorState;
@@ -33,7 +33,7 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap();
     let dir = cluster.lab().folder();
     let file = dir.join("file");
     fs::write(&file, vec![7; 1 << 16]).unwrap();
@@ -86,7 +86,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap();
     // A link that carries nothing else.
     let ip = |line: &str| cluster.lab().with_machine(0, |machine| machine.ip(line)).unwrap().unwrap();
     ip("link add cable type veth peer name socket\nlink set cable up\nlink set socket up\n");

@@ -1,7 +1,7 @@
 //! PostgreSQL under the unmodified PAF agent: crashes are recovered in place, and after a server loss the
 //! most advanced replica is promoted.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
@@ -96,10 +96,7 @@ END
             ),
         );
         made.unwrap();
-        let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
-            .unwrap()
-            .form()
-            .unwrap();
+        let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
         cluster.await_whole().unwrap();
         let file = dir.path().join("cluster.toml");
         fs::write(&file, cluster.config() + &config(dir.path())).unwrap();

@@ -45,18 +45,10 @@ fn suffer(make: ClusterOptions, patterns: Vec<PartitionPattern>) {
 fn suffer_on(cluster: &Cluster, patterns: Vec<PartitionPattern>) {
     let began = Instant::now();
     println!("{}", PartitionResult::head());
-    let mut failed = Vec::new();
     for pattern in patterns {
-        match cluster.fall_apart(&pattern) {
-            Ok(parted) => println!("{parted}"),
-            Err(error) => {
-                println!("FAILED: {error}");
-                failed.push(pattern.name);
-            }
-        }
+        println!("{}", cluster.fall_apart(&pattern).unwrap_or_else(|error| panic!("{error}")));
     }
     println!("{:.0} s", began.elapsed().as_secs_f64());
-    assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Selects the most informative patterns.

@@ -16,6 +16,7 @@ use std::{
 };
 
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::{Cluster, ClusterOptions, GROUP, Groups, await_some, await_true},
     network::{Lab, Network, presence::Activity},
 };
@@ -143,7 +144,7 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
     fs::write(&script, SERVICE).unwrap();
     let shared = Shared::start(&socket, checks);
     let service = format!("python3 {} {}", script.display(), socket.display());
-    let make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let make = ClusterOptions::new().unwrap();
     let cluster = Cluster::start(ClusterOptions { service: Some(service), ..make }).unwrap();
     let (active, _) = await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap();
     let pause = cluster.lab().can_pause(active).unwrap();
@@ -182,7 +183,10 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
     let answered = counting.join().unwrap();
     let lines = shared.lines();
     let written: BTreeMap<u64, u64> = lines.iter().copied().collect();
-    assert!((1..=answered).all(|number| written.contains_key(&number)), "an answered number is missing");
+    assert!(
+        (1..=answered).all(|number| written.contains_key(&number)),
+        "{LOST_WRITES}: an answered number is missing"
+    );
     println!(
         "{GROUP} with a service whose resource {}: taken over {taken:?} after the freeze, {} lines, {answered} \
          answered, {} of the old owner after the new one's first",

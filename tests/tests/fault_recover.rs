@@ -1,17 +1,14 @@
 //! `tasuki cluster recover` on the only survivor of two servers (with a mirrored disk), of three and of five.
 //! The cluster is then rebuilt, and a lost server returns after all.
 
-use std::{
-    fs, io,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{fs, io, path::Path, time::Instant};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::{
-        Cluster, ClusterOptions, GROUP, NAMES, await_some, await_true, mirrored::MirroredCluster,
+        Cluster, ClusterOptions, DETECT, GROUP, NAMES, await_some, await_true, mirrored::MirroredCluster,
         witness::Witness,
     },
     ledger::Writer,
@@ -21,7 +18,6 @@ use tasuki_tests::{
 
 /// Enough lines to show that the service runs.
 const SOME: usize = 20;
-const DETECT: Duration = Duration::from_secs(2);
 
 /// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
@@ -152,7 +148,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     let nothing_is_missing = |after: &str| {
         let text = done(stage.on_disk(done(stage.active()), "cat ledger"));
         let missing = writer.missing(&text, acknowledged);
-        assert!(missing.is_empty(), "{after}: acknowledged lines are missing: {missing:?}");
+        assert!(missing.is_empty(), "{LOST_WRITES}: {after}: {missing:?}");
         println!("{after}: {acknowledged} lines that were acknowledged before, none is missing");
     };
     nothing_is_missing("recovered");

@@ -14,6 +14,7 @@ use nix::sys::signal::Signal;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
+    failure::LOST_WRITES,
     hosts::{
         Cluster, ClusterOptions, GROUP, LIMIT, SERVERS, await_some, await_true,
         mirrored::MirroredCluster,
@@ -412,5 +413,5 @@ fn r43_a_writer_on_a_mirrored_disk_rides_through_a_cut() {
     let acknowledged = writer.count();
     place(cluster, GROUP, 1 - active);
     let missing = writer.missing(&done(cluster, stage.on_disk(1 - active, "cat ledger")), acknowledged);
-    assert!(missing.is_empty(), "acknowledged lines are missing: {missing:?}");
+    assert!(missing.is_empty(), "{LOST_WRITES}: {missing:?}");
 }

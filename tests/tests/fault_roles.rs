@@ -5,7 +5,6 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
 };
 
 use tasuki_proto::v1 as wire;
@@ -87,10 +86,7 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     }
     // A replica finds the promoted one by the name of its server.
     let names = names(directory.path());
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
-        .unwrap()
-        .form()
-        .unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
     (0..SERVERS.len()).for_each(|server| know(&cluster, server, &names));
     cluster.await_whole().unwrap();
     let config = directory.path().join("cluster.toml");
@@ -255,10 +251,7 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
     let dir = tempfile::Builder::new().prefix("tasuki-pg-").tempdir().unwrap();
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     new_databases(dir.path());
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
-        .unwrap()
-        .form()
-        .unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
     cluster.await_whole().unwrap();
     let config = dir.path().join("cluster.toml");
     fs::write(&config, cluster.config() + &databases(dir.path())).unwrap();
@@ -369,10 +362,7 @@ fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_th
     run("cp -a kiki/data lala/ && cp -a kiki/data mimi/ && chown mysql kiki lala mimi");
     run("install -d -o mysql /run/mysqld kiki/run lala/run mimi/run");
     let names = names(dir.path());
-    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
-        .unwrap()
-        .form()
-        .unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
     // The agent looks for the database where its client program does.
     let prepare = |server: usize| {
         know(&cluster, server, &names);

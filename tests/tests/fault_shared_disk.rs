@@ -15,6 +15,7 @@ use std::{
 };
 
 use tasuki_tests::{
+    failure::{LOST_WRITES, TWO_OWNERS},
     hosts::{Cluster, ClusterOptions, await_some, mirrored::MirroredCluster, shared_disk::SharedDisk},
     ledger::Writer,
     network::{Lab, Network},
@@ -63,6 +64,8 @@ impl Outside {
                 let having: Vec<usize> = (0..lab.size()).filter(has).collect();
                 // The servers are read in turn, so a whole move may fit between two of them.
                 if having.len() > 1 && having.first().is_some_and(has) {
+                    // At once, because a failed wait would end the test before `end`.
+                    eprintln!("{TWO_OWNERS}: the servers {having:?} have mounted the disk");
                     twice.push(format!("{having:?}"));
                 }
                 *latest.lock().unwrap() = having.first().copied().filter(|_| having.len() == 1);
@@ -115,7 +118,7 @@ fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
     fs::write(&outlet, OUTLET).unwrap();
     fs::set_permissions(&outlet, fs::Permissions::from_mode(0o755)).unwrap();
 
-    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::new().unwrap();
     make.cluster = format!(
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{}\"\ntimeout = \"10s\"\n",
         outlet.display()
@@ -144,7 +147,7 @@ mount = "{mounted}"
         let acknowledged = writer.count();
         let read = cluster.lab().run(server, &["cat", &format!("{mounted}/ledger")]).unwrap();
         let missing = writer.missing(&String::from_utf8(read.stdout).unwrap(), acknowledged);
-        assert!(missing.is_empty(), "{what}: {missing:?} are missing of {acknowledged} lines");
+        assert!(missing.is_empty(), "{LOST_WRITES}: {what}: {missing:?} are missing of {acknowledged} lines");
         let gap = writer.longest_gap(since).as_millis();
         println!("{what}: {gap} ms without an acknowledgement, {acknowledged} lines, none is missing");
         server

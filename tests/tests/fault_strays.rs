@@ -1,7 +1,8 @@
 //! Services that something other than Tasuki has started: on another server, by hand on the owner, or not at all.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
+use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true},
     network::Lab,
@@ -29,7 +30,7 @@ impl Scene {
             println!("skipped, because {why}");
             return None;
         }
-        let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+        let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
         let init = cluster.lab().folder().join("init");
         fs::write(&init, INIT).unwrap();
         fs::set_permissions(&init, fs::Permissions::from_mode(0o755)).unwrap();
@@ -70,6 +71,15 @@ impl Scene {
     fn output(&self, args: &[&str]) -> (i32, String) {
         let done = self.cluster.tasuki(2, args).unwrap();
         (done.status.code().unwrap(), String::from_utf8_lossy(&done.stdout).into_owned())
+    }
+
+    fn await_healthy(&self) {
+        let is_online =
+            |group: &wire::GroupStatus| group.name == "old" && group.state() == wire::RunState::Online;
+        self.until("the group online", || {
+            self.cluster.status().is_ok_and(|status| status.groups.iter().any(is_online))
+        });
+        self.cluster.await_check(2).unwrap();
     }
 
     fn until_shown(&self, args: &[&str], text: &str) {
@@ -116,7 +126,7 @@ fn an_agents_stray_is_critical_and_not_doubled_until_it_is_stopped_on_request() 
         assert!(instances.len() < 2, "{instances:?}");
         instances == [0]
     });
-    scene.until_shown(&["check"], "OK");
+    scene.await_healthy();
     scene.until_shown(&["alert", "list"], "daemon was stopped on lala");
 }
 
@@ -132,14 +142,14 @@ fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
     scene.by_hand(0, "start");
     scene.push(&scene.daemon());
     scene.until("a start under control", is_confined);
-    scene.until_shown(&["check"], "2 groups online");
+    scene.await_healthy();
 
     assert_eq!(scene.output(&["cluster", "suspend"]).0, 0);
     scene.by_hand(0, "stop");
     scene.by_hand(0, "start");
     assert_eq!(scene.output(&["cluster", "resume"]).0, 0);
     scene.until("a restart under control", is_confined);
-    scene.until_shown(&["check"], "2 groups online");
+    scene.await_healthy();
 
     // Without a maintenance, and with the default check_interval.
     scene.by_hand(0, "stop");
@@ -158,5 +168,5 @@ fn a_start_that_leaves_no_process_is_reported_unless_it_only_configures() {
     assert_eq!(scene.output(&["check"]).0, 1);
     assert!(scene.output(&["group", "status", "old"]).1.contains("Intermediate"));
     scene.push(&format!("{keys}only_configures = true"));
-    scene.until_shown(&["check"], "OK");
+    scene.await_healthy();
 }

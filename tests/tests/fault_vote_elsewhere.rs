@@ -1,6 +1,6 @@
 //! A voting file that one server does not find: the same path leads somewhere else there.
 
-use std::{fs, path::Path, process::Output, time::Duration};
+use std::{fs, path::Path, process::Output};
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions},
@@ -28,7 +28,7 @@ fn a_voting_file_that_not_every_server_finds_is_refused_and_taken_out_of_use_aga
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
     let dir = cluster.lab().folder().join("votes");
     fs::create_dir(&dir).unwrap();
     let (dir, file) = (dir.to_str().unwrap().to_owned(), dir.join("a").to_str().unwrap().to_owned());

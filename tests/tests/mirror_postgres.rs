@@ -18,6 +18,7 @@ use std::{
 };
 
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::{
         GROUP, NAMES,
         mirrored::{DISK, MirroredCluster},
@@ -88,7 +89,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     let seed = number("TASUKI_SEED", clock());
     println!("TASUKI_SEED={seed}");
     let mut dice = Dice(seed);
-    let detect = Duration::from_millis(number("TASUKI_DETECT", 2000));
+    let detect = Duration::from_millis(number("TASUKI_DETECT", 3000));
     let postgres = PostgresService::install().unwrap();
     let command = |mount: &Path| Ok(postgres.command(mount));
     let stage = done(MirroredCluster::form(detect, 256, command));
@@ -122,7 +123,12 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
             found.acknowledged,
             found.missing.len(),
         );
-        assert!(found.missing.is_empty() && found.balanced, "{:?}, {}", found.missing, found.balanced);
+        assert!(
+            found.missing.is_empty() && found.balanced,
+            "{LOST_WRITES}: {:?}, balanced: {}",
+            found.missing,
+            found.balanced
+        );
         stage.cluster.power_on(lost).unwrap();
         done(stage.await_whole());
     }

@@ -9,45 +9,17 @@ use std::{
 
 use tasuki_tests::{
     hosts::{GROUP, SERVERS},
-    process::{Trio, succeeded, web},
+    process::{self, Trio, succeeded, web},
 };
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The Rust example, from a workspace build or else built here.
-fn rust() -> Command {
-    // target/debug/deps/NAME-HASH
-    let exe = std::env::current_exe().unwrap();
-    let program = exe.ancestors().nth(2).unwrap().join("examples/move_group");
-    if !program.is_file() {
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--quiet", "--offline", "-p", "tasuki-proto", "--example", "move_group"]);
-        cargo.current_dir(root()).env("CARGO_TARGET_DIR", exe.ancestors().nth(3).unwrap());
-        if exe.ancestors().nth(2).unwrap().ends_with("release") {
-            cargo.arg("--release");
-        }
-        succeeded(&cargo.output().unwrap()).unwrap();
-    }
-    Command::new(program)
-}
-
 /// The Python example, set up by all but the last of its documented commands.
 fn python(trio: &Trio) -> io::Result<Command> {
     let source = root().join("examples/python");
-    let wanted = fs::read_to_string(source.join("requirements.txt"))?;
-    // Kept between runs: fetching takes longer than the test.
-    let venv = Path::new(env!("CARGO_TARGET_TMPDIR")).join("grpc-python");
-    let python = venv.join("bin/python");
-    let ready = venv.join("requirements.txt");
-    if fs::read_to_string(&ready).ok().as_ref() != Some(&wanted) {
-        let made = Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv).output()?;
-        succeeded(&made)?;
-        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--retries", "1", "-r"];
-        succeeded(&Command::new(&python).args(pip).arg(source.join("requirements.txt")).output()?)?;
-        fs::write(&ready, &wanted)?;
-    }
+    let python = process::python(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("grpc-python"), &source)?;
     // Use a copy, so that nothing is created in the work tree.
     let dir = trio.folder().join("python");
     fs::create_dir(&dir)?;
@@ -75,7 +47,7 @@ fn the_examples_move_a_group_and_see_it_there() {
         let args = ["cluster", "certificate", name, "--role", role, "--out", dir.to_str().unwrap()];
         succeeded(&trio.servers[0].tasuki(&args).unwrap()).unwrap();
     }
-    exercise(&trio, rust());
+    exercise(&trio, Command::new(process::example("move_group")));
     match python(&trio) {
         Ok(program) => exercise(&trio, program),
         Err(error) => {

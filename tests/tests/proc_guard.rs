@@ -13,8 +13,6 @@ const AT_MOST: u64 = 8 << 20;
 /// Libraries that only the node needs. A library that can panic leaves its path in the binary.
 const OF_THE_NODE: [&str; 6] = ["/openraft-", "/sled-", "/tonic-", "/rustls-", "/zbus-", "/clap_builder-"];
 
-const CONFIG: &str = "[cluster]\nname = \"shop\"\nport = 29061\nheartbeat_port = 29062\ndetect = \"3s\"\n";
-
 /// The loaded size of a binary, from its ELF64 program headers.
 fn loaded(program: &Path) -> u64 {
     const LOAD: u64 = 1;
@@ -56,7 +54,12 @@ fn await_up(server: &Server) -> Pid {
 #[test]
 fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     let mut trio = Trio::new().unwrap();
-    let file = trio.file("services.toml", CONFIG).unwrap();
+    let port = trio.subnet.localhost_port().unwrap();
+    let config = format!(
+        "[cluster]\nname = \"shop\"\nport = {port}\nheartbeat_port = {}\ndetect = \"3s\"\n",
+        port + 1
+    );
+    let file = trio.file("services.toml", &config).unwrap();
     let server = &mut trio.servers[0];
     succeeded(&server.tasuki(&["single", "init", &file, "--server", "kiki"]).unwrap()).unwrap();
     server.start().unwrap();

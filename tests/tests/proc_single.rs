@@ -13,19 +13,16 @@ use tasuki_tests::{
     process::{Server, Trio, succeeded},
 };
 
-/// Other programs on this host may use the default ports on 127.0.0.1.
-const PORT: u16 = 29_051;
-
 fn must(server: &Server, args: &[&str]) -> String {
     let stdout = succeeded(&server.tasuki(args).unwrap());
     stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")))
 }
 
 /// Where the processes of a server listen, as the kernel lists it.
-fn listens_at(server: &Server) -> Vec<String> {
+fn listens_at(server: &Server, port: u16) -> Vec<String> {
     let node = server.node().unwrap();
     let list = fs::read_to_string(format!("/proc/{node}/net/tcp")).unwrap();
-    let port = format!(":{PORT:04X}");
+    let port = format!(":{port:04X}");
     let listening = list.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let ours = listening.filter(|fields| fields.get(3) == Some(&"0A") && fields[1].ends_with(&port));
     ours.map(|fields| fields[1].to_owned()).collect()
@@ -34,14 +31,15 @@ fn listens_at(server: &Server) -> Vec<String> {
 #[test]
 fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
     let mut trio = Trio::new().unwrap();
+    let port = trio.subnet.localhost_port().unwrap();
     let pids = trio.folder().join("pids");
     let file = trio.file(
         "services.toml",
         &format!(
-            "[cluster]\nname = \"shop\"\nport = {PORT}\nheartbeat_port = {}\ndetect = \"3s\"\n\n\
+            "[cluster]\nname = \"shop\"\nport = {port}\nheartbeat_port = {}\ndetect = \"3s\"\n\n\
              [[group]]\nname = \"app\"\n\n[[group.resource]]\nname = \"sleeper\"\ntype = \"exec\"\nwait = false\n\
              start = [\"sh\", \"-c\", \"echo $$ >> {}; exec sleep 3600\"]\n",
-            PORT + 1,
+            port + 1,
             pids.display()
         ),
     );
@@ -55,7 +53,11 @@ fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
         .unwrap()
     };
     let first = started(1);
-    assert_eq!(listens_at(&trio.servers[0]), [format!("0100007F:{PORT:04X}")], "nobody outside comes here");
+    assert_eq!(
+        listens_at(&trio.servers[0], port),
+        [format!("0100007F:{port:04X}")],
+        "nobody outside comes here"
+    );
 
     kill(first, Signal::SIGKILL).unwrap();
     let again = started(2);
@@ -79,7 +81,7 @@ fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
     let (public, interconnect) = on(1);
     let added = must(&trio.servers[0], &["server", "add", "lala", "--at", &public, "--at", &interconnect]);
     let token = added.lines().find(|line| line.starts_with("tasuki1.")).unwrap().trim().to_owned();
-    let member = format!("{}:{PORT}", trio.subnet.address(0));
+    let member = format!("{}:{port}", trio.subnet.address(0));
     must(&trio.servers[1], &["cluster", "join", &member, "--token", &token, "--server", "lala"]);
     trio.servers[1].start().unwrap();
     await_true("lala up", || {

@@ -7,7 +7,10 @@ use std::{
     process::Stdio,
 };
 
-use tasuki_tests::tutorial::{Page, Site, THREE_SERVERS};
+use tasuki_tests::{
+    failure::LOST_WRITES,
+    tutorial::{Page, Site, THREE_SERVERS},
+};
 
 /// Prints the number of each row whose commit was acknowledged.
 const WRITER: &str = r#"
@@ -114,7 +117,7 @@ fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
         assert_eq!(
             expected.difference(&rows).collect::<Vec<_>>(),
             Vec::<&u32>::new(),
-            "lost on {}",
+            "{LOST_WRITES} on {}",
             host.name
         );
         assert!(!rows.contains(&0), "{} has the row that lala never sent", host.name);

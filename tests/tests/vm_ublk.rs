@@ -15,6 +15,7 @@ use std::{
 
 use serde_json::Value;
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::programs,
     ledger,
     numbers::Dice,
@@ -341,7 +342,7 @@ fn r29_r34_a_mirror_on_ublk_keeps_every_acknowledged_write_through_seeded_faults
     for (at, name) in NAMES.iter().enumerate() {
         let ledger = cluster.ledger(at);
         let missing: Vec<_> = cluster.acknowledged.difference(&ledger).collect();
-        assert!(missing.is_empty(), "acknowledged lines are missing on {name}: {missing:?}");
+        assert!(missing.is_empty(), "{LOST_WRITES} on {name}: {missing:?}");
     }
     println!("{} acknowledged lines are on both replicas", cluster.acknowledged.len());
 }

@@ -64,3 +64,10 @@ pub fn unheard(status: &wire::ClusterStatusResponse) -> Option<String> {
     }
     None
 }
+
+/// Whether a line of `tasuki check` is only the warning about jitter, which lasts for minutes after a stall of the host.
+#[must_use]
+pub fn is_only_jitter(line: &str) -> bool {
+    // It has one semicolon of its own.
+    line.starts_with("WARNING") && line.contains("TSK-1790") && line.matches(';').count() == 1
+}

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, process::Command, time::Duration};
 
 use tasuki_core::membership::adaptive_detect::LEAST;
 
-use super::SERVERS;
+use super::{DETECT, SERVERS};
 
 /// Options for creating a cluster.
 #[derive(Clone, Debug)]
@@ -68,6 +68,11 @@ impl ClusterOptions {
         let (program, service, nice, hold) = (program()?, None, 0, None);
         let (automatic, least) = (false, LEAST);
         Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
+    }
+
+    /// For tests that are not about timing.
+    pub fn new() -> io::Result<Self> {
+        Self::with_detect(DETECT)
     }
 
     /// Like `with_detect`, with the default, automatic `detect`.

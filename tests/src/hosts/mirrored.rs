@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{Cluster, ClusterOptions, NAMES, await_some, await_true, witness::Witness};
-use crate::{ledger::Writer, network::Lab};
+use crate::{failure::LOST_WRITES, ledger::Writer, network::Lab};
 
 pub const DISK: &str = "md";
 
@@ -170,7 +170,7 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         let acknowledged = writer.count();
         let missing = writer.missing(&self.on_disk(self.active()?, "cat ledger")?, acknowledged);
         if !missing.is_empty() {
-            return self.told(Err(io::Error::other(format!("acknowledged lines are missing: {missing:?}"))));
+            return self.told(Err(io::Error::other(format!("{LOST_WRITES}: the ledger lacks {missing:?}"))));
         }
         println!("{acknowledged} acknowledged lines, none is missing");
         Ok(())

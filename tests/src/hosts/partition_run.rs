@@ -20,8 +20,11 @@ use super::{
     Cluster, NAMES, await_some, await_true, floating, missing_servers, online,
     partition_patterns::{Outcome, PartitionPattern},
 };
-use crate::network::presence::{
-    Activity, Presence, PresenceProbe, TrackedGroup, activity, control_group, resource_cgroup,
+use crate::{
+    failure::{self, TWO_OWNERS},
+    network::presence::{
+        Activity, Presence, PresenceProbe, TrackedGroup, activity, control_group, resource_cgroup,
+    },
 };
 
 /// The interval at which servers are sampled.
@@ -61,7 +64,7 @@ impl Cluster {
     pub fn fall_apart(&self, pattern: &PartitionPattern) -> io::Result<PartitionResult> {
         let done = self.partition_and_heal(pattern).and_then(|parted| match parted.broken() {
             None => Ok(parted),
-            Some(what) => Err(io::Error::other(format!("{parted}\n{what}"))),
+            Some(what) => Err(io::Error::other(format!("{what}\n{parted}"))),
         });
         done.map_err(|error| {
             // A cluster left partitioned would fail every later case.
@@ -77,9 +80,44 @@ impl Cluster {
         let probe = PresenceProbe::start(self.lab(), self.sought(), SAMPLE_INTERVAL);
         let leaders = Leaders::watch(self);
         let (stalls, services) = (StallProbe::start(self.lab().folder())?, self.service_pids());
-        std::thread::sleep(CALM);
-        self.lab().part(&pattern.placed(&order))?;
-        let cut = Instant::now();
+        let outcome = failure::catch_panic(|| {
+            std::thread::sleep(CALM);
+            self.lab().part(&pattern.placed(&order))?;
+            let cut = Instant::now();
+            self.await_outcome(pattern, &order)?;
+            let (mending, survivors) = (Instant::now(), self.service_pids());
+            self.lab().part(&[])?;
+            self.await_whole()?;
+            // A former owner that thaws instead of being killed shows as an overlap.
+            await_true("end of every isolation", || {
+                Ok((0..self.size()).all(|server| !self.has_resource(server, Activity::Frozen)))
+            })?;
+            let healed = mending.elapsed();
+            std::thread::sleep(CALM);
+            Ok((cut, mending, survivors, healed))
+        });
+        let (presence, leaders) = (probe.finish(), leaders.finish());
+        let (cut, mending, survivors, healed) = failure::judge(outcome, two_owners(presence.overlap()))?;
+        let stalls = stalls.finish()?;
+        let mut result = self.evaluate(pattern, &order, &presence, &leaders, (cut, mending), healed);
+        if pattern.outcome != Outcome::Nobody {
+            result.interrupted.retain(|&home| {
+                let survived = services[home].is_some() && services[home] == survivors[home];
+                !(survived && self.rode_through_stall(home, &presence, &stalls, mending))
+            });
+            result.shaken.retain(|home| result.interrupted.contains(home));
+        }
+        if result.leader_changes > 1 {
+            // A leader that gets no processor falls silent, and is rightly replaced.
+            let changes = leaders.windows(2).filter(|pair| pair[0].server != pair[1].server);
+            let unexplained =
+                changes.filter(|pair| !self.has_stalled(&stalls, pair[1].seen, "the leader changed"));
+            result.leader_changes = unexplained.count().max(1);
+        }
+        Ok(result)
+    }
+
+    fn await_outcome(&self, pattern: &PartitionPattern, order: &[usize]) -> io::Result<()> {
         let detect = self.make().detect;
         match &pattern.outcome {
             Outcome::Wins(winners) => {
@@ -113,33 +151,7 @@ impl Cluster {
                 })?;
             }
         }
-        let (mending, survivors) = (Instant::now(), self.service_pids());
-        self.lab().part(&[])?;
-        self.await_whole()?;
-        // A former owner that thaws instead of being killed shows as an overlap.
-        await_true("end of every isolation", || {
-            Ok((0..self.size()).all(|server| !self.has_resource(server, Activity::Frozen)))
-        })?;
-        let healed = mending.elapsed();
-        std::thread::sleep(CALM);
-        let (presence, leaders) = (probe.finish(), leaders.finish());
-        let stalls = stalls.finish()?;
-        let mut result = self.evaluate(pattern, &order, &presence, &leaders, (cut, mending), healed);
-        if pattern.outcome != Outcome::Nobody {
-            result.interrupted.retain(|&home| {
-                let survived = services[home].is_some() && services[home] == survivors[home];
-                !(survived && self.rode_through_stall(home, &presence, &stalls, mending))
-            });
-            result.shaken.retain(|home| result.interrupted.contains(home));
-        }
-        if result.leader_changes > 1 {
-            // A leader that gets no processor falls silent, and is rightly replaced.
-            let changes = leaders.windows(2).filter(|pair| pair[0].server != pair[1].server);
-            let unexplained =
-                changes.filter(|pair| !self.has_stalled(&stalls, pair[1].seen, "the leader changed"));
-            result.leader_changes = unexplained.count().max(1);
-        }
-        Ok(result)
+        Ok(())
     }
 
     /// The pids of each server's own service, running or frozen.
@@ -278,11 +290,14 @@ impl PartitionResult {
     /// The violated invariant, if any.
     #[must_use]
     pub fn broken(&self) -> Option<String> {
-        if !self.overlap.is_zero() {
-            return Some(format!("two servers had something of one group for {:?}", self.overlap));
+        if let Some(violation) = two_owners(self.overlap) {
+            return Some(violation);
         }
         if let Some(gap) = self.gap.filter(|gap| *gap < 0.0) {
-            return Some(format!("a group was started {:.1} ms before it had stopped elsewhere", -gap));
+            return Some(format!(
+                "{TWO_OWNERS}: a group was started {:.1} ms before it had stopped elsewhere",
+                -gap
+            ));
         }
         if !self.shaken.is_empty() {
             return Some(format!("{:?} should have noticed nothing", self.shaken));
@@ -329,6 +344,10 @@ impl fmt::Display for PartitionResult {
             self.healed.as_secs_f64(),
         )
     }
+}
+
+fn two_owners(overlap: Duration) -> Option<String> {
+    (!overlap.is_zero()).then(|| format!("{TWO_OWNERS}: two servers ran parts of one group for {overlap:?}"))
 }
 
 fn signed_ms(from: Instant, to: Instant) -> f64 {

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     client::{Answer, Client, History, Pace},
+    failure::{self, TWO_OWNERS},
     network::holders::{HolderProbe, Holders},
 };
 
@@ -55,6 +56,16 @@ pub struct Round {
     pub healed: Duration,
 }
 
+/// The answers and times of a fault that was injected and repaired.
+struct Course {
+    before: Answer,
+    after: Answer,
+    struck: Instant,
+    struck_boot: u64,
+    over: Instant,
+    healed: Duration,
+}
+
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |time: Duration| time.as_secs_f64() * 1e3;
@@ -87,7 +98,7 @@ impl Cluster {
         self.measure(fault)
             .and_then(|round| match round.broken() {
                 None => Ok(round),
-                Some(what) => Err(io::Error::other(format!("{round}\n{what}"))),
+                Some(what) => Err(io::Error::other(format!("{what}\n{round}"))),
             })
             .map_err(|error| io::Error::other(format!("{fault}: {error}\n{}", self.last_words(40))))
     }
@@ -100,8 +111,47 @@ impl Cluster {
         self.calls().reset_group(&self.data(active), GROUP)?;
         let members = self.incarnations()?;
         let last_ride = self.ride_throughs(active)?.iter().map(|change| change.revision).max();
+        let (course, history, holders) = self.observe(|client| self.inject(fault, active, leader, client))?;
+        let Course { before, after, struck, struck_boot, over, healed } = course;
+        let back = struck_boot + u64::try_from((over - struck).as_nanos()).unwrap_or(u64::MAX);
+        let now = self.incarnations()?;
+        let left = now.into_iter().zip(members).filter(|(now, then)| now != then);
+        Ok(Round {
+            fault,
+            struck: struck_boot,
+            back,
+            outage: history.outage(struck, over).map_or(Duration::ZERO, |gap| gap.length()),
+            failed: history.failed(),
+            refused: refused(&history),
+            overlap: holders.overlap(),
+            overlapping_answers: history.overlaps().len(),
+            held: given_up(&holders, struck),
+            left: left.map(|((server, _), _)| server).collect(),
+            ride_throughs: self
+                .ride_throughs(active)?
+                .iter()
+                .filter(|change| Some(change.revision) > last_ride)
+                .count(),
+            after: last_answer(&history).unwrap_or(after),
+            before,
+            healed,
+        })
+    }
+
+    /// Runs `work` beside a client and a probe of the address. Two owners are an error however `work` ends.
+    pub fn observe<T>(
+        &self,
+        work: impl FnOnce(&Client) -> io::Result<T>,
+    ) -> io::Result<(T, History, Holders)> {
         let probe = HolderProbe::start(self.lab(), self.address(), SAMPLE_INTERVAL);
         let client = Client::start(self.lab().client(), self.target(), Pace::default())?;
+        let outcome = failure::catch_panic(|| work(&client));
+        let (history, holders) = (client.finish(), probe.finish());
+        let value = failure::judge(outcome, two_owners(holders.overlap(), history.overlaps().len()))?;
+        Ok((value, history, holders))
+    }
+
+    fn inject(&self, fault: Fault, active: usize, leader: usize, client: &Client) -> io::Result<Course> {
         let came = |what: &str, sample: Option<crate::client::Sample>| {
             let answer = sample.and_then(|sample| Some((sample.outcome.ok()?, sample.ended)));
             answer.ok_or_else(|| io::Error::other(format!("{what} within {LIMIT:?}")))
@@ -141,33 +191,10 @@ impl Cluster {
                 back
             }
         };
-        let back = struck_boot + u64::try_from((over - struck).as_nanos()).unwrap_or(u64::MAX);
         self.await_whole()?;
         let healed = mended.elapsed();
         std::thread::sleep(CALM);
-        let (history, holders) = (client.finish(), probe.finish());
-        let now = self.incarnations()?;
-        let left = now.into_iter().zip(members).filter(|(now, then)| now != then);
-        Ok(Round {
-            fault,
-            struck: struck_boot,
-            back,
-            outage: history.outage(struck, over).map_or(Duration::ZERO, |gap| gap.length()),
-            failed: history.failed(),
-            refused: refused(&history),
-            overlap: holders.overlap(),
-            overlapping_answers: history.overlaps().len(),
-            held: given_up(&holders, struck),
-            left: left.map(|((server, _), _)| server).collect(),
-            ride_throughs: self
-                .ride_throughs(active)?
-                .iter()
-                .filter(|change| Some(change.revision) > last_ride)
-                .count(),
-            after: last_answer(&history).unwrap_or(after),
-            before,
-            healed,
-        })
+        Ok(Course { before, after, struck, struck_boot, over, healed })
     }
 
     fn incarnations(&self) -> io::Result<Vec<(String, u64)>> {
@@ -195,11 +222,8 @@ impl Round {
     pub fn broken(&self) -> Option<String> {
         let same_server = self.before.server == self.after.server;
         let same = self.before == self.after;
-        if !self.overlap.is_zero() {
-            return Some(format!("two servers held the address for {:?}", self.overlap));
-        }
-        if self.overlapping_answers > 0 {
-            return Some("an older instance answered after a newer one".to_owned());
+        if let Some(violation) = two_owners(self.overlap, self.overlapping_answers) {
+            return Some(violation);
         }
         if self.fault.keeps_members() && !self.left.is_empty() {
             return Some(format!("{} left the cluster", self.left.join(" and ")));
@@ -220,6 +244,13 @@ impl Round {
         };
         (!holds).then(|| what.to_owned())
     }
+}
+
+fn two_owners(overlap: Duration, overlapping_answers: usize) -> Option<String> {
+    if !overlap.is_zero() {
+        return Some(format!("{TWO_OWNERS}: two servers held the address for {overlap:?}"));
+    }
+    (overlapping_answers > 0).then(|| format!("{TWO_OWNERS}: an older instance answered after a newer one"))
 }
 
 /// The boot clock that all lab machines share, in nanoseconds.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use tasuki_tests::{
+    failure::LOST_WRITES,
     hosts::{
         ClusterOptions, SERVERS, await_some, await_true, postgres,
         replicated::{ReplicatedDatabase, UnderTasuki},
@@ -304,7 +305,8 @@ impl Stage {
     }
 
     pub fn check_rows_on(&self, server: usize) {
-        assert_eq!(self.rows_on(server), Ok(self.rows.get().to_string()), "rows on {}", SERVERS[server]);
+        let rows = self.rows_on(server).unwrap();
+        assert_eq!(rows, self.rows.get().to_string(), "{LOST_WRITES} on {}", SERVERS[server]);
     }
 
     /// Checks that the primary has every acknowledged row, and that a new one reaches all servers.

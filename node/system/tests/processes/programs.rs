@@ -495,11 +495,17 @@ fn command(script: &Path) -> Vec<String> {
     vec![script.display().to_string()]
 }
 
-/// Whether a running process has `pattern` in its command line.
-fn runs(pattern: &str) -> bool {
+/// A long `sleep`, whose fraction of a second tells it from those of other programs on this host.
+fn sleep(seconds: u32) -> String {
+    format!("sleep {seconds}.{}", std::process::id())
+}
+
+/// Whether a process has this command line.
+fn runs(command: &str) -> bool {
+    let wanted = format!("{command} ").replace(' ', "\0");
     let lines =
         fs::read_dir("/proc").unwrap().filter_map(|entry| fs::read(entry.ok()?.path().join("cmdline")).ok());
-    lines.into_iter().any(|line| String::from_utf8_lossy(&line).contains(pattern))
+    lines.into_iter().any(|line| line == wanted.as_bytes())
 }
 
 const LONG: Duration = Duration::from_secs(10);
@@ -508,13 +514,13 @@ fn probe_output() {
     let dirs = ServerDirs::new(false);
     let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
     // A background child keeps the output open, but the check ends when the program exits.
-    let text = "echo; echo \"  half of $CLP_EVENT\"; echo more; sleep 7654 & exit 4";
-    let script = command(&dirs.script("check.sh", text));
+    let text = format!("echo; echo \"  half of $CLP_EVENT\"; echo more; {} & exit 4", sleep(7654));
+    let script = command(&dirs.script("check.sh", &text));
     let began = Instant::now();
     let seen = block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap();
     assert_eq!(seen, CheckOutput { code: 4, first_line: "half of START".into() });
     assert!(began.elapsed() < LONG / 2);
-    eventually("what it left is gone", || (!runs("sleep\u{0}7654")).then_some(()));
+    eventually("what it left is gone", || (!runs(&sleep(7654))).then_some(()));
 
     // More than a pipe holds.
     let script =
@@ -533,33 +539,33 @@ fn probe_output() {
 
 fn probe_timeout() {
     let dirs = ServerDirs::new(false);
-    let script = command(&dirs.script("check.sh", "echo asking; sleep 8765 & sleep 8764"));
+    let script = command(&dirs.script("check.sh", &format!("echo asking; {0} & {0}", sleep(876))));
     let environment = BTreeMap::new();
     let limit = Duration::from_millis(500);
     let error =
         block_on(run_check(looking(&script, &environment, limit), dirs.path(), ())).unwrap_err().to_string();
     assert_eq!(error, format!("TSK-1304: {} (it printed: asking) ran longer than 500ms", script[0]));
-    eventually("all of it is killed", || (!runs("sleep\u{0}876")).then_some(()));
+    eventually("all of it is killed", || (!runs(&sleep(876))).then_some(()));
 }
 
 fn probe_abandoned() {
     let dirs = ServerDirs::new(false);
     let begun = dirs.path().join("begun");
-    let script = command(&dirs.script("check.sh", &format!("touch {}; sleep 5432", begun.display())));
+    let script = command(&dirs.script("check.sh", &format!("touch {}; {}", begun.display(), sleep(5432))));
     let (end, ended) = oneshot::channel::<()>();
     block_on(async move {
         let task = tokio::spawn(async move {
             let environment = BTreeMap::new();
             run_check(looking(&script, &environment, LONG), Path::new("/"), end).await.map(drop)
         });
-        while !begun.exists() || !runs("sleep\u{0}5432") {
+        while !begun.exists() || !runs(&sleep(5432)) {
             tokio::task::yield_now().await;
         }
         task.abort();
         let _ = task.await;
         assert!(ended.await.is_err(), "what was handed over is dropped when it has ended");
     });
-    eventually("it is killed", || (!runs("sleep\u{0}5432")).then_some(()));
+    eventually("it is killed", || (!runs(&sleep(5432))).then_some(()));
 }
 
 fn probe_settings() {
