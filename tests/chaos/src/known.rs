@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 
 use crate::{
-    checkers::Finding,
+    checkers::{Finding, safety_label},
     plan::{Plan, Step},
 };
 
@@ -52,7 +52,8 @@ impl KnownFailure {
             *name == step.action || *name == format!("{}/{}", step.action, step.how)
         };
         let rounds = &plan.rounds[..finding.round.min(plan.rounds.len())];
-        any(&self.kinds, &|kind| kind == finding.kind)
+        safety_label(finding.kind).is_none()
+            && any(&self.kinds, &|kind| kind == finding.kind)
             && any(&self.workloads, &|workload| *workload == plan.workload)
             && any(&self.features, &|feature| plan.features.contains(feature))
             && any(&self.groups, &|group| *group == finding.group)
@@ -73,6 +74,7 @@ mod tests {
     fn every_entry_is_narrow_and_names_what_exists() {
         for known in KNOWN.iter() {
             assert!(!known.description.is_empty() && !known.kinds.is_empty(), "{}", known.name);
+            assert_eq!(known.kinds.iter().find_map(|kind| safety_label(kind)), None, "{}", known.name);
             let conditions = [&known.features, &known.groups, &known.texts, &known.actions, &known.after];
             assert!(conditions.iter().any(|list| !list.is_empty()), "{} would match every run", known.name);
             for name in known.actions.iter().chain(&known.after) {
@@ -88,23 +90,34 @@ mod tests {
         }
     }
 
+    fn finding(kind: &'static str, round: usize) -> Finding {
+        Finding {
+            checker: "",
+            kind,
+            at: 0,
+            round,
+            group: String::new(),
+            text: String::new(),
+            allowed_by: None,
+        }
+    }
+
+    #[test]
+    fn no_entry_excuses_two_owners_or_a_lost_write() {
+        let excuses = |kind: &'static str| {
+            let known = KnownFailure { kinds: vec![kind.to_owned()], ..KnownFailure::default() };
+            known.matches(&finding(kind, 0), &Plan::default())
+        };
+        assert_eq!(["two-owners", "lost-writes", "moved"].map(excuses), [false, false, true]);
+    }
+
     #[test]
     fn an_action_counts_only_from_its_round_on() {
         let step = |action: &str| format!("[{{ action = '{action}', group = 'front' }}]");
         let rounds = ["group-move", "power-loss", "group-move"].map(step).join(", ");
         let plan = Plan::parse(&format!("workload = 'proxy'\nrounds = [{rounds}]")).unwrap();
         let matching_rounds = |known: KnownFailure| -> Vec<usize> {
-            let (group, text) = (String::new, String::new);
-            let finding = |round| Finding {
-                checker: "",
-                kind: "",
-                at: 0,
-                round,
-                group: group(),
-                text: text(),
-                allowed_by: None,
-            };
-            (0..=3).filter(|round| known.matches(&finding(*round), &plan)).collect()
+            (0..=3).filter(|round| known.matches(&finding("", *round), &plan)).collect()
         };
         let power_loss = || vec!["power-loss".to_owned()];
         assert_eq!(matching_rounds(KnownFailure { actions: power_loss(), ..KnownFailure::default() }), [2]);

@@ -79,7 +79,7 @@ pub enum Part {
     Process(String),
     /// The same, but every server runs one.
     Instance(String),
-    /// An instance that is not a standby, which that file would make it.
+    /// An instance that is not a standby, which that file would make it. Redis has no such file, and is asked.
     Primary {
         process: String,
         standby_file: String,

@@ -7,7 +7,7 @@
 pub mod actions;
 pub mod checkers;
 mod clients;
-mod cluster;
+pub mod cluster;
 mod disk;
 pub mod history;
 pub mod known;

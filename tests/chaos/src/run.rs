@@ -3,13 +3,15 @@
 use std::{
     fmt, io,
     sync::{Condvar, Mutex, PoisonError},
-    thread::{self, Scope},
+    thread::{self, Scope, ScopedJoinHandle},
     time::{Duration, Instant},
 };
 
+use tasuki_tests::failure;
+
 use crate::{
     actions,
-    checkers::recovers,
+    checkers::{self, recovers},
     clients,
     cluster::Cluster,
     history::{Event, History},
@@ -37,7 +39,7 @@ pub struct Run {
 pub enum Error {
     /// This host lacks something that the workload needs.
     Impossible(String),
-    /// The workload could not be installed, or an observer failed.
+    /// The workload could not be installed, or the harness failed. The text begins with the safety violations until then.
     Failed(String),
 }
 
@@ -70,9 +72,23 @@ impl Drop for Observing<'_> {
     }
 }
 
-/// Runs the plan's rounds until the cluster does not recover from one, or `deadline` has passed. `progress` gets a line
-/// for each round.
+/// Runs the plan's rounds until the cluster violates safety or does not recover, or `deadline` has passed. `progress`
+/// gets a line for each round.
 pub fn run(plan: &Plan, deadline: Option<Instant>, progress: &(dyn Fn(&str) + Sync)) -> Result<Run, Error> {
+    run_with(plan, |cluster| drive(cluster, plan, deadline, progress))
+}
+
+/// Runs one round in which `sabotage` acts instead of the plan's steps, to show that the checkers notice it.
+pub fn run_canary(plan: &Plan, sabotage: impl FnOnce(&Cluster) + Send) -> Result<Run, Error> {
+    run_with(plan, |cluster| {
+        cluster.history.record(Event::RoundBegan(1));
+        sabotage(cluster);
+        finish_round(cluster);
+    })
+}
+
+/// Installs the workload, and calls `rounds` in the client's network once the cluster is healthy.
+fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Error> {
     let workload = workloads::find(&plan.workload).map_err(Error::Failed)?;
     if let Some(program) = workload.missing_program() {
         return Err(Error::Impossible(format!("{program} is not installed")));
@@ -86,13 +102,24 @@ pub fn run(plan: &Plan, deadline: Option<Instant>, progress: &(dyn Fn(&str) + Sy
         workload.install(cluster, &plan.features).map_err(Error::Failed)?;
         cluster.history.record(Event::RoundBegan(0));
         threads.extend(observe(scope, cluster, stop));
-        let driven = scope.spawn(move || drive(cluster, plan, deadline, progress)).join();
+        let driver = scope.spawn(|| {
+            cluster.enter_client_network()?;
+            let driven = failure::catch_panic(|| {
+                if finish_round(cluster) {
+                    rounds(cluster);
+                }
+                Ok(())
+            });
+            driven.inspect_err(|_| read_all_rows(cluster))
+        });
+        let driven = join(driver);
         drop(observing);
-        for ended in threads.into_iter().map(|thread| thread.join()).chain([driven]) {
-            let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            ended.map_err(|error| Error::Failed(error.to_string()))?;
+        let outcome = threads.into_iter().map(join).fold(driven, Result::and);
+        if outcome.is_ok() {
+            return Ok(());
         }
-        Ok(())
+        let violations = checkers::safety_violations(&cluster.history.read());
+        failure::judge(outcome, violations).map_err(|error| Error::Failed(error.to_string()))
     })?;
     let journal = "journalctl --merge --output short-precise --no-hostname";
     let journals = cluster
@@ -103,40 +130,41 @@ pub fn run(plan: &Plan, deadline: Option<Instant>, progress: &(dyn Fn(&str) + Sy
     Ok(Run { history: cluster.history.read().clone(), journals })
 }
 
+fn join(thread: ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
+    thread.join().unwrap_or_else(|panic| Err(failure::from_panic(&*panic)))
+}
+
 fn observe<'scope>(
     scope: &'scope Scope<'scope, '_>,
     cluster: &'scope Cluster,
     stop: &'scope Stop,
-) -> Vec<thread::ScopedJoinHandle<'scope, io::Result<()>>> {
-    scope.spawn(|| presence::run(cluster, stop));
+) -> Vec<ScopedJoinHandle<'scope, io::Result<()>>> {
+    let presence = scope.spawn(|| {
+        presence::run(cluster, stop);
+        Ok(())
+    });
     let reports = cluster.servers().map(|server| scope.spawn(move || reports::run(cluster, server, stop)));
     let clients = cluster
         .layout
         .services
         .iter()
         .map(|service| scope.spawn(move || clients::run(cluster, service, stop)));
-    reports.chain(clients).collect()
+    reports.chain(clients).chain([presence]).collect()
 }
 
-fn drive(
-    cluster: &Cluster,
-    plan: &Plan,
-    deadline: Option<Instant>,
-    progress: &dyn Fn(&str),
-) -> io::Result<()> {
-    cluster.enter_client_network()?;
-    let mut recovered = finish_round(cluster);
+fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &dyn Fn(&str)) {
     for (number, steps) in (1..).zip(&plan.rounds) {
-        if !recovered || deadline.is_some_and(|deadline| Instant::now() > deadline) {
+        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
             break;
         }
         let names: Vec<&str> = steps.iter().map(|step| step.action.as_str()).collect();
         progress(&format!("round {number}: {}", names.join(", ")));
         cluster.history.record(Event::RoundBegan(number));
         perform(cluster, steps);
-        recovered = finish_round(cluster);
+        if !finish_round(cluster) || checkers::safety_violations(&cluster.history.read()).is_some() {
+            break;
+        }
     }
-    Ok(())
 }
 
 fn perform(cluster: &Cluster, steps: &[Step]) {
@@ -173,13 +201,7 @@ fn finish_round(cluster: &Cluster) -> bool {
         thread::sleep(POLL_INTERVAL);
     };
     cluster.history.record(Event::RoundEnded { recovered });
-    for service in cluster.layout.services.iter().filter(|service| service.protocol.stores()) {
-        if let Err(error) = clients::read_rows(cluster, service) {
-            cluster
-                .history
-                .record(Event::Unreadable { group: service.group.clone(), error: error.to_string() });
-        }
-    }
+    read_all_rows(cluster);
     usage::record(cluster);
     reports::record_views(cluster);
     if !recovered {
@@ -188,6 +210,16 @@ fn finish_round(cluster: &Cluster) -> bool {
         cluster.servers().for_each(|server| drop(cluster.sh(server, diagnosis)));
     }
     recovered
+}
+
+fn read_all_rows(cluster: &Cluster) {
+    for service in cluster.layout.services.iter().filter(|service| service.protocol.stores()) {
+        if let Err(error) = clients::read_rows(cluster, service) {
+            cluster
+                .history
+                .record(Event::Unreadable { group: service.group.clone(), error: error.to_string() });
+        }
+    }
 }
 
 impl fmt::Display for Error {

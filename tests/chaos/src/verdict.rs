@@ -66,7 +66,9 @@ impl fmt::Display for Verdict {
         let Self { new, known, allowed, rounds, requests } = self;
         let outcome = if new.is_empty() { "passed" } else { "FAILED" };
         write!(f, "{outcome} (rounds: {rounds}, requests: {requests}, exceptions: {})", allowed.len())?;
-        new.iter().try_for_each(|finding| write!(f, "\n  new: {finding}"))?;
+        for finding in new {
+            write!(f, "\n  {}: {finding}", checkers::safety_label(finding.kind).unwrap_or("new"))?;
+        }
         known.iter().try_for_each(|(finding, known)| write!(f, "\n  known as {}: {finding}", known.name))
     }
 }

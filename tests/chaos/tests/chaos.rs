@@ -75,6 +75,68 @@ fn a_mirrored_database_survives_each_single_failure() {
     scenario("mirror-failures");
 }
 
+/// Plants violations behind Tasuki's back. Redis is the workload with the widest exceptions.
+mod canaries {
+    use std::{thread, time::Duration};
+
+    use tasuki_chaos::{
+        cluster::Cluster,
+        history::{presences, requests},
+        layout::Part,
+        plan::Plan,
+        run::{Error, run_canary},
+        verdict::Verdict,
+    };
+    use tasuki_tests::hosts::await_true;
+
+    /// Asserts that the run fails, and that for each of `expected` a line of its report has both texts.
+    fn is_caught(expected: &[[&str; 2]], sabotage: fn(&Cluster)) {
+        let report = match run_canary(&Plan { workload: "redis".to_owned(), ..Plan::default() }, sabotage) {
+            Ok(run) => Verdict::of(&run.history).to_string(),
+            Err(Error::Failed(report)) => report,
+            Err(error @ Error::Impossible(_)) => return println!("{error}"),
+        };
+        for texts in expected {
+            let is_reported = report.lines().any(|line| texts.iter().all(|text| line.contains(text)));
+            assert!(is_reported, "the report lacks {:?}:\n{report}", texts[1]);
+        }
+    }
+
+    #[test]
+    fn a_second_owner_is_caught_although_the_run_ends_in_a_panic() {
+        let expected = [["TWO OWNERS", "primary role"], ["TWO OWNERS", "address"], ["also", "planted"]];
+        is_caught(&expected, |cluster| {
+            let usurp = "ip address replace 10.1.0.93/32 dev lo; redis-cli replicaof no one";
+            // Repeated, because a health check may undo it before two samples have seen it.
+            let sampled = await_true("two samples of the second owner", || {
+                cluster.sh(cluster.machine("momo"), usurp);
+                thread::sleep(Duration::from_millis(500));
+                let history = cluster.history.read();
+                Ok(presences(&history.entries).rev().take(2).all(|(_, sightings)| {
+                    sightings.iter().filter(|seen| !matches!(seen.part, Part::Instance(_))).count() == 4
+                }))
+            });
+            panic!("planted: {sampled:?}");
+        });
+    }
+
+    #[test]
+    fn a_lost_write_is_caught_although_a_request_has_failed() {
+        is_caught(&[["LOST WRITES", "cache-main lacks"]], |cluster| {
+            let redis = |command: &str| cluster.on_switch(&format!("redis-cli -h 10.1.0.93 {command}"));
+            redis("config set min-replicas-to-write 9");
+            let has_failed = || {
+                requests(&cluster.history.read().entries, "cache-main")
+                    .next_back()
+                    .is_some_and(|(_, succeeded)| !succeeded)
+            };
+            await_true("a failed request", || Ok(has_failed())).unwrap();
+            redis("config set min-replicas-to-write 0");
+            redis("del ledger");
+        });
+    }
+}
+
 /// Plans that are drawn from `TASUKI_SEED` (default 1), for `.ci/run whole`.
 mod drawn {
     use std::env;

@@ -28,9 +28,17 @@ pub fn incident(status: &str, outage: Millis) -> Incident {
     }
 }
 
+pub fn sighting(server: &str, part: Part) -> Sighting {
+    Sighting { group: "web".to_owned(), part, server: server.to_owned(), started: 1, frozen: false }
+}
+
 impl Example {
     pub fn new() -> Self {
-        let web = Service::new("web", &SERVERS, Ipv4Addr::new(10, 1, 0, 100), Protocol::Postgres);
+        Self::with_protocol(Protocol::Postgres)
+    }
+
+    pub fn with_protocol(protocol: Protocol) -> Self {
+        let web = Service::new("web", &SERVERS, Ipv4Addr::new(10, 1, 0, 100), protocol);
         let web = Service {
             notices_hang: Some(20_000),
             rides_through: true,
@@ -68,11 +76,9 @@ impl Example {
     pub fn sample(&mut self, servers: &[&str], frozen: bool) -> &mut Self {
         self.started += u64::from(servers.is_empty());
         let sighting = |server: &str, part: &Part| Sighting {
-            group: "web".to_owned(),
-            part: part.clone(),
-            server: server.to_owned(),
             started: self.started,
             frozen,
+            ..sighting(server, part.clone())
         };
         let parts = &self.history.layout.services[0].parts;
         let all = servers.iter().flat_map(|server| parts.iter().map(|part| sighting(server, part))).collect();

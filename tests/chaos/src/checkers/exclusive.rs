@@ -1,8 +1,10 @@
 //! No two owners act at once: each address, process, health port and primary role is active on one server at most.
 
-use super::{Checker, Exception, Finding};
+use std::ops::Range;
+
+use super::{Checker, Exception, Finding, TWO_OWNERS};
 use crate::{
-    history::{Entry, Event, History, Impact, Millis, Sighting, presences},
+    history::{Entry, Event, History, Impact, Millis, Round, Sighting, presences},
     layout::Part,
 };
 
@@ -16,7 +18,7 @@ const PAUSED: Exception = Exception {
 };
 const UNGUARDED: Exception = Exception {
     page: "guard.md",
-    sentence: "| the guard is killed, and systemd has not started a new one by lease expiry | a watchdog, or fencing |",
+    sentence: "| the guard hangs, or is killed and systemd has not started a new one by lease expiry | a watchdog, or fencing |",
 };
 const STAYS_MOUNTED: Exception =
     Exception { page: "ride-through.md", sentence: "| `mirror_disk` | stays mounted, and its I/O waits |" };
@@ -37,25 +39,68 @@ fn check(history: &History) -> Vec<Finding> {
         let active: Vec<&Sighting> = second.iter().filter(is_active).collect();
         for (position, one) in active.iter().enumerate() {
             let same = |other: &&&Sighting| (&other.group, &other.part) == (&one.group, &one.part);
-            let Some(other) = active[position + 1..].iter().find(same) else { continue };
-            let servers = [&one.server, &other.server];
-            let text =
-                format!("{} of {} is active on {} and {}", one.part, one.group, servers[0], servers[1]);
-            let unguarded = |server: &&String| {
-                history.round_at(at).is_some_and(|round| round.has(&Impact::Unguarded((*server).clone())))
-            };
-            findings.push(
-                Finding::new("two-owners", at, &one.group, text)
-                    .allow(STAYS_MOUNTED, matches!(one.part, Part::Mount(_)))
-                    .allow(
-                        PAUSED,
-                        servers.iter().any(|server| just_resumed(history.until(at), server, until)),
-                    )
-                    .allow(UNGUARDED, servers.iter().any(unguarded)),
-            );
+            for other in active[position + 1..].iter().filter(same) {
+                let servers = [one.server.as_str(), other.server.as_str()];
+                let text =
+                    format!("{} of {} is active on {} and {}", one.part, one.group, servers[0], servers[1]);
+                let round = history.round_at(at);
+                let former = first_holder(&samples[..index], one, other);
+                let is_isolated_mount = matches!(one.part, Part::Mount(_))
+                    && former.zip(round).is_some_and(|(former, round)| {
+                        may_lack_lease(round, &former.server, at) && has_only_mounts(&active, former)
+                    });
+                let resumed = |server| just_resumed(history.until(at), server, until);
+                let unguarded = |server| round.is_some_and(|round| is_unguarded(round, server, at..until));
+                findings.push(
+                    Finding::new(TWO_OWNERS, at, &one.group, text)
+                        .allow(STAYS_MOUNTED, is_isolated_mount)
+                        .allow(PAUSED, servers.into_iter().any(resumed))
+                        .allow(UNGUARDED, servers.into_iter().any(unguarded)),
+                );
+            }
         }
     }
     findings
+}
+
+/// The one of two sightings that was there before the other.
+fn first_holder<'a>(
+    earlier: &[(Millis, &[Sighting])],
+    one: &'a Sighting,
+    other: &'a Sighting,
+) -> Option<&'a Sighting> {
+    earlier.iter().rev().find_map(|(_, sightings)| {
+        let had =
+            |it: &Sighting| sightings.iter().any(|seen| seen.part == it.part && seen.server == it.server);
+        (had(one) != had(other)).then(|| if had(one) { one } else { other })
+    })
+}
+
+fn has_only_mounts(active: &[&Sighting], holder: &Sighting) -> bool {
+    let mut own = active.iter().filter(|seen| seen.group == holder.group && seen.server == holder.server);
+    own.all(|seen| matches!(seen.part, Part::Mount(_)))
+}
+
+fn may_lack_lease(round: Round<'_>, server: &str, at: Millis) -> bool {
+    let expires = |(_, impact): (usize, &Impact)| match impact {
+        Impact::Lost(hit) | Impact::Isolated(hit) => hit == server,
+        other => *other == Impact::Blackout,
+    };
+    round.impacts(at).any(expires) || round.has_double_fault(at) || round.host_stalled()
+}
+
+/// Whether a server's guard hung throughout a period, apart from the time that it needs to act afterwards.
+fn is_unguarded(round: Round<'_>, server: &str, period: Range<Millis>) -> bool {
+    let lasts = |hang: usize| {
+        let end = round
+            .entries
+            .iter()
+            .find(|entry| matches!(entry.event, Event::StepEnded { step } if step == hang));
+        end.is_none_or(|end| period.end <= end.at + LEASE_AND_BUDGET)
+    };
+    round
+        .impacts(period.start)
+        .any(|(step, impact)| matches!(impact, Impact::Unguarded(hit) if hit == server) && lasts(step))
 }
 
 fn just_resumed(entries: &[Entry], server: &str, now: Millis) -> bool {
@@ -65,7 +110,10 @@ fn just_resumed(entries: &[Entry], server: &str, now: Millis) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::example::Example, *};
+    use super::{
+        super::example::{Example, sighting},
+        *,
+    };
 
     #[test]
     fn two_samples_in_a_row_prove_two_owners_and_one_does_not() {
@@ -74,6 +122,41 @@ mod tests {
         assert_eq!(example.violations(&CHECKER), [""; 0]);
         example.at(2_000).process_on(&["kiki", "lala"]);
         assert_eq!(example.violations(&CHECKER), ["two-owners"]);
+    }
+
+    #[test]
+    fn a_hung_guard_excuses_two_owners_only_until_it_runs_again() {
+        let overlap_until = |end: Millis| {
+            let mut example = Example::new();
+            example.round(&[Impact::Unguarded("kiki".to_owned())]).at(4_000).process_on(&["kiki", "lala"]);
+            example.at(9_000).event(Event::StepEnded { step: 0 });
+            example.at(end).process_on(&["lala"]).violations(&CHECKER)
+        };
+        assert_eq!(overlap_until(10_000), [""; 0]);
+        assert_eq!(overlap_until(15_000), ["two-owners"]);
+    }
+
+    #[test]
+    fn only_an_isolated_former_owner_may_keep_its_mount() {
+        let both_mount = |impact: Impact, frozen: bool| {
+            let mount = |server| sighting(server, Part::Mount("/data".to_owned()));
+            let process = Sighting { frozen, ..sighting("kiki", Part::Process("app".to_owned())) };
+            let both = Event::Presence(vec![mount("kiki"), process, mount("lala")]);
+            let mut example = Example::new();
+            example.event(Event::Presence(vec![mount("kiki")])).round(&[impact]);
+            example.at(5_000).event(both.clone()).event(both).violations(&CHECKER)
+        };
+        assert_eq!(both_mount(Impact::Isolated("kiki".to_owned()), true), [""; 0]);
+        assert_eq!(both_mount(Impact::Isolated("kiki".to_owned()), false), ["two-owners"]);
+        assert_eq!(both_mount(Impact::Isolated("lala".to_owned()), true), ["two-owners"]);
+        assert_eq!(both_mount(Impact::Moves("web".to_owned()), true), ["two-owners"]);
+    }
+
+    #[test]
+    fn a_resumed_machine_does_not_excuse_two_others() {
+        let mut example = Example::new();
+        example.at(1_000).event(Event::Resumed { machine: "lala".to_owned() });
+        assert_eq!(example.process_on(&["kiki", "lala", "momo"]).violations(&CHECKER), ["two-owners"]);
     }
 
     #[test]

@@ -14,7 +14,12 @@ mod undisturbed;
 
 use std::fmt;
 
+use tasuki_tests::failure;
+
 use crate::history::{History, Millis};
+
+const TWO_OWNERS: &str = "two-owners";
+const LOST_WRITES: &str = "lost-writes";
 
 static ALL: [Checker; 8] = [
     exclusive::CHECKER,
@@ -65,11 +70,33 @@ impl Finding {
     }
 }
 
+/// The label of a kind of finding that violates safety. No known failure excuses such a finding.
+pub(crate) fn safety_label(kind: &str) -> Option<&'static str> {
+    match kind {
+        TWO_OWNERS => Some(failure::TWO_OWNERS),
+        LOST_WRITES => Some(failure::LOST_WRITES),
+        _ => None,
+    }
+}
+
+/// A labelled line for each safety violation that the manual does not allow. The history may end at any point.
+pub(crate) fn safety_violations(history: &History) -> Option<String> {
+    let findings = check_with(&[exclusive::CHECKER, durable::CHECKER], history);
+    let violations = findings.iter().filter(|finding| finding.allowed_by.is_none());
+    let lines: Vec<_> =
+        violations.filter_map(|it| Some(format!("{}: {it}", safety_label(it.kind)?))).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
 /// The findings of all checkers in the order of time, with the first of each kind for a round and a group.
 #[must_use]
 pub fn check(history: &History) -> Vec<Finding> {
+    check_with(&ALL, history)
+}
+
+fn check_with(checkers: &[Checker], history: &History) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
-    for checker in &ALL {
+    for checker in checkers {
         for mut finding in (checker.check)(history) {
             assert!(finding.allowed_by.is_none_or(|used| checker.exceptions.contains(&used)), "{finding}");
             finding.checker = checker.name;

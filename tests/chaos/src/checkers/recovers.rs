@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tasuki_tests::hosts::is_only_jitter;
+
 use super::{Checker, Exception, Finding};
 use crate::{
     history::{Event, History, Impact, Millis, Report, reports, requests},
@@ -106,9 +108,7 @@ fn misplaced(history: &History, service: &Service, now: Millis) -> Option<String
 
 fn complaint(report: &Report) -> Option<String> {
     let (code, line) = &report.check;
-    // The warning about jitter has one semicolon of its own.
-    let only_jitter = *code == 1 && line.contains("TSK-1790") && line.matches(';').count() == 1;
-    if *code != 0 && !only_jitter {
+    if *code != 0 && !is_only_jitter(line) {
         return Some(line.clone());
     }
     let open = report.incidents.iter().find(|incident| incident.is_open())?;

@@ -1,11 +1,17 @@
 //! Finds each service's addresses, mounts and processes through the host's `/proc`, without asking Tasuki.
 
-use std::time::Duration;
+use std::{
+    io::{self, Read as _, Write as _},
+    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    time::Duration,
+};
+
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
 
 use crate::{
     cluster::Cluster,
     history::{Event, Millis, Sighting},
-    layout::{Layout, Part},
+    layout::{Layout, Part, Protocol},
     machine::Machine,
     run::Stop,
 };
@@ -50,6 +56,13 @@ fn sample(server: &Machine, layout: &Layout) -> Vec<Sighting> {
                 Part::Mount(path) => mounts.contains(&format!(" {path} ")).then_some((0, false)),
                 Part::HealthPort(port) => process(&format!("__health-port {port} ")),
                 Part::Process(text) | Part::Instance(text) => process(text),
+                Part::Primary { process: text, .. } if service.protocol == Protocol::Redis => {
+                    // Every Redis is a primary until its agent's `start` has demoted it (docs/ocf.md).
+                    let has_started = process("/heartbeat/redis start ").is_none();
+                    process(text).filter(|(_, frozen)| {
+                        has_started && !frozen && is_redis_primary(server).unwrap_or(false)
+                    })
+                }
                 Part::Primary { process: text, standby_file } => {
                     process(text).filter(|_| is_absent(server, standby_file))
                 }
@@ -65,6 +78,20 @@ fn sample(server: &Machine, layout: &Layout) -> Vec<Sighting> {
     }
     // A machine that lost power meanwhile was sampled in part.
     if server.init().is_some() { sightings } else { Vec::new() }
+}
+
+fn is_redis_primary(server: &Machine) -> io::Result<bool> {
+    const PRIMARY: &[u8] = b"*3\r\n$6\r\nmaster";
+    // A blocking `connect` would wait without a timeout once a hung Redis has a full backlog.
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    let mut stream = UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, flags, None)?);
+    socket::connect(stream.as_raw_fd(), &UnixAddr::new(&server.path("/run/redis/redis.sock"))?)?;
+    stream.set_nonblocking(false)?;
+    stream.set_read_timeout(Some(INTERVAL))?;
+    stream.write_all(b"ROLE\r\n")?;
+    let mut reply = [0; PRIMARY.len()];
+    stream.read_exact(&mut reply)?;
+    Ok(reply == PRIMARY)
 }
 
 /// Whether a file is missing from a directory that exists. A disk that fails proves nothing.

@@ -20,6 +20,8 @@ pub const WORKLOAD: Workload = Workload {
     install,
 };
 
+const SERVER: &str = "redis-server 0.0.0.0:6379";
+
 fn describe(layout: &mut Layout, _: &Features<'_>) {
     layout.services.push(Service {
         instances: Some("cache".to_owned()),
@@ -28,7 +30,8 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         check_interval: Some(60_000),
         rides_through: true,
         ..Service::new("cache-main", &PAIR, Ipv4Addr::new(10, 1, 0, 93), Protocol::Redis)
-            .with(Part::Instance("redis-server 0.0.0.0:6379".to_owned()))
+            .with(Part::Instance(SERVER.to_owned()))
+            .with(Part::Primary { process: SERVER.to_owned(), standby_file: String::new() })
     });
 }
 
