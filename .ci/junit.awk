@@ -1,8 +1,10 @@
 # Turns nextest's JUnit report into lines of three fields, separated by tabs: a kind, a test and a detail.
 #
 #   time             the test's duration in seconds
-#   passed, failed   no detail
-#   panic            one of the first lines of a failed test's panics
+#   passed           no detail
+#   failed           when the test began, and its duration
+#   panic            one of the first lines of a failed test's panics, or else how the test ended
+#   violation        a line in which a failed test reports two owners or lost writes (tests/src/failure.rs)
 #   skip             a line in which the test says "skipped, because …" or "skipped in part, because …"
 
 function text(xml) {
@@ -17,7 +19,7 @@ function text(xml) {
 }
 
 function attribute(name) {
-  match($0, " " name "=\"[^\"]*\"")
+  if (!match($0, " " name "=\"[^\"]*\"")) return ""
   return text(substr($0, RSTART + length(name) + 3, RLENGTH - length(name) - 4))
 }
 
@@ -26,12 +28,31 @@ function record(kind, detail) { print kind "\t" test "\t" detail }
 /<testcase / {
   test = attribute("classname") " " attribute("name")
   record("time", attribute("time"))
-  failed = output = left = 0
+  period = attribute("timestamp") " " attribute("time")
+  failed = output = left = panicked = 0
 }
-/<(failure|error)[ \/>]/ && !failed { failed = 1; record("failed") }
+/<(failure|error)[ \/>]/ && !failed {
+  failed = 1
+  ending = attribute("type") (attribute("message") == "" ? "" : ": " attribute("message"))
+  record("failed", period)
+}
 /<system-(out|err)>/ { output = 1; left = 0 }
-failed && output && /panicked at / { left = 8 }
-left-- > 0 && text($0) ~ /[^ ]/ { line = $0; sub(/^ *</, "<", line); record("panic", text(line)) }
+failed && output {
+  line = text($0)
+  sub(/^ +/, "", line)
+  if (line ~ /TWO OWNERS|LOST WRITES/) record("violation", line)
+  if (line ~ /^(stack backtrace:|note: run with `RUST_BACKTRACE)/) left = 0
+  if (match(line, /panicked at /)) {
+    # The location shares a line with the message, which matters more.
+    location = substr(line, RSTART + RLENGTH) " "
+    left = 8
+  } else if (left-- > 0 && line != "") {
+    record("panic", location line)
+    location = ""
+    panicked = 1
+  }
+}
+/<\/testcase>/ && failed && !panicked { record("panic", ending) }
 output && match($0, /skipped( in part)?, because .*/) {
   reason = text(substr($0, RSTART))
   if (!seen[test, reason]++) record("skip", reason)
