@@ -35,6 +35,8 @@ function record(kind, detail) { print kind "\t" test "\t" detail }
   failed = 1
   ending = attribute("type") (attribute("message") == "" ? "" : ": " attribute("message"))
   record("failed", period)
+  # A timeout or a signal is the cause, whatever panics the test has caught before.
+  if (ending !~ /^test failure/) { record("panic", ending); panicked = 1 }
 }
 /<system-(out|err)>/ { output = 1; left = 0 }
 failed && output {
@@ -46,7 +48,7 @@ failed && output {
     # The location shares a line with the message, which matters more.
     location = substr(line, RSTART + RLENGTH) " "
     left = 8
-  } else if (left-- > 0 && line != "") {
+  } else if (left-- > 0 && line != "" || line ~ /^(Error|not verified): /) {
     record("panic", location line)
     location = ""
     panicked = 1

@@ -6,7 +6,7 @@ use std::{
     net::{SocketAddr, TcpStream},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -30,6 +30,8 @@ pub fn program() -> String {
 /// A running client.
 pub struct Writer {
     acknowledged: Arc<Mutex<Vec<(Instant, u64)>>>,
+    /// How many of them have been compared with the ledger.
+    compared: AtomicUsize,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
@@ -42,7 +44,7 @@ impl Writer {
         let stop = Arc::new(AtomicBool::new(false));
         let (kept, ended) = (acknowledged.clone(), stop.clone());
         let thread = thread::spawn(move || lab.client().on_network(|| write(target, &kept, &ended)));
-        Self { acknowledged, stop, thread: Some(thread) }
+        Self { acknowledged, compared: AtomicUsize::new(0), stop, thread: Some(thread) }
     }
 
     /// The number of acknowledged lines.
@@ -77,6 +79,7 @@ impl Writer {
     /// acknowledged after it was read.
     #[must_use]
     pub fn missing(&self, ledger: &str, acknowledged: usize) -> Vec<u64> {
+        self.compared.fetch_max(acknowledged, Ordering::Relaxed);
         let there: BTreeSet<u64> = ledger.lines().filter_map(|line| line.trim().parse().ok()).collect();
         let all = self.lock();
         let first = all.iter().take(acknowledged).map(|(_, number)| *number);
@@ -93,6 +96,10 @@ impl Drop for Writer {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             let _ended = thread.join();
+        }
+        if thread::panicking() {
+            let left = self.count().saturating_sub(*self.compared.get_mut());
+            eprintln!("not verified: the last {left} acknowledged writes were not compared with the ledger");
         }
     }
 }

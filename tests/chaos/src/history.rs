@@ -18,6 +18,9 @@ use crate::{
 /// A duration, or the time since the history began, in milliseconds.
 pub type Millis = u64;
 
+/// The machine of an [`Event::Output`] that records a failure of the harness itself.
+pub(crate) const HARNESS: &str = "harness";
+
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct History {
     pub plan: Plan,

@@ -14,7 +14,7 @@ use crate::{
     checkers::{self, recovers},
     clients,
     cluster::Cluster,
-    history::{Event, History},
+    history::{Event, HARNESS, History},
     plan::{Plan, Step},
     receiver,
     samplers::{presence, reports, usage},
@@ -39,7 +39,7 @@ pub struct Run {
 pub enum Error {
     /// This host lacks something that the workload needs.
     Impossible(String),
-    /// The workload could not be installed, or the harness failed. The text begins with the safety violations until then.
+    /// The workload could not be installed.
     Failed(String),
 }
 
@@ -112,14 +112,10 @@ fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Er
             });
             driven.inspect_err(|_| read_all_rows(cluster))
         });
-        let driven = join(driver);
+        join(cluster, "a step", driver);
         drop(observing);
-        let outcome = threads.into_iter().map(join).fold(driven, Result::and);
-        if outcome.is_ok() {
-            return Ok(());
-        }
-        let violations = checkers::safety_violations(&cluster.history.read());
-        failure::judge(outcome, violations).map_err(|error| Error::Failed(error.to_string()))
+        threads.into_iter().for_each(|thread| join(cluster, "an observer", thread));
+        Ok(())
     })?;
     let journal = "journalctl --merge --output short-precise --no-hostname";
     let journals = cluster
@@ -130,8 +126,12 @@ fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Er
     Ok(Run { history: cluster.history.read().clone(), journals })
 }
 
-fn join(thread: ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
-    thread.join().unwrap_or_else(|panic| Err(failure::from_panic(&*panic)))
+/// Records a thread's failure, so that the history until then is still judged and saved.
+fn join(cluster: &Cluster, name: &str, thread: ScopedJoinHandle<'_, io::Result<()>>) {
+    if let Err(error) = thread.join().unwrap_or_else(|panic| Err(failure::from_panic(&*panic))) {
+        let (machine, source, text) = (HARNESS.to_owned(), name.to_owned(), error.to_string());
+        cluster.history.record(Event::Output { machine, source, succeeded: false, text });
+    }
 }
 
 fn observe<'scope>(
@@ -161,7 +161,7 @@ fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &d
         progress(&format!("round {number}: {}", names.join(", ")));
         cluster.history.record(Event::RoundBegan(number));
         perform(cluster, steps);
-        if !finish_round(cluster) || checkers::safety_violations(&cluster.history.read()).is_some() {
+        if !finish_round(cluster) || checkers::violates_safety(&cluster.history.read()) {
             break;
         }
     }

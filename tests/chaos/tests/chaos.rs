@@ -89,22 +89,24 @@ mod canaries {
     };
     use tasuki_tests::hosts::await_true;
 
-    /// Asserts that the run fails, and that for each of `expected` a line of its report has both texts.
+    /// Asserts that for each of `expected`, a line of the verdict has both texts.
     fn is_caught(expected: &[[&str; 2]], sabotage: fn(&Cluster)) {
         let report = match run_canary(&Plan { workload: "redis".to_owned(), ..Plan::default() }, sabotage) {
             Ok(run) => Verdict::of(&run.history).to_string(),
-            Err(Error::Failed(report)) => report,
+            Err(Error::Failed(error)) => panic!("{error}"),
             Err(error @ Error::Impossible(_)) => return println!("{error}"),
         };
         for texts in expected {
             let is_reported = report.lines().any(|line| texts.iter().all(|text| line.contains(text)));
-            assert!(is_reported, "the report lacks {:?}:\n{report}", texts[1]);
+            // In lower case, so that the summary does not take a planted violation for a real one.
+            assert!(is_reported, "the report lacks {:?}:\n{}", texts[1], report.to_lowercase());
         }
     }
 
     #[test]
     fn a_second_owner_is_caught_although_the_run_ends_in_a_panic() {
-        let expected = [["TWO OWNERS", "primary role"], ["TWO OWNERS", "address"], ["also", "planted"]];
+        let expected =
+            [["TWO OWNERS", "primary role"], ["TWO OWNERS", "address"], ["harness-failed", "planted"]];
         is_caught(&expected, |cluster| {
             let usurp = "ip address replace 10.1.0.93/32 dev lo; redis-cli replicaof no one";
             // Repeated, because a health check may undo it before two samples have seen it.

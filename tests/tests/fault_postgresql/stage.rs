@@ -305,8 +305,9 @@ impl Stage {
     }
 
     pub fn check_rows_on(&self, server: usize) {
-        let rows = self.rows_on(server).unwrap();
-        assert_eq!(rows, self.rows.get().to_string(), "{LOST_WRITES} on {}", SERVERS[server]);
+        let (rows, acknowledged) = (self.rows_on(server).unwrap().parse().unwrap(), self.rows.get());
+        let kind = if acknowledged > rows { LOST_WRITES } else { "surplus rows" };
+        assert_eq!(acknowledged, rows, "{kind} on {}", SERVERS[server]);
     }
 
     /// Checks that the primary has every acknowledged row, and that a new one reaches all servers.

@@ -49,7 +49,7 @@ fn check(history: &History) -> Vec<Finding> {
                     && former.zip(round).is_some_and(|(former, round)| {
                         may_lack_lease(round, &former.server, at) && has_only_mounts(&active, former)
                     });
-                let resumed = |server| just_resumed(history.until(at), server, until);
+                let resumed = |server| just_resumed(history, server, at..until);
                 let unguarded = |server| round.is_some_and(|round| is_unguarded(round, server, at..until));
                 findings.push(
                     Finding::new(TWO_OWNERS, at, &one.group, text)
@@ -86,7 +86,7 @@ fn may_lack_lease(round: Round<'_>, server: &str, at: Millis) -> bool {
         Impact::Lost(hit) | Impact::Isolated(hit) => hit == server,
         other => *other == Impact::Blackout,
     };
-    round.impacts(at).any(expires) || round.has_double_fault(at) || round.host_stalled()
+    round.impacts(at).any(expires) || round.has_double_fault(at) || stalled(round.entries, 0..at) > 0
 }
 
 /// Whether a server's guard hung throughout a period, apart from the time that it needs to act afterwards.
@@ -96,16 +96,28 @@ fn is_unguarded(round: Round<'_>, server: &str, period: Range<Millis>) -> bool {
             .entries
             .iter()
             .find(|entry| matches!(entry.event, Event::StepEnded { step } if step == hang));
-        end.is_none_or(|end| period.end <= end.at + LEASE_AND_BUDGET)
+        end.is_none_or(|end| may_still_act(round.entries, end.at..period.end))
     };
     round
         .impacts(period.start)
         .any(|(step, impact)| matches!(impact, Impact::Unguarded(hit) if hit == server) && lasts(step))
 }
 
-fn just_resumed(entries: &[Entry], server: &str, now: Millis) -> bool {
-    let mut recent = entries.iter().rev().take_while(|entry| entry.at + LEASE_AND_BUDGET >= now);
-    recent.any(|entry| matches!(&entry.event, Event::Resumed { machine } if machine == server))
+fn just_resumed(history: &History, server: &str, period: Range<Millis>) -> bool {
+    let is_resume = |entry: &&Entry| matches!(&entry.event, Event::Resumed { machine } if machine == server);
+    let resumed = history.until(period.start).iter().rfind(is_resume);
+    resumed.is_some_and(|resumed| may_still_act(&history.entries, resumed.at..period.end))
+}
+
+/// Whether a guard that runs again from a period's start may not have isolated its resources by the period's end.
+fn may_still_act(entries: &[Entry], period: Range<Millis>) -> bool {
+    period.end <= period.start + LEASE_AND_BUDGET + stalled(entries, period)
+}
+
+/// The total of the host's stalls that ended in a period.
+fn stalled(entries: &[Entry], period: Range<Millis>) -> Millis {
+    let within = entries.iter().filter(|entry| (period.start..=period.end).contains(&entry.at));
+    within.map(|entry| if let Event::HostStalled(length) = entry.event { length } else { 0 }).sum()
 }
 
 #[cfg(test)]
@@ -157,6 +169,20 @@ mod tests {
         let mut example = Example::new();
         example.at(1_000).event(Event::Resumed { machine: "lala".to_owned() });
         assert_eq!(example.process_on(&["kiki", "lala", "momo"]).violations(&CHECKER), ["two-owners"]);
+    }
+
+    #[test]
+    fn a_stall_of_the_host_delays_a_resumed_guard_by_its_length() {
+        let after_stall = |length| {
+            let mut example = Example::new();
+            example
+                .at(1_000)
+                .event(Event::Resumed { machine: "kiki".to_owned() })
+                .process_on(&["kiki", "lala"]);
+            example.at(6_000).event(Event::HostStalled(length)).process_on(&["lala"]).violations(&CHECKER)
+        };
+        assert_eq!(after_stall(3_000), [""; 0]);
+        assert_eq!(after_stall(1_100), ["two-owners"]);
     }
 
     #[test]

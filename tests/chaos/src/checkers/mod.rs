@@ -2,6 +2,7 @@
 //! the sentence of the manual that states it.
 
 mod bounded;
+mod complete;
 mod discreet;
 mod durable;
 #[cfg(test)]
@@ -21,9 +22,10 @@ use crate::history::{History, Millis};
 const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 
-static ALL: [Checker; 8] = [
+static ALL: [Checker; 9] = [
     exclusive::CHECKER,
     durable::CHECKER,
+    complete::CHECKER,
     undisturbed::CHECKER,
     recovers::CHECKER,
     truthful::CHECKER,
@@ -79,29 +81,26 @@ pub(crate) fn safety_label(kind: &str) -> Option<&'static str> {
     }
 }
 
-/// A labelled line for each safety violation that the manual does not allow. The history may end at any point.
-pub(crate) fn safety_violations(history: &History) -> Option<String> {
-    let findings = check_with(&[exclusive::CHECKER, durable::CHECKER], history);
-    let violations = findings.iter().filter(|finding| finding.allowed_by.is_none());
-    let lines: Vec<_> =
-        violations.filter_map(|it| Some(format!("{}: {it}", safety_label(it.kind)?))).collect();
-    (!lines.is_empty()).then(|| lines.join("\n"))
+/// Whether a history shows two owners or a lost write that the manual does not allow.
+pub(crate) fn violates_safety(history: &History) -> bool {
+    let mut findings = [exclusive::CHECKER, durable::CHECKER].into_iter().flat_map(|it| (it.check)(history));
+    findings.any(|finding| finding.allowed_by.is_none() && safety_label(finding.kind).is_some())
 }
 
-/// The findings of all checkers in the order of time, with the first of each kind for a round and a group.
+/// The findings of all checkers in the order of time, with the first of each kind for a round and a group. Two
+/// owners are reported for each part.
 #[must_use]
 pub fn check(history: &History) -> Vec<Finding> {
-    check_with(&ALL, history)
-}
-
-fn check_with(checkers: &[Checker], history: &History) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
-    for checker in checkers {
+    for checker in &ALL {
         for mut finding in (checker.check)(history) {
             assert!(finding.allowed_by.is_none_or(|used| checker.exceptions.contains(&used)), "{finding}");
             finding.checker = checker.name;
             finding.round = history.round_at(finding.at).map_or(0, |round| round.number);
-            let key = |it: &Finding| (it.kind, it.round, it.group.clone(), it.allowed_by);
+            let key = |it: &Finding| {
+                let subject = if it.kind == TWO_OWNERS { &it.text } else { &it.group };
+                (it.kind, it.round, subject.clone(), it.allowed_by)
+            };
             if !findings.iter().any(|earlier| key(earlier) == key(&finding)) {
                 findings.push(finding);
             }

@@ -17,6 +17,8 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(150);
+/// Short, because the agent pauses a demoted Redis for seconds, and the next sample waits for this one.
+const ROLE_TIMEOUT: Duration = Duration::from_millis(40);
 /// A sleep that ends this late shows a stall that can cost a lease.
 const STALL: Millis = 1_000;
 
@@ -87,7 +89,7 @@ fn is_redis_primary(server: &Machine) -> io::Result<bool> {
     let mut stream = UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, flags, None)?);
     socket::connect(stream.as_raw_fd(), &UnixAddr::new(&server.path("/run/redis/redis.sock"))?)?;
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(INTERVAL))?;
+    stream.set_read_timeout(Some(ROLE_TIMEOUT))?;
     stream.write_all(b"ROLE\r\n")?;
     let mut reply = [0; PRIMARY.len()];
     stream.read_exact(&mut reply)?;
