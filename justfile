@@ -33,7 +33,7 @@ mutations:
 
 # Checks the quorum, lease and mirror models with larger bounds than CI; takes minutes and gigabytes.
 model:
-    cargo test --release -p tasuki-models -- --nocapture --include-ignored --test-threads=1
+    TASUKI_WHOLE=1 cargo test --release -p tasuki-models -- --nocapture --include-ignored --test-threads=1
 
 # Pairs of virtual machines with shared disks and real watchdog resets; takes minutes.
 vm-pair:
@@ -49,7 +49,7 @@ vm-mirror:
 # Every partition pattern of three and five real servers; takes minutes.
 partitions:
     cargo build -p tasuki
-    cargo test -p tasuki-tests --test hosts -- fault_partitions fault_paused --nocapture --include-ignored --test-threads=1
+    TASUKI_WHOLE=1 cargo test -p tasuki-tests --test hosts -- fault_partitions fault_paused --nocapture --include-ignored --test-threads=1
 
 # Mirrored disks: forced split brain, slow replica verification and paused resyncs.
 mirror-apart:

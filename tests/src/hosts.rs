@@ -65,6 +65,7 @@ pub const DETECT: Duration = Duration::from_secs(3);
 pub const LIMIT: Duration = Duration::from_secs(180);
 /// The shortest polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// How long the cluster took to form.
 #[derive(Clone, Copy, Debug)]
@@ -462,13 +463,15 @@ pub fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -
 pub fn await_some<T>(what: &str, mut poll: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
     let began = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(found) = poll()? {
             return Ok(found);
         }
         if began.elapsed() > LIMIT {
             return Err(io::Error::other(format!("no {what} within {LIMIT:?}")));
         }
-        std::thread::sleep(poll_interval(began));
+        // A poll that runs programs must leave most of the processor to the cluster that it waits for.
+        std::thread::sleep(poll_interval(began).max((asked.elapsed() * 3).min(LONGEST_POLL_INTERVAL)));
     }
 }
 

@@ -65,6 +65,11 @@ impl Dice {
     }
 }
 
+/// Chooses between the repetitions or bounds of CI, and those of `.ci/tests whole`, which sets `TASUKI_WHOLE`.
+pub fn ci_or_whole<T>(ci: T, whole: T) -> T {
+    if std::env::var_os("TASUKI_WHOLE").is_some() { whole } else { ci }
+}
+
 /// Asserts an upper bound on a time if `TASUKI_ASSERT_SPEED` is set, as by `.ci/tests whole`, and otherwise only
 /// prints it, because a busy host can exceed any bound. A bound that a safety rule depends on needs a plain assertion.
 #[track_caller]

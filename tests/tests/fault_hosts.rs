@@ -17,9 +17,19 @@ fn number(variable: &str, default: u64) -> u64 {
     env::var(variable).ok().map_or(default, |text| text.parse().unwrap())
 }
 
-/// One cluster takes all faults in turn, which also tests that it recovers fully each time.
 #[test]
 fn a_service_survives_every_fault() {
+    suffer(|fault| *fault != Fault::NodeKilled);
+}
+
+/// In the stage `timing`, because a node that starts beside other clusters can take longer than the lease.
+#[test]
+fn a_killed_node_is_replaced_within_its_lease() {
+    suffer(|fault| *fault == Fault::NodeKilled);
+}
+
+/// One cluster takes the faults in turn, which also tests that it recovers fully each time.
+fn suffer(is_chosen: fn(&Fault) -> bool) {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
@@ -28,7 +38,7 @@ fn a_service_survives_every_fault() {
     let detect = Duration::from_millis(number("TASUKI_DETECT", 3000));
     let cluster = Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap();
     println!("three servers formed from nothing: {:?}", cluster.formation());
-    for fault in Fault::wanted() {
+    for fault in Fault::wanted().into_iter().filter(is_chosen) {
         for _ in 0..rounds {
             println!("{}", cluster.suffer(fault).unwrap_or_else(|error| panic!("{error}")));
         }

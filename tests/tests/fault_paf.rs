@@ -27,7 +27,7 @@ name = "pg"
 type = "ocf:heartbeat:pgsqlms"
 cardinality = "uniform"
 promotable = true
-check_interval = "1s"
+check_interval = "4s"
 parameters = {{ bindir = "{POSTGRES}", {} }}
 per_server = {{ {} }}
 
@@ -44,7 +44,7 @@ address = "{ADDRESS}"
 name = "pg-promoted"
 type = "promoted"
 of = "pg"
-check_interval = "1s"
+check_interval = "4s"
 on_start_failure = {{ retries = 0, failovers = 2 }}
 "#,
         own(SERVERS[0]),

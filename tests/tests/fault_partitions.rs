@@ -19,6 +19,7 @@ use tasuki_tests::{
         partition_run::PartitionResult, shared_disk::SharedDisk, witness::Witness,
     },
     network::{Lab, presence::control_group},
+    numbers::ci_or_whole,
 };
 
 fn possible() -> bool {
@@ -59,8 +60,19 @@ fn some(all: Vec<PartitionPattern>, drawings: &[&str]) -> Vec<PartitionPattern> 
     some
 }
 
+/// The patterns of two servers. In CI, each tie-break takes the full cut and one direction of the one-way cut.
+fn of_two(one_way: &str) -> Vec<PartitionPattern> {
+    let all = PartitionPattern::of_two();
+    let is_selected = std::env::var_os("TASUKI_PARTITIONS").is_some();
+    if ci_or_whole(is_selected, true) {
+        PartitionPattern::wanted(all)
+    } else {
+        some(all, &["L | B", one_way])
+    }
+}
+
 /// Two servers with a witness on a third machine, which both reach all the time.
-fn two_with_a_witness(kind: &str) {
+fn two_with_a_witness(kind: &str, one_way: &str) {
     if !possible() {
         return;
     }
@@ -69,17 +81,17 @@ fn two_with_a_witness(kind: &str) {
     let _witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     println!("two servers and a witness ({kind})");
-    suffer_on(&cluster, PartitionPattern::wanted(PartitionPattern::of_two()));
+    suffer_on(&cluster, of_two(one_way));
 }
 
 #[test]
 fn two_servers_with_a_record_at_a_witness_fall_apart() {
-    two_with_a_witness("register");
+    two_with_a_witness("register", "L -/-> B");
 }
 
 #[test]
 fn two_servers_with_a_voting_witness_fall_apart() {
-    two_with_a_witness("voter");
+    two_with_a_witness("voter", "L -/-> B");
 }
 
 /// Two servers with a voting file on a loop device that both have.
@@ -98,7 +110,7 @@ fn two_servers_with_a_voting_file_fall_apart() {
     let cluster = format!("\nvoting_file = \"{}\"\n", shared.path().display());
     let cluster = Cluster::start(ClusterOptions { cluster, ..make(2) }).unwrap();
     println!("two servers and a voting file");
-    suffer_on(&cluster, PartitionPattern::wanted(PartitionPattern::of_two()));
+    suffer_on(&cluster, of_two("B -/-> L"));
 }
 
 #[test]

@@ -220,7 +220,8 @@ fn a_primary_that_cannot_commit_is_critical_and_a_cable_does_not_stop_it() {
     // The clients' waiting sessions use up the connections.
     stage.sh(primary, "for n in $(seq 12); do timeout 0.3 psql -c \"INSERT INTO public.t VALUES (-$n)\" postgres || true; done");
     stage.tasuki("resource start pg");
-    until("an open health port", || stage.http(primary, 8008) == 200 && stage.check() == 0);
+    until("an open health port", || stage.http(primary, 8008) == 200);
+    stage.database.cluster().await_check(primary).unwrap();
     stage.check_rows();
 }
 

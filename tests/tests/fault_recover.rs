@@ -1,4 +1,4 @@
-//! `tasuki cluster recover` on the only survivor of two servers (with a mirrored disk), of three and of five.
+//! `tasuki cluster recover` on the only survivor of two servers (with a mirrored disk), of three and, in `whole`, of five.
 //! The cluster is then rebuilt, and a lost server returns after all.
 
 use std::{fs, io, path::Path, time::Instant};
@@ -13,6 +13,7 @@ use tasuki_tests::{
     },
     ledger::Writer,
     network::{Lab, Network},
+    numbers::ci_or_whole,
     process::succeeded,
 };
 
@@ -95,12 +96,12 @@ fn erase_and_rejoin(cluster: &Cluster, left: usize, server: usize) {
 }
 
 #[test]
-fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
+fn the_only_survivor_goes_on_and_becomes_a_full_cluster_again() {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
         return;
     }
-    for servers in [3, 5] {
+    for servers in ci_or_whole(vec![3], vec![3, 5]) {
         let cluster =
             done(Cluster::start(ClusterOptions { servers, ..ClusterOptions::with_detect(DETECT).unwrap() }));
         let left = servers - 1;

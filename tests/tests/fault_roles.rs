@@ -48,7 +48,7 @@ name = "cache"
 type = "ocf:heartbeat:redis"
 cardinality = "uniform"
 promotable = true
-check_interval = "1s"
+check_interval = "3s"
 {}
 per_server = {{ {} }}
 
@@ -60,7 +60,7 @@ servers = ["kiki", "lala", "mimi"]
 name = "cache-promoted"
 type = "promoted"
 of = "cache"
-check_interval = "1s"
+check_interval = "3s"
 "#,
         own(SERVERS[0]),
         others.collect::<Vec<_>>().join(", ")
@@ -187,7 +187,7 @@ cardinality = "uniform"
 placement = "restricted"
 hosting_members = ["kiki", "lala"]
 promotable = true
-check_interval = "2s"
+check_interval = "3s"
 per_server = {{ lala = {{ parameters = {{ {} }} }} }}
 
 [resource.parameters]
@@ -208,7 +208,7 @@ servers = ["kiki", "lala"]
 name = "pg-promoted"
 type = "promoted"
 of = "pg"
-check_interval = "2s"
+check_interval = "3s"
 
 [[group.resource]]
 name = "pg-ip"
@@ -311,7 +311,7 @@ name = "db"
 type = "ocf:heartbeat:galera"
 cardinality = "uniform"
 promotable = true
-check_interval = "1s"
+check_interval = "3s"
 per_server = {{ {} }}
 
 [resource.parameters]
@@ -323,7 +323,7 @@ name = "db-writes"
 type = "promoted"
 of = "db"
 cardinality = "uniform"
-check_interval = "1s"
+check_interval = "3s"
 "#,
         others.collect::<Vec<_>>().join(", "),
         SERVERS.join(","),

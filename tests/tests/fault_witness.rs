@@ -13,17 +13,18 @@ use tasuki_tests::{
     client::{Client, Pace},
     hosts::{Cluster, ClusterOptions, LIMIT, fault::Fault, witness::Witness},
     network::Lab,
+    numbers::ci_or_whole,
 };
 
 const SUFFERED: [Fault; 3] =
     [Fault::PowerLost { leads: true }, Fault::PowerLost { leads: false }, Fault::CutOff { leads: true }];
 
 fn detect() -> Duration {
-    Duration::from_millis(env::var("TASUKI_DETECT").map_or(2000, |text| text.parse().unwrap()))
+    Duration::from_millis(env::var("TASUKI_DETECT").map_or(3000, |text| text.parse().unwrap()))
 }
 
-fn suffer_all(cluster: &Cluster, what: &str) {
-    for fault in SUFFERED {
+fn suffer_all(cluster: &Cluster, faults: &[Fault], what: &str) {
+    for &fault in faults {
         if fault == (Fault::PowerLost { leads: false }) {
             // Move the group to a follower.
             let (_, leader) = cluster.active_and_leader().unwrap();
@@ -72,9 +73,10 @@ fn two_servers_and_a_witness(kind: &str) {
     let mut witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     let what = format!("two servers and a witness ({kind})");
-    suffer_all(&cluster, &what);
+    let (before, after) = ci_or_whole(SUFFERED.split_at(1), (&SUFFERED, &SUFFERED));
+    suffer_all(&cluster, before, &what);
     lose_the_witness(&cluster, &mut witness, &what);
-    suffer_all(&cluster, &what);
+    suffer_all(&cluster, after, &what);
 }
 
 #[test]
@@ -85,15 +87,4 @@ fn two_servers_with_a_record_at_a_witness_survive_what_three_survive() {
 #[test]
 fn two_servers_with_a_voting_witness_survive_what_three_survive() {
     two_servers_and_a_witness("voter");
-}
-
-/// For comparison.
-#[test]
-fn three_servers_survive_the_same() {
-    if let Some(why) = Lab::impossible() {
-        println!("skipped, because {why}");
-        return;
-    }
-    let cluster = Cluster::start(ClusterOptions::with_detect(detect()).unwrap()).unwrap();
-    suffer_all(&cluster, "three servers");
 }

@@ -6,7 +6,7 @@
 //! The servers are namespaces: a power loss kills their processes, but the host's page cache survives.
 //! `vm_power.rs` and `node/volume/tests/path_walks.rs` cover the loss of unflushed data.
 //!
-//! `TASUKI_KILLS` is the number of power losses (3; 30 in `just mirror-postgres`), `TASUKI_SEED` the random
+//! `TASUKI_KILLS` is the number of power losses (1; 3 in `whole`, 30 in `just mirror-postgres`), `TASUKI_SEED` the random
 //! seed, and `TASUKI_DETECT` sets `detect` in milliseconds. Times are printed, not asserted.
 
 use std::{
@@ -26,7 +26,7 @@ use tasuki_tests::{
         postgres::{PostgresService, await_ready},
         witness::Witness,
     },
-    numbers::Dice,
+    numbers::{Dice, ci_or_whole},
 };
 
 /// Enough commits to show that the database works.
@@ -100,7 +100,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     let mut bench =
         done(await_ready(&stage, || Bench::start(lab.clone(), &address, postgres.directory(), seed)));
     let (began, mut outages) = (Instant::now(), Vec::new());
-    for kill in 1..=number("TASUKI_KILLS", 3) {
+    for kill in 1..=number("TASUKI_KILLS", ci_or_whole(1, 3)) {
         done(stage.told(bench.wait_for(SOME, LIMIT)));
         thread::sleep(Duration::from_millis(dice.below(WITHIN)));
         let lost = done(stage.active());

@@ -8,7 +8,7 @@ import pathlib
 import re
 import sys
 
-from looks import DESK, PHONE, QUIET, axe, findings, fits, open_soon, say
+from looks import DESK, PHONE, QUIET, axe, findings, fits, open_soon, say, screenshot
 from playwright.sync_api import expect, sync_playwright
 
 
@@ -40,7 +40,7 @@ class Builder:
 
     def picture(self, name):
         fits(self.page, name)
-        self.page.screenshot(path=self.folder / f"build-{name}.png", full_page=True)
+        screenshot(self.page, self.folder / f"build-{name}.png")
         if self.checker:
             self.wrong += [f"{name}: {one}" for one in findings(self.page, self.checker)]
 

@@ -1,5 +1,6 @@
 """What the looks at the web manager with a real browser have in common."""
 
+import os
 import pathlib
 import time
 
@@ -21,6 +22,12 @@ def say(words):
     print(words, flush=True)
 
 
+def screenshot(page, path):
+    """Only for a person who has asked for screenshots: they are slow, and no test reads them."""
+    if "TASUKI_SCREENSHOTS" in os.environ:
+        page.screenshot(path=path, full_page=True)
+
+
 def fits(page, what):
     wide = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
     assert wide <= 0, f"{what} is {wide} pixels too wide"
@@ -39,7 +46,7 @@ def axe():
 def findings(page, checker):
     """What it finds on a page: a line each."""
     page.evaluate(checker)
-    found = page.evaluate("axe.run({ rules: { 'target-size': { enabled: true } } })")
+    found = page.evaluate("axe.run({ resultTypes: ['violations'], rules: { 'target-size': { enabled: true } } })")
     return [
         f"{one['id']} ({one['impact']}): {node['html'][:160]}: {node['failureSummary'].splitlines()[-1].strip()}"
         for one in found["violations"]
@@ -50,13 +57,14 @@ def findings(page, checker):
 def look_at_pages(browser, cookie, base, paths, folder):
     """Each page, on a phone and on a desk, light and dark, with and without scripts."""
     checker, wrong = axe(), []
-    for name, size, scheme, scripts in [
-        ("phone", PHONE, "light", True),
+    variants = [
         ("desk", DESK, "light", True),
         ("phone-dark", PHONE, "dark", True),
-        ("desk-dark", DESK, "dark", True),
         ("plain", PHONE, "light", False),
-    ]:
+    ]
+    if "TASUKI_WHOLE" in os.environ or "TASUKI_SCREENSHOTS" in os.environ:
+        variants += [("phone", PHONE, "light", True), ("desk-dark", DESK, "dark", True)]
+    for name, size, scheme, scripts in variants:
         context = browser.new_context(
             extra_http_headers={"Cookie": cookie},
             viewport=size,
@@ -72,11 +80,11 @@ def look_at_pages(browser, cookie, base, paths, folder):
             expect(page.locator("#top")).to_contain_text("confirmed by a quorum")
             fits(page, f"{path} ({name})")
             shown = path.strip("/").replace("/", "-").replace("?", "-") or "now"
-            page.screenshot(path=folder / f"{shown}-{name}.png", full_page=True)
+            screenshot(page, folder / f"{shown}-{name}.png")
             if name == "desk" and path in ("/", "/monitors", "/mirrors"):
                 # As somebody sees it who sees no colours.
                 page.evaluate("document.documentElement.style.filter = 'grayscale(1)'")
-                page.screenshot(path=folder / f"{shown}-grey.png", full_page=True)
+                screenshot(page, folder / f"{shown}-grey.png")
                 page.evaluate("document.documentElement.style.filter = ''")
             if scripts and checker:
                 wrong += [f"{path} ({name}): {one}" for one in findings(page, checker)]

@@ -4,7 +4,7 @@ import pathlib
 import statistics
 import sys
 
-from looks import DESK, QUIET, fits, log_in, say
+from looks import DESK, QUIET, fits, log_in, say, screenshot
 from playwright.sync_api import expect, sync_playwright
 
 # When something is seen, how long the server took, and for what else the browser waited.
@@ -77,7 +77,7 @@ def main():
             for name, (least, mostly) in zip(names, figures):
                 say(f"{what}: {name} {least:.0f} ms at best, mostly {mostly:.0f} ms")
         comes_back_to_the_last_group(page)
-        page.screenshot(path=folder / "many.png", full_page=True)
+        screenshot(page, folder / "many.png")
         browser.close()
     say("all was seen")
 

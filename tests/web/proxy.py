@@ -7,7 +7,7 @@ import pathlib
 import re
 import sys
 
-from looks import DESK, PHONE, QUIET, axe, findings, fits, log_in, say
+from looks import DESK, PHONE, QUIET, axe, findings, fits, log_in, say, screenshot
 from playwright.sync_api import Page, expect, sync_playwright
 
 # A live update inserts a row above the focused one, and moves another into a new table body.
@@ -66,10 +66,10 @@ def adds_a_service(page: Page, base: str, address: str, folder: pathlib.Path) ->
     for name, size in [("phone", PHONE), ("desk", DESK)]:
         page.set_viewport_size({"width": size["width"], "height": size["height"]})
         fits(page, "the template")
-        page.screenshot(path=folder / f"build-template-{name}.png", full_page=True)
+        screenshot(page, folder / f"build-template-{name}.png")
     assert not checker or not (wrong := findings(page, checker)), wrong
     press(page, "Add and review")
-    page.screenshot(path=folder / "build-template-plan.png", full_page=True)
+    screenshot(page, folder / "build-template-plan.png")
     expect(page.locator(".difference")).to_contain_text('+name = "app-service"')
     say("a template has added a service")
 

@@ -246,9 +246,10 @@ fn thousands_of_mistakes_are_counted_rather_than_shown() {
              start_dependencies = \"hard(rum-{n})\"\n\n"
         )
     };
-    let groups = (0..5000).map(group).collect::<String>();
-    let resources = (0..5000).map(resource).collect::<String>();
-    for (sections, count) in [(groups, 10_000), (resources, 5000)] {
+    let size = if std::env::var_os("TASUKI_WHOLE").is_some() { 5000 } else { 1000 };
+    let groups = (0..size).map(group).collect::<String>();
+    let resources = (0..size).map(resource).collect::<String>();
+    for (sections, count) in [(groups, 2 * size), (resources, size)] {
         let began = Instant::now();
         let errors = parse(&format!("{SAMPLE}\n{sections}"), "f").unwrap_err();
         let shown = errors.to_string();

@@ -89,8 +89,11 @@ fn a_new_leader_asks_when_others_were_answered() {
     let all = Rules::ALL;
     let alone = Rules { r2a_a_quorum_says: false, ..all };
     missed("R2a, a quorum", alone, Bounds { cuts: 1, ..asks }, OWNERS);
-    let started = Rules { r2a_a_start_counts: false, ..all };
-    missed("R2a, a start", started, Bounds { crashes: 1, cuts: 1, ..asks }, OWNERS);
+    // The shortest counterexample comes after seven million states.
+    if std::env::var_os("TASUKI_WHOLE").is_some() {
+        let started = Rules { r2a_a_start_counts: false, ..all };
+        missed("R2a, a start", started, Bounds { crashes: 1, cuts: 1, ..asks }, OWNERS);
+    }
 }
 
 /// R11: leases are also granted from quorum checks, which bypass Raft.

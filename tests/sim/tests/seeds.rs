@@ -16,6 +16,11 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// A number of runs, which `.ci/tests whole` triples.
+fn runs(in_ci: usize) -> usize {
+    if std::env::var_os("TASUKI_WHOLE").is_some() { 3 * in_ci } else { in_ci }
+}
+
 #[test]
 fn the_seeds_that_once_failed_pass() {
     let list = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds.txt");
@@ -32,30 +37,31 @@ fn sixteen_servers_join_and_nothing_is_stopped() {
 
 #[test]
 fn clusters_that_set_detect_themselves_pass() {
-    let output = simulate(&["--auto", "--profile", "any", "--runs", "10", "--seconds", "20"]);
+    let output = simulate(&["--auto", "--profile", "any", "--runs", &runs(4).to_string(), "--seconds", "20"]);
     assert!(output.status.success(), "{}", text(&output));
 }
 
 #[test]
 fn r43_disturbances_that_are_no_failures_restart_nothing() {
     for shape in [&["--servers", "3"][..], &["--servers", "2", "--tie-break", "witness"]] {
-        let output = simulate(&[&["--profile", "ride-through", "--runs", "4"], shape].concat());
+        let output =
+            simulate(&[&["--profile", "ride-through", "--runs", &runs(2).to_string()], shape].concat());
         assert!(output.status.success(), "{}", text(&output));
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let mut runs = std::collections::BTreeSet::new();
-    for seed in 1..=8 {
+    let mut traces = std::collections::BTreeSet::new();
+    for seed in 1..=runs(3) {
         let seed = seed.to_string();
         let run = || text(&simulate(&["--seed", &seed, "--seconds", "8"]));
         let (one, other) = (run(), run());
         assert!(one.contains("trace"), "{one}");
         assert_eq!(one, other, "seed {seed}");
-        runs.insert(one);
+        traces.insert(one);
     }
-    assert_eq!(runs.len(), 8, "another seed is another run");
+    assert_eq!(traces.len(), runs(3), "another seed is another run");
 }
 
 /// The kinds of run that [`new_seeds_pass_too`] takes in turn.

@@ -136,13 +136,13 @@ fn voters(cluster: &TestCluster) -> BTreeSet<ServerName> {
     leader.status().raft.voters.iter().cloned().collect()
 }
 
-/// A thousand groups of ten programs each, on three neighbours each, spread over all servers.
-fn ten_thousand_resources(servers: usize) -> ClusterConfig {
+/// Groups of ten programs each, on three neighbours each, spread over all servers.
+fn many_groups(servers: usize, groups: usize) -> ClusterConfig {
     let mut config = fake::config(servers, Duration::from_secs(1));
     let one: GroupConfig = config.groups.values().next().unwrap().clone();
     let resource: ResourceConfig = one.resources.values().next().unwrap().clone();
     config.groups.clear();
-    for n in 0..1000 {
+    for n in 0..groups {
         let on = (n..n + 3).map(|server| fake::name(server % servers)).collect();
         let resources = (0..10).map(|r| (format!("s{n}-{r}").as_str().into(), resource.clone())).collect();
         let group = GroupConfig { servers: on, resources, ..one.clone() };
@@ -161,12 +161,14 @@ fn all_online(state: &State) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_resources_are_placed_and_go_elsewhere_when_their_server_is_lost() {
+async fn thousands_of_resources_are_placed_and_go_elsewhere_when_their_server_is_lost() {
     // Every server holds the whole registry, and all of them are in this process.
     let servers = env::var_os("TASUKI_SERVERS").map_or(3, |_| size());
     let mut steps = Steps::begin();
-    println!("{servers} servers, 10,000 resources");
-    let cluster = TestCluster::form(ten_thousand_resources(servers)).await;
+    let is_full_size = ["TASUKI_WHOLE", "TASUKI_SERVERS"].iter().any(|name| env::var_os(name).is_some());
+    let count = if is_full_size { 1000 } else { 200 };
+    println!("{servers} servers, {count} groups");
+    let cluster = TestCluster::form(many_groups(servers, count)).await;
     cluster.until_whole().await;
     cluster.until("all groups run", all_online).await;
     steps.done("all have joined, and all run");

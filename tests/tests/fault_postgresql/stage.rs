@@ -156,7 +156,11 @@ impl Stage {
     }
 
     pub fn tasuki(&self, line: &str) -> String {
-        printed(line, &self.run(line)).unwrap_or_else(|why| {
+        self.expect_success(line, &self.run(line))
+    }
+
+    fn expect_success(&self, line: &str, done: &Output) -> String {
+        printed(line, done).unwrap_or_else(|why| {
             // The command's error does not say why a resource has failed.
             let alerts = String::from_utf8_lossy(&self.run("alert list").stdout).into_owned();
             panic!("{why}{}", alerts.lines().rev().take(5).collect::<Vec<_>>().join("\n"))
@@ -186,7 +190,12 @@ impl Stage {
 
     pub fn switch_over(&self, to: usize) {
         self.primary();
-        self.tasuki(&format!("group move db --to {}", SERVERS[to]));
+        let line = format!("group move db --to {}", SERVERS[to]);
+        // The status can show a synchronous standby while its promotion score is missing. A refusal changes nothing.
+        let lacks_score = |done: &Output| String::from_utf8_lossy(&done.stderr).contains("error[TSK-1638]");
+        let done =
+            await_some("a promotion score", || Ok(Some(self.run(&line)).filter(|done| !lacks_score(done))));
+        self.expect_success(&line, &done.unwrap());
         assert_eq!(self.primary(), to);
     }
 
