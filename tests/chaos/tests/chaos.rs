@@ -156,7 +156,10 @@ mod drawn {
     }
 
     fn seeded(workload: &str) {
-        passes(&draw(workload, &Choices { rounds: 3, longest_seconds: 9, ..Choices::default() }));
+        let mut plan = draw(workload, &Choices { rounds: 3, longest_seconds: 9, ..Choices::default() });
+        // A cluster of the previous release would show faults that are fixed. The next test mixes versions.
+        plan.features.retain(|feature| feature != workloads::MIXED_VERSIONS);
+        passes(&plan);
     }
 
     for_each_workload!(seeded);

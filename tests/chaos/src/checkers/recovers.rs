@@ -8,20 +8,24 @@ use super::{Checker, Exception, Finding};
 use crate::{
     history::{Event, History, Impact, Millis, Report, reports, requests},
     layout::{Part, Service},
+    workloads::MIXED_VERSIONS,
 };
 
-pub(super) const CHECKER: Checker = Checker { name: "recovers", check, exceptions: &[MANUAL, JITTER] };
+pub(super) const CHECKER: Checker = Checker { name: "recovers", check, exceptions: &[MANUAL, JITTER, MIXED] };
 
 const MANUAL: Exception = Exception {
     page: "configuration.md",
     sentence: "Whether the group moves to another server after a failure: `auto` or `manual`",
 };
 
-/// The one warning of `tasuki check` that does not count. A busy host and most faults cause it.
+/// A warning of `tasuki check` that does not count. A busy host and most faults cause it.
 const JITTER: Exception = Exception {
     page: "timing.md",
     sentence: "`tasuki cluster status` also warns, and suggests a value, when heartbeat jitter",
 };
+/// Another, until the plan has upgraded every machine.
+const MIXED: Exception =
+    Exception { page: "errors/TSK-1843.md", sentence: "No action is needed during a rolling upgrade." };
 /// Clients must have been served for this long.
 const STABLE: Millis = 2_000;
 /// An older report is that of a node which no longer answers.
@@ -80,7 +84,9 @@ pub fn problems(history: &History, now: Millis) -> Vec<Finding> {
     if problems.is_empty() {
         let unhealthy = history.layout.servers.iter().find_map(|server| match latest.get(server.as_str()) {
             None => Some(format!("the node on {server} does not answer")),
-            Some(report) => complaint(report).map(|text| format!("{server} says: {text}")),
+            Some(report) => {
+                complaint(report, is_mixed(history, now)).map(|text| format!("{server} says: {text}"))
+            }
         });
         problems.extend(unhealthy.map(|text| Finding::new("not-healthy", now, "", text)));
     }
@@ -106,9 +112,21 @@ fn misplaced(history: &History, service: &Service, now: Millis) -> Option<String
     })
 }
 
-fn complaint(report: &Report) -> Option<String> {
+fn is_mixed(history: &History, now: Millis) -> bool {
+    let begun = history.round_at(now).map_or(0, |round| round.number);
+    let mut steps = history.plan.rounds.iter().take(begun).flatten();
+    history.plan.features.iter().any(|it| it == MIXED_VERSIONS)
+        && !steps.any(|it| it.action == "rolling-upgrade")
+}
+
+fn complaint(report: &Report, is_mixed: bool) -> Option<String> {
     let (code, line) = &report.check;
-    if *code != 0 && !is_only_jitter(line) {
+    let is_expected = line.strip_prefix("WARNING: ").is_some_and(|reasons| {
+        let others: Vec<_> =
+            reasons.split("; ").filter(|it| !(is_mixed && it.starts_with("TSK-1843"))).collect();
+        others.is_empty() || is_only_jitter(&format!("WARNING: {}", others.join("; ")))
+    });
+    if *code != 0 && !is_expected {
         return Some(line.clone());
     }
     let open = report.incidents.iter().find(|incident| incident.is_open())?;
@@ -124,6 +142,16 @@ mod tests {
         example.round(&[]).event(Event::Healed).requests(4_000, true).reports(|_| ());
         change(&mut example);
         example.event(Event::RoundEnded { recovered: false }).violations(&CHECKER)
+    }
+
+    #[test]
+    fn an_older_feature_level_is_healthy_only_between_versions() {
+        let is_healthy = |more: &str, is_mixed| {
+            let check = (1, format!("WARNING: TSK-1843: the registry is at level 16{more}"));
+            complaint(&Report { check, ..Report::default() }, is_mixed).is_none()
+        };
+        assert!(is_healthy("", true) && is_healthy("; detect = 3s is too low; use 5s (TSK-1790)", true));
+        assert!(!is_healthy("", false) && !is_healthy("; lala is down", true));
     }
 
     #[test]
