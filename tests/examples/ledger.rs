@@ -18,6 +18,8 @@ fn main() -> io::Result<()> {
     // Serve sequentially: a test has one client.
     for stream in listener.incoming() {
         let mut stream = stream?;
+        // A client that is cut off after the handshake must not block the others for good.
+        stream.set_read_timeout(Some(std::time::Duration::from_secs(1)))?;
         let mut line = String::new();
         if BufReader::new(stream.try_clone()?).read_line(&mut line).is_err() || !line.ends_with('\n') {
             continue; // a client that gave up

@@ -39,8 +39,11 @@ fn service_inside() {
     for stream in listener.incoming() {
         let Ok(mut stream) = stream else { continue };
         let body = format!("{{\"server\":\"{name}\",\"pid\":{},\"epoch\":1}}\n", std::process::id());
-        let _ = stream.read(&mut [0; 1024]);
-        let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        // A request never arrives if the address is removed after the handshake.
+        std::thread::spawn(move || {
+            let _ = stream.read(&mut [0; 1024]);
+            let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        });
     }
 }
 

@@ -77,6 +77,7 @@ impl ProbeTarget {
 }
 
 fn serve(mut stream: TcpStream, probes: &Mutex<ProbeTimes>) -> io::Result<()> {
+    stream.set_read_timeout(Some(std::time::Duration::from_secs(2)))?; // its server may have lost power
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let asked = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
     probes.lock().unwrap_or_else(PoisonError::into_inner).entry(asked).or_default().push(Instant::now());
