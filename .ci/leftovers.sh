@@ -9,16 +9,15 @@ loop_devices() {
   done
 }
 
-# detach_dead_loop_devices FILE: those that FILE does not list, and whose FUSE server has ended. The kernel then
-# cannot name the backing file's inode, and the device can neither be read nor written.
+# detach_dead_loop_devices FILE: the mirrors' devices that FILE does not list, and whose FUSE server has ended. A mirror's
+# backing file has the path `/`. Without its server the kernel cannot name its inode, and the device is useless for good.
 detach_dead_loop_devices() {
   local device
   loop_devices | grep -vxFf "$1" | while read -r device _; do
-    if [[ $(timeout 5 losetup "$device" 2>/dev/null) == "$device: []: "* ]]; then
-      losetup --detach "$device"
-    else
-      echo "$device was attached during the tests, and still works"
-    fi
+    # An open device cannot pass to another user between the check and the detach.
+    # shellcheck disable=SC2016
+    timeout 5 bash -c 'exec <"$0" && [[ $(losetup "$0") == "$0: []: (/)"* ]] && losetup --detach "$0"' "$device" ||
+      echo "$device was attached during the tests, and stays"
   done
 }
 

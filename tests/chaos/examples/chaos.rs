@@ -184,6 +184,9 @@ fn judge(plan: &Plan, deadline: Option<Instant>, output: &Output) -> Fallible<Ve
     }
     let directory = verdict.save(&run, &output.out)?;
     println!("  saved: {}", directory.join("timeline.html").display());
+    if !verdict.new.is_empty() && verdict.new.iter().all(|finding| finding.kind == "harness-failed") {
+        return Err(format!("{name}: the test itself has failed").into());
+    }
     if let Some(finding) = verdict.new.first() {
         let smallest =
             shrink(plan, finding.round, output.shrink, |smaller| fails_alike(smaller, finding, &name));
