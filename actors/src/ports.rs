@@ -324,6 +324,13 @@ pub trait ResourceAgent: Send + Sync + 'static {
     fn leftovers(&self) -> Leftovers {
         Leftovers::new()
     }
+    /// Unmounts every shared disk that this server still holds. Only for a server that has no lease (R37).
+    ///
+    /// # Errors
+    /// Unless the kernel has released them all.
+    async fn release_shared_disks(&self) -> Result<(), AgentError> {
+        Ok(())
+    }
     /// The resources that lease expiry may have left frozen or running, with their epochs.
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
         Ok(Vec::new())

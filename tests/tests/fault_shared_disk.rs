@@ -1,10 +1,11 @@
 //! Three real servers share a disk and a power switch for fencing. A lost server is off before another mounts
-//! the disk, no acknowledged write is missing, and the disk is never mounted twice (R37).
+//! the disk, no acknowledged write is missing, and the disk is never mounted twice (R37). Each server has its own loop
+//! device on one file, so a double mount would do real damage.
 
 use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::{
         Arc, Mutex,
@@ -16,7 +17,10 @@ use std::{
 
 use tasuki_tests::{
     failure::{LOST_WRITES, TWO_OWNERS},
-    hosts::{Cluster, ClusterOptions, await_some, mirrored::MirroredCluster, shared_disk::SharedDisk},
+    hosts::{
+        Cluster, ClusterOptions, SERVERS, await_some, await_true, mirrored::MirroredCluster,
+        shared_disk::SharedDisk,
+    },
     ledger::Writer,
     network::{Lab, Network},
 };
@@ -25,7 +29,7 @@ use tasuki_tests::{
 const OUTLET: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 case $1 in
-off) : > "$2.asked"; until [ -e "$2.off" ]; do sleep 0.02; done ;;
+off) [ ! -e broken ] || exit 1; : > "$2.asked"; until [ -e "$2.off" ]; do sleep 0.02; done ;;
 status) [ ! -e "$2.off" ] || exit 2 ;;
 *) exit 1 ;;
 esac
@@ -44,23 +48,29 @@ struct Outside {
 }
 
 impl Outside {
-    fn watch(lab: Arc<Lab>, dir: &Path, mount: &str) -> Self {
+    fn watch(lab: Arc<Lab>, dir: &Path, disks: &[SharedDisk]) -> Self {
         let end = Arc::new(AtomicBool::new(false));
-        let (ended, dir, mount) = (end.clone(), dir.to_owned(), mount.to_owned());
+        let (ended, dir) = (end.clone(), dir.to_owned());
+        // The kernel lists a superblock here even if it has no mount.
+        let superblocks: Vec<PathBuf> = disks
+            .iter()
+            .map(|disk| Path::new("/sys/fs/ext4").join(disk.path().file_name().unwrap()))
+            .collect();
         let holder = Arc::new(Mutex::new(None));
         let latest = holder.clone();
         let thread = thread::spawn(move || {
             let mut twice = Vec::new();
             while !ended.load(Ordering::Relaxed) {
-                for server in 0..lab.size() {
+                for (server, superblock) in superblocks.iter().enumerate() {
                     let (asked, off) =
                         (format!("{}.asked", lab.name(server)), format!("{}.off", lab.name(server)));
                     if dir.join(&asked).exists() && !dir.join(&off).exists() {
                         lab.power_off(server).unwrap();
+                        await_true("its kernel to end", || Ok(!superblock.exists())).unwrap();
                         fs::write(dir.join(&off), "").unwrap();
                     }
                 }
-                let has = |server: &usize| is_mounted(&lab, *server, &mount);
+                let has = |server: &usize| superblocks[*server].exists();
                 let having: Vec<usize> = (0..lab.size()).filter(has).collect();
                 // The servers are read in turn, so a whole move may fit between two of them.
                 if having.len() > 1 && having.first().is_some_and(has) {
@@ -86,15 +96,6 @@ impl Outside {
         self.end.store(true, Ordering::Relaxed);
         self.thread.take().unwrap().join().unwrap()
     }
-}
-
-/// Checks the mounts of the server's guard, which its programs share.
-fn is_mounted(lab: &Lab, server: usize, mount: &str) -> bool {
-    let Ok(guards) = lab.processes(server, &["tasuki", "run"]) else { return false };
-    guards.iter().any(|guard| {
-        let mounts = fs::read_to_string(format!("/proc/{}/mounts", guard.pid)).unwrap_or_default();
-        mounts.lines().any(|line| line.split(' ').nth(1) == Some(mount))
-    })
 }
 
 #[test]
@@ -123,19 +124,25 @@ fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{}\"\ntimeout = \"10s\"\n",
         outlet.display()
     );
-    let (device, mounted) = (disk.path().display(), mount.display().to_string());
+    let disks = [disk.attach_again().unwrap(), disk.attach_again().unwrap(), disk];
+    let own_device =
+        |(server, disk): (&&str, &SharedDisk)| format!("{server} = {{ device = {:?} }}", disk.path());
+    let per_server = SERVERS.iter().zip(&disks).map(own_device).collect::<Vec<_>>().join(", ");
+    let (device, mounted) = (disks[0].path().display(), mount.display().to_string());
     make.group = format!(
         r#"
 [[group.resource]]
 name = "disk"
 type = "disk"
 device = "{device}"
+per_server = {{ {per_server} }}
 mount = "{mounted}"
+stop_timeout = "6s"
 "#
     );
     make.service = Some(format!("{} {mounted}/ledger", tasuki_tests::ledger::program()));
     let cluster = Cluster::start(make).unwrap_or_else(|error| panic!("{error}"));
-    let outside = Outside::watch(cluster.lab().clone(), dir.path(), &mounted);
+    let outside = Outside::watch(cluster.lab().clone(), dir.path(), &disks);
     let writer = Writer::start(cluster.lab().clone(), cluster.target());
     let active = || await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap().0;
     let assert_recovered = |what: &str, since: Instant| {
@@ -180,6 +187,26 @@ mount = "{mounted}"
     assert_ne!(assert_recovered("cables pulled", began), lost);
     assert!(!cluster.lab().is_on(lost), "the outlet was asked before the disk was taken");
     returns(lost);
+
+    // An overlay keeps the file system alive after a successful unmount, and the fence does not work.
+    let (holder, broken) = (active(), dir.path().join("broken"));
+    fs::write(&broken, "").unwrap();
+    let overlay = format!(
+        "mkdir {mounted}/a {mounted}/b {mounted}.merged; mount -t overlay -o lowerdir={mounted}/a:{mounted}/b none {mounted}.merged"
+    );
+    assert!(cluster.lab().run(holder, &["sh", "-ec", &overlay]).unwrap().status.success());
+    let (other, began) = ((holder + 1) % 3, Instant::now());
+    cluster.tasuki(other, &["group", "move", tasuki_tests::hosts::GROUP, "--no-wait"]).unwrap();
+    let named = await_true("the restarted server to name the holder", || {
+        let check = cluster.tasuki(other, &["check"])?;
+        let text = String::from_utf8_lossy(&check.stdout);
+        Ok(check.status.code() == Some(2)
+            && text.split_once("TSK-1506").is_some_and(|it| it.1.contains("the overlay at")))
+    });
+    named.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
+    outside.await_holder(holder);
+    assert!(cluster.lab().run(holder, &["umount", &format!("{mounted}.merged")]).unwrap().status.success());
+    assert_recovered("released by hand", began);
 
     let twice = outside.end();
     assert!(twice.is_empty(), "mounted on several servers at once: {twice:?}");

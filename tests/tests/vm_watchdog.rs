@@ -3,7 +3,10 @@
 use std::{path::Path, sync::OnceLock, time::Duration};
 
 use tasuki_core::timing::Timing;
-use tasuki_tests::vm::{Kit, VmExit, VmRecording};
+use tasuki_tests::{
+    hosts::programs,
+    vm::{Kit, Machine, VmExit, VmRecording},
+};
 
 /// As configured in the scenarios.
 const DETECT: Duration = Duration::from_secs(10);
@@ -84,4 +87,43 @@ fn a_machine_whose_guard_lives_or_ends_in_order_is_not_reset() {
     assert!(reported, "{}", seen.console());
     let Some((_, ended)) = seen.mark("MARK guard ended with") else { panic!("{}", seen.console()) };
     assert!(ended.starts_with("0 "), "{}", seen.console());
+}
+
+/// Runs `shared_disk.sh` on Linux 6.12, whose ext4 does not show a failure in its mount options.
+fn with_shared_disk(fence: &str, fault: &str) -> Option<VmRecording> {
+    let kit = Kit::with_ublk(Path::new(env!("CARGO_TARGET_TMPDIR")));
+    let kit = kit.inspect_err(|why| eprintln!("{fault}: skipped, because {why}")).ok()?;
+    let disk = tempfile::NamedTempFile::new().unwrap();
+    disk.as_file().set_len(16 << 20).unwrap();
+    let machine = Machine {
+        scenario: "shared_disk".into(),
+        programs: programs().unwrap(),
+        files: vec![("fence".into(), fence.into()), ("fault".into(), fault.into())],
+        disks: vec![disk.path().into()],
+        cut: None,
+    };
+    Some(kit.run_machine(&machine).unwrap_or_else(|error| panic!("{fault}: {error}")))
+}
+
+#[test]
+fn r37_an_isolated_owner_of_a_shared_disk_is_reset_only_if_its_watchdog_is_its_fence() {
+    let Some(seen) = with_shared_disk("dog", "quorum-loss") else { return };
+    reset_in_time(&seen, "the quorum was lost");
+    by_the_watchdog(&seen);
+    let Some(seen) = with_shared_disk("outlet", "quorum-loss") else { return };
+    assert!(seen.mark("MARK survived").is_some(), "{}", seen.console());
+}
+
+#[test]
+fn r37_a_server_that_stops_with_a_held_disk_is_reset_by_its_watchdog() {
+    let Some(seen) = with_shared_disk("dog", "held-at-exit") else { return };
+    assert!(seen.mark("MARK now").is_some(), "{}", seen.console());
+    by_the_watchdog(&seen);
+}
+
+#[test]
+fn a_failed_ext4_is_mounted_again_and_a_released_disk_causes_no_reset() {
+    let Some(seen) = with_shared_disk("dog", "file-system-error") else { return };
+    let was_broken = seen.mark("MARK broken").is_some_and(|(_, error)| error.contains("touch:"));
+    assert!(was_broken && seen.mark("MARK survived").is_some(), "{}", seen.console());
 }

@@ -3,7 +3,7 @@
 //! Servers that are stopping exit together. One that has finished keeps its vote until the others have
 //! released their groups. Otherwise they could lose quorum and their leases, and their guards would kill
 //! resources in the middle of a clean stop. A group that fails to stop does not delay the exit: its server's
-//! guard kills it.
+//! guard kills it. A server that still holds a shared disk after that reports no stop, and so is fenced (R37).
 //!
 //! ```text
 //! stays --told to stop--> waits --its groups, and those of all stopping servers, are released--> goes

@@ -49,7 +49,7 @@ use tasuki_core::{
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
     registry::leftovers::Leftovers,
     time::WallTime,
-    types::{HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
+    types::{DISK, HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
 use tasuki_system::{
     address::Network,
@@ -65,9 +65,20 @@ use tokio::{
 
 pub use self::health_port::{HEALTH_PORT_COMMAND, answer_probes, serve_health_port};
 use self::{
-    disk::SharedDisks, exec::Programs, floating_ip::Addresses, health_port::HealthPorts, instance::Instances,
-    leftovers::Blocked, network::Networks, ocf::Agents, promoted::Promotions, route::Routes,
-    running_configs::RunningConfigs, script::ActionScripts, systemd::Services, unmanaged::Unmanaged,
+    disk::{Claims, SharedDisks},
+    exec::Programs,
+    floating_ip::Addresses,
+    health_port::HealthPorts,
+    instance::Instances,
+    leftovers::Blocked,
+    network::Networks,
+    ocf::Agents,
+    promoted::Promotions,
+    route::Routes,
+    running_configs::RunningConfigs,
+    script::ActionScripts,
+    systemd::Services,
+    unmanaged::Unmanaged,
 };
 use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
@@ -125,13 +136,14 @@ fn typed_agents(
     boot: &BootId,
     launcher: &Launcher,
     network: &Network,
+    claims: &Arc<Claims>,
 ) -> [(&'static str, Box<dyn Agent>); 9] {
     [
-        ("disk", Box::new(SharedDisks::new(layout, boot.clone()))),
+        (DISK, Box::new(SharedDisks::new(claims.clone()))),
         ("systemd", Box::new(Services::new(layout, boot.clone()))),
         (SCRIPT, Box::new(ActionScripts::new(layout, launcher.clone()))),
         (LSB, Box::new(lsb::InitScripts(launcher.clone()))),
-        (OCF, Box::new(Agents::new(layout, boot, launcher.clone()))),
+        (OCF, Box::new(Agents::new(layout, boot, launcher.clone(), claims.clone()))),
         (PROMOTED, Box::new(Promotions::new(layout, boot, launcher.clone()))),
         (NETWORK, Box::new(Networks::new(network.clone()))),
         (ROUTE, Box::new(Routes::new(layout, network.clone()))),
@@ -146,6 +158,7 @@ pub struct SystemAgent {
     isolation: IsolationLock,
     addresses: Addresses,
     disks: MirrorDisks,
+    shared_disks: Arc<Claims>,
     network: Network,
     typed_agents: BTreeMap<&'static str, Box<dyn Agent>>,
     ocf: OcfAgents,
@@ -174,9 +187,11 @@ impl SystemAgent {
         let network = Network::follow();
         let policy = IsolationFiles::new(&layout, boot.clone()).policy().unwrap_or_default();
         let epoch_of = |name: Name| policy.groups.get(&name.0).map(|group| (name, group.epoch));
+        let shared_disks = Arc::new(Claims::new(&layout, boot.clone()));
         Self {
             exempt: policy.exempt().filter_map(epoch_of).collect(),
-            typed_agents: typed_agents(&layout, &boot, &programs.launcher(), &network).into(),
+            typed_agents: typed_agents(&layout, &boot, &programs.launcher(), &network, &shared_disks).into(),
+            shared_disks,
             addresses: Addresses::new(&layout, boot.clone(), network.clone(), two_leases),
             network,
             disks: MirrorDisks::new(&layout, boot.clone(), Confinement::inherited(&layout)),
@@ -348,6 +363,10 @@ impl ResourceAgent for SystemAgent {
         self.blocked.groups()
     }
 
+    async fn release_shared_disks(&self) -> Result<(), AgentError> {
+        self.shared_disks.clean_all().await
+    }
+
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
         let mut left = self.programs.left_at_lease_end()?;
         left.extend(
@@ -461,7 +480,9 @@ mod tests {
         let layout = Layout::open(&dir.path().join("lib"), &dir.path().join("run"))?;
         let boot = BootId::new("this");
         let launcher = Programs::new(layout.clone(), boot.clone()).launcher();
-        let agents = typed_agents(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
+        let claims = Arc::new(Claims::new(&layout, boot.clone()));
+        let agents =
+            typed_agents(&layout, &boot, &launcher, &Network::follow(), &claims).map(|(name, _)| name);
         // Requests name `postgresql` by its OCF agent.
         let types = ALL_TYPES
             .iter()

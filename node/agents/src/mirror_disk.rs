@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::{Agent, MirrorDisks, Name, unsupported_type};
 
 /// Timeout for closing a disk that is no longer configured.
-pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl Agent for MirrorDisks {

@@ -23,19 +23,25 @@ use tasuki_core::{
     config::{InitialCopy, MirrorDiskConfig, MountUsers},
     ids::{BootId, Epoch, GroupName, ResourceName, ServerName, VolumeName},
 };
-use tasuki_system::{confinement::Confinement, layout::Layout, records::Records};
+use tasuki_system::{confinement::Confinement, layout::Layout, records::Records, shared_disk::FileSystem};
 use tokio::{
     sync::{SetOnce, oneshot},
     time::{Instant, timeout, timeout_at},
 };
 
 use super::{
-    mounted::{Disk, Mounts, failed, filesystem, mounts, thaw_in_background, until_unusable},
+    mounted::{
+        Disk, Mounts, failed, filesystem,
+        mounts::{self, MountId},
+        problem, thaw_in_background, until_unusable,
+    },
     record_error,
 };
 
 /// Opening a replica needs a quorum, and a disk that answers.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// The mirror process waits 5 s before it cuts off a device that the kernel holds, whatever is left of `stop_timeout`.
+const MIN_DEMOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The operations that this agent needs from the mirrors.
 #[async_trait]
@@ -82,11 +88,13 @@ impl Disks for MirrorsHandle {
 }
 
 /// The record of a disk that is or was up here.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct DiskRecord {
     /// The device's path; `None` until it is attached.
     device: Option<PathBuf>,
     mount: Option<PathBuf>,
+    /// `None` until it is mounted.
+    mount_id: Option<MountId>,
 }
 
 /// The mirrored disks of this server, as resources.
@@ -159,13 +167,7 @@ impl MirrorDisks {
             what: format!("TSK-1819: {what} of mirrored disk {volume}"),
             limit: config.start_timeout,
         };
-        let has_failed = || {
-            let mounted = disks.device(&volume).zip(config.mount.as_ref());
-            mounted.is_some_and(|((_, device), mount)| {
-                mounts::problem(&device, mount, &config.mount_options).is_some()
-            })
-        };
-        if has_failed() {
+        if self.has_failed(&volume, config).await {
             self.unmount(&request.group, &request.resource, until, MountUsers::End, &mut Vec::new()).await?;
         } else if let Some(ended) = self.already_up(request, config, disks, &volume)? {
             return Ok(ended);
@@ -181,7 +183,7 @@ impl MirrorDisks {
         if mkfs {
             self.mark_mkfs_pending(&volume).map_err(record_error)?;
         }
-        self.write(request, None, None)?;
+        self.write(request, DiskRecord::default())?;
         let promoted = match timeout_at(until, disks.promote(&volume, request.epoch)).await {
             Ok(Ok(promoted)) => promoted,
             Ok(Err(error)) => {
@@ -193,18 +195,27 @@ impl MirrorDisks {
                 return Err(late("opening"));
             }
         };
-        let Some(mount) = &config.mount else {
-            self.write(request, Some(promoted.device), None)?;
-            return Ok(promoted.ended);
-        };
-        self.write(request, Some(promoted.device.clone()), Some(mount.clone()))?;
+        let record =
+            DiskRecord { device: Some(promoted.device.clone()), mount: config.mount.clone(), mount_id: None };
+        self.write(request, record.clone())?;
+        let Some(mount) = &config.mount else { return Ok(promoted.ended) };
         let mounting = self.bring_up(&volume, config, mount, &promoted.device, mkfs);
         let up = timeout_at(until, mounting).await.unwrap_or_else(|_| Err(late("the check or mount")));
         if let Err(error) = up {
             self.undo(request, disks, &volume, until).await;
             return Err(error);
         }
-        Ok(watch_mount(promoted.ended, promoted.device, config))
+        self.write(request, DiskRecord { mount_id: MountId::at(mount), ..record })?;
+        Ok(watch_mount(promoted.ended, &promoted.device, config))
+    }
+
+    /// Whether the device is attached, but its file system is unusable.
+    async fn has_failed(&self, volume: &VolumeName, config: &MirrorDiskConfig) -> bool {
+        let device = self.disks.get().and_then(|disks| disks.device(volume));
+        match device.and_then(|(_, device)| FileSystem::on(&device).ok()).zip(config.mount.as_ref()) {
+            Some((file_system, mount)) => problem(&file_system, mount, &config.mount_options).await.is_some(),
+            None => false,
+        }
     }
 
     /// Creates the file system if it is new or else checks it, then mounts it.
@@ -239,12 +250,15 @@ impl MirrorDisks {
             return Ok(None);
         }
         if let Some(mount) = &config.mount
-            && mounts::at(mount).map_err(|error| failed("TSK-1813", error.to_string()))?.as_deref()
-                != Some(&*device)
+            && !match FileSystem::on(&device) {
+                Ok(file_system) => mounts::is_mounted(&file_system, mount),
+                Err(_) => mounts::is_left(&device, None),
+            }
+            .map_err(|error| failed("TSK-1813", error))?
         {
             return Ok(None);
         }
-        Ok(disks.watch(volume).map(|ended| watch_mount(ended, device, config)))
+        Ok(disks.watch(volume).map(|ended| watch_mount(ended, &device, config)))
     }
 
     /// Undoes a failed start. If that fails, the record stays for the following stop.
@@ -307,6 +321,7 @@ impl MirrorDisks {
         let until = Instant::now() + limit;
         self.unmount(group, resource, until, users, ended).await?;
         if let Some(disks) = self.disks.get() {
+            let until = until.max(Instant::now() + MIN_DEMOTE_TIMEOUT);
             let closed = timeout_at(until, disks.demote(&volume)).await;
             let closed = closed.map_err(|_| AgentError::Timeout {
                 what: format!("TSK-1819: closing mirrored disk {volume}"),
@@ -335,9 +350,9 @@ impl MirrorDisks {
         if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
             return self.detach_dead_mount(group, resource);
         }
-        self.mounts
-            .unmount(group, Disk { device: &device, mount, is_removed_next: true }, until, users, ended)
-            .await
+        let Ok(file_system) = FileSystem::on(&device) else { return self.detach_dead_mount(group, resource) };
+        let disk = Disk { device: &device, file_system: &file_system, mount, is_mirror: true };
+        self.mounts.unmount(group, disk, until, users, ended).await
     }
 
     /// Checks whether the disk is up here. A mount without its device is detached and does not count.
@@ -367,8 +382,8 @@ impl MirrorDisks {
             let up = self.disks.get().is_some_and(|disks| disks.device(&volume).is_some());
             let mounted = match (&record.content.device, &record.content.mount) {
                 // An unknown state counts as running.
-                (Some(device), Some(mount)) => {
-                    mounts::at(mount).map_or(true, |at| at.as_ref() == Some(device))
+                (Some(device), Some(_)) => {
+                    mounts::is_left(device, record.content.mount_id.as_ref()).unwrap_or(true)
                 }
                 _ => false,
             };
@@ -381,8 +396,13 @@ impl MirrorDisks {
 
     pub(super) fn thaw(&self, group: &GroupName) {
         for record in self.all_records().into_iter().flatten().filter(|record| record.group == *group) {
-            if let DiskRecord { device: Some(device), mount: Some(mount) } = record.content {
-                thaw_in_background(device, mount);
+            if let DiskRecord { device: Some(device), mount: Some(mount), mount_id } = record.content {
+                match FileSystem::on(&device) {
+                    Ok(file_system) => thaw_in_background(file_system, mount),
+                    Err(_) => drop(tokio::task::spawn_blocking(move || {
+                        mounts::thaw_dead(&device, mount_id.as_ref())
+                    })),
+                }
             }
         }
     }
@@ -406,7 +426,8 @@ impl MirrorDisks {
         let _one = self.lock_mounts();
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         if let (Some(device), Some(_)) = (held.device, held.mount) {
-            mounts::take_off(&device).map_err(|error| failed("TSK-1814", error.to_string()))?;
+            mounts::take_off(&device, held.mount_id.as_ref())
+                .map_err(|error| failed("TSK-1814", error.to_string()))?;
         }
         Ok(())
     }
@@ -451,13 +472,7 @@ impl MirrorDisks {
         }
     }
 
-    fn write(
-        &self,
-        request: &ResourceRequest,
-        device: Option<PathBuf>,
-        mount: Option<PathBuf>,
-    ) -> Result<(), AgentError> {
-        let held = DiskRecord { device, mount };
+    fn write(&self, request: &ResourceRequest, held: DiskRecord) -> Result<(), AgentError> {
         self.records.write(&request.group, &request.resource, request.epoch, held).map_err(record_error)
     }
 
@@ -482,11 +497,13 @@ impl MirrorDisks {
 /// Extends the watch of a device to its file system.
 fn watch_mount(
     device_ended: oneshot::Receiver<String>,
-    device: PathBuf,
+    device: &Path,
     config: &MirrorDiskConfig,
 ) -> oneshot::Receiver<String> {
-    let Some(mount) = config.mount.clone() else { return device_ended };
-    let unusable = until_unusable(device, mount, config.mount_options.clone());
+    let (Ok(file_system), Some(mount)) = (FileSystem::on(device), config.mount.clone()) else {
+        return device_ended;
+    };
+    let unusable = until_unusable(file_system, mount, config.mount_options.clone());
     let (mut tx, ended) = oneshot::channel();
     tokio::spawn(async move {
         let why = tokio::select! {

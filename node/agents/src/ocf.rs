@@ -8,6 +8,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,7 +16,7 @@ use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Reload, ResourceRequest, RunStatus};
 use tasuki_app::shim::ALONE;
 use tasuki_core::{
-    config::{AtLeaseEnd, ExecConfig},
+    config::{AtLeaseEnd, ExecConfig, MountUsers},
     group::cleanup::{AgentStop, monitor_command},
     ids::{BootId, GroupName, ResourceName},
     types::{Call, OCF, OcfCode, POSTGRESQL_AGENT},
@@ -30,7 +31,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Agent, Name, exec::failed, record_error, unsupported_type};
+use super::{Agent, Name, disk::Claims, exec::failed, record_error, unsupported_type};
 use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, check_program, error_message, run_action};
 
 /// The pause before an address that has not arrived is taken again.
@@ -44,6 +45,8 @@ pub(super) struct Agents {
     dirs: AgentDirs,
     catalog: OcfAgents,
     base: PathBuf,
+    /// The block devices of `Filesystem` agents.
+    disks: Arc<Claims>,
 }
 
 /// The result of an agent's `monitor` action.
@@ -56,7 +59,7 @@ enum MonitorResult {
 }
 
 impl Agents {
-    pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
+    pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher, disks: Arc<Claims>) -> Self {
         let notes = AgentDirs::of(layout);
         if let Err(error) = notes.init(boot) {
             tracing::error!(%error, "TSK-1307: cannot create the state directory for OCF agents");
@@ -69,6 +72,7 @@ impl Agents {
             dirs: notes,
             catalog,
             base: layout.data_dir().to_owned(),
+            disks,
         }
     }
 
@@ -125,6 +129,7 @@ impl Agents {
 
     /// Takes over a running resource. PostgreSQL's supervisor is replaced if another version started it.
     async fn adopt(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.disks.record(request)?;
         self.record(request)?;
         if request.kind.is_postgresql()
             && let Err(error) = self.replace_supervisor(request, "upgrade").await
@@ -284,11 +289,19 @@ impl Agent for Agents {
                 self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?
             }
         }
-        self.run_start(request, remarks).await.map(|()| None)
+        self.disks.acquire(request).await?;
+        self.run_start(request, remarks).await?;
+        self.disks.record(request).map(|_| None)
     }
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        self.stop_resource(request, remarks).await
+        if self.has_record(request)? {
+            self.disks.record(request)?; // an older version may have started it
+        }
+        self.stop_resource(request, remarks).await?;
+        // The agent has ended the users that its parameters allow it to.
+        let until = Instant::now() + request.kind.limits().1;
+        self.disks.release(&request.group, &request.resource, until, MountUsers::Wait, remarks).await
     }
 
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {

@@ -108,7 +108,7 @@ pub(super) async fn ocf_warnings(
     warnings
 }
 
-fn problem(code: &str, warning: bool, message: String, remedy: String) -> Problem {
+pub(crate) fn problem(code: &str, warning: bool, message: String, remedy: String) -> Problem {
     let kind = if warning { "warning" } else { "error" };
     let rendered = format!("{kind}[{code}]: {message}\n  = remedy: {remedy}");
     Problem { code: code.to_owned(), message, remedy, warning, rendered, ..Problem::default() }

@@ -25,6 +25,7 @@ use super::{
     error::Problem,
     idempotent,
     joins::addresses_of,
+    mount_points,
     ports::{LocalCheck, NewRequirements},
     secrets, wall_now,
 };
@@ -99,6 +100,7 @@ impl App {
             Ok((config, mut problems)) => {
                 let state = self.applied();
                 let config = config.at_level(state.level());
+                problems.extend(mount_points::problems(&config, Some(&state)));
                 if let Err(refused) = would_accept(&state, by, Command::SetConfig { config }) {
                     problems.push(refused_problem(&refused, file));
                 }
@@ -180,6 +182,11 @@ impl App {
             newer = self.node.read().await?;
             &newer
         };
+        let nested = mount_points::problems(&config, Some(state));
+        if nested.iter().any(|problem| !problem.warning) {
+            return Err(AppError::Config(nested));
+        }
+        warnings.extend(nested);
         let command = wanted.command(state, &config);
         let config = config.at_level(state.level());
         let after = would_accept(state, by, command.clone())?;

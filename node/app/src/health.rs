@@ -61,8 +61,10 @@ pub fn health(status: &ClusterStatus) -> Health {
     let warnings =
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
     found.extend(warnings.map(|warning| {
-        let is_critical =
-            super::drift::is_critical(warning) || warning.starts_with(super::postgresql::OBSTRUCTED);
+        let is_critical = super::drift::is_critical(warning)
+            || [super::postgresql::OBSTRUCTED, super::status::LEFTOVER]
+                .iter()
+                .any(|code| warning.starts_with(code));
         let level = if is_critical { HealthLevel::Critical } else { HealthLevel::Warning };
         (level, warning.clone())
     }));

@@ -43,6 +43,7 @@ pub mod member_certificates;
 pub mod membership;
 pub mod mirrors;
 pub mod monitors;
+pub mod mount_points;
 pub mod notes;
 pub mod observation;
 pub mod ocf_parameters;

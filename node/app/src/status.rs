@@ -314,6 +314,7 @@ pub(super) fn cluster_with_cache(
             .chain(outdated)
             .chain(leftover_warnings(state))
             .chain(super::address_conflicts::warnings(state))
+            .chain(super::mount_points::warnings(state))
             .chain(super::drift::warnings(state))
             .chain(super::rules::warnings(state))
             .chain(super::postgresql::warnings(state))
@@ -326,12 +327,15 @@ pub(super) fn cluster_with_cache(
     }
 }
 
+/// The code of a resource that may still be active on a server, although it had to stop.
+pub(crate) const LEFTOVER: &str = "TSK-1506";
+
 /// One warning for each server that could not stop a resource (R42).
 fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
     state.servers.keys().filter_map(|server| {
         let left = Some(&state.presence(server)?.leftovers).filter(|left| !left.is_empty())?;
         Some(format!(
-            "TSK-1506: {server} could not stop {}",
+            "{LEFTOVER}: {server} could not stop {}",
             tasuki_core::registry::leftovers::describe(left)
         ))
     })

@@ -220,6 +220,7 @@ pub(super) fn show_token(
 async fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppError> {
     let loaded = super::config::load(context, file)?;
     super::config::refuse_errors(tasuki_app::agent_check::fence_problems(&loaded.config, None).await)?;
+    super::config::refuse_errors(tasuki_app::mount_points::problems(&loaded.config, None))?;
     bootstrap_cluster(context, &loaded, file, server, Vec::new())
 }
 

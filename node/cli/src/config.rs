@@ -12,7 +12,7 @@ use tasuki_app::{
     config::{Push, PushResult, problem},
     consequences::Consequence,
     error::Problem,
-    impact,
+    impact, mount_points,
 };
 use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
 use tasuki_rpc::client::Client;
@@ -136,6 +136,7 @@ async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), A
         true => fence_problems_without_agents(&loaded.config),
         false => fence_problems(&loaded.config, None).await,
     })?);
+    refuse_errors(mount_points::problems(&loaded.config, None))?;
     if !no_scripts {
         let base = file.parent().unwrap_or(Path::new("."));
         if let Err(errors) = loaded.check_scripts(base) {
@@ -222,8 +223,12 @@ pub(super) fn render_push(push: &Push, color: bool) -> String {
         })
         .collect();
     // The parser's warnings were shown when the file was loaded.
-    let warnings: Vec<Problem> =
-        push.warnings.iter().filter(|one| is_about_agent(one) || one.code == impact::CODE).cloned().collect();
+    let warnings: Vec<Problem> = push
+        .warnings
+        .iter()
+        .filter(|one| is_about_agent(one) || [impact::CODE, mount_points::CODE].contains(&&*one.code))
+        .cloned()
+        .collect();
     let mut text = problems_text(&warnings);
     text.push_str(&table(&["SERVER", "RESULT", "DETAIL"], &rows, color));
     if !push.consequences.is_empty() {

@@ -45,6 +45,7 @@ pub mod running_timeout;
 pub mod sanitise;
 pub mod scheduling;
 pub mod scsi;
+pub mod shared_disk;
 pub mod tethered;
 pub mod wall_clock;
 

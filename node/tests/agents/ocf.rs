@@ -391,9 +391,20 @@ fn filesystem() {
         ("parameters.directory", &dir),
         ("parameters.fstype", "ext4"),
     ];
-    lives(&server, &order("ocf:heartbeat:Filesystem", &given), || {
-        fs::read_to_string("/proc/self/mounts").unwrap().contains(&dir)
-    });
+    let request = order("ocf:heartbeat:Filesystem", &given);
+    lives(&server, &request, || fs::read_to_string("/proc/self/mounts").unwrap().contains(&dir));
+
+    // R37: the agent sees no mount, but the kernel still has the file system.
+    server.start(&request).unwrap();
+    let open = fs::File::open(&dir).unwrap();
+    run("umount", &format!("--lazy {dir}"));
+    let hasty = order("ocf:heartbeat:Filesystem", &[&given[..], &[("stop_timeout", "3000 ms")]].concat());
+    let error = server.stop(&hasty).unwrap_err().to_string();
+    assert!(error.contains("TSK-1814"), "{error}");
+    assert_eq!(server.running(), 1);
+    drop(open);
+    server.stop(&request).unwrap();
+    assert_eq!(server.running(), 0);
     run("losetup", &format!("-d {device}"));
 }
 

@@ -1,5 +1,7 @@
 //! Fencing. Real actors and Raft; the devices power off fake machines. Rules R5, R12, R13 and R36.
 
+mod shared_disk;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_core::{

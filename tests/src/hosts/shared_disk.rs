@@ -5,12 +5,13 @@ use std::{
     io,
     path::{Path, PathBuf},
     process::Command,
+    sync::Arc,
 };
 
 /// A loop device that is detached on drop.
 pub struct SharedDisk {
     device: PathBuf,
-    _file: tempfile::NamedTempFile,
+    file: Arc<tempfile::NamedTempFile>,
 }
 
 impl SharedDisk {
@@ -18,12 +19,21 @@ impl SharedDisk {
     pub fn new(size: u64) -> io::Result<Self> {
         let file = tempfile::NamedTempFile::new()?;
         File::options().write(true).open(file.path())?.set_len(size)?;
+        Self::attach(Arc::new(file))
+    }
+
+    /// The same disk as another server's kernel has it, with a cache and a superblock of its own.
+    pub fn attach_again(&self) -> io::Result<Self> {
+        Self::attach(self.file.clone())
+    }
+
+    fn attach(file: Arc<tempfile::NamedTempFile>) -> io::Result<Self> {
         let made = Command::new("losetup").args(["--find", "--show"]).arg(file.path()).output()?;
         if !made.status.success() {
             return Err(io::Error::other(String::from_utf8_lossy(&made.stderr).trim().to_owned()));
         }
         let device = PathBuf::from(String::from_utf8_lossy(&made.stdout).trim());
-        Ok(Self { device, _file: file })
+        Ok(Self { device, file })
     }
 
     #[must_use]

@@ -23,6 +23,7 @@ mod group;
 pub mod instances;
 mod mirror;
 mod monitor;
+mod mount_points;
 mod network;
 mod notify;
 pub mod pool;
@@ -52,6 +53,7 @@ pub use mirror::{
     OnDiskFailure, SnapshotConfig, mirror_disks, mirror_monitors,
 };
 pub use monitor::{MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget};
+pub use mount_points::NestedMount;
 pub use network::AddressExtras;
 pub use notify::{
     HttpEndpoint, HttpFormat, HttpReceiver, MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter,

@@ -61,9 +61,7 @@ impl GroupFootprint {
     pub fn of(config: &GroupConfig) -> Self {
         let mut footprint = Self { order: GroupOrder::of(config), ..Self::default() };
         for (name, resource) in &config.resources {
-            let agent = resource.kind.typed(resource.kind.type_name()).filter(|_| resource.kind.is_storage());
-            let mount = resource.kind.mount().or_else(|| agent?.path("parameters.directory"));
-            footprint.mounts.extend(mount.map(Path::to_owned));
+            footprint.mounts.extend(resource.kind.mount_point().map(Path::to_owned));
             let Some(programs) = resource.kind.programs(name, Call::Start) else { continue };
             let commands = programs.stop.iter().chain(programs.check.iter().map(|check| &check.command));
             let words = commands.flatten().chain(&programs.start).chain(programs.environment.values());

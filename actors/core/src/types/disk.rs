@@ -9,12 +9,14 @@ use super::{
     attribute::{AttributeKind, BOOLEAN, DAY_MS, DURATION, Preset, attribute},
 };
 use crate::{
-    config::{FenceKind, HeartbeatPath, TypedConfig, Value},
+    config::{ClusterSettings, FenceKind, HeartbeatPath, TypedConfig, Value},
     ids::{FenceName, ServerName},
 };
 
+pub const DISK: &str = "disk";
+
 pub(super) const TYPE: ResourceType = ResourceType {
-    name: "disk",
+    name: DISK,
     base: Some(CLUSTER),
     doc: "a shared disk, mounted where its group runs",
     facts: TypeProperties {
@@ -168,12 +170,28 @@ fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
 /// Whether every fencing level of the server cuts off its writes to the disk.
 fn is_protected(given: &ValidationContext<'_>, server: &ServerName, device: &Path) -> bool {
     let Some(config) = given.config.servers.get(server) else { return true }; // reported as unknown
-    let ends = |fence: &FenceName| match given.config.settings.fences.get(fence).map(|fence| &fence.kind) {
-        Some(FenceKind::Agent { .. } | FenceKind::Script { .. } | FenceKind::Watchdog) => true,
-        Some(FenceKind::Reservation { devices }) => devices.iter().any(|one| one == device),
-        None => false,
+    let ends = |fence: &FenceName| {
+        given.config.settings.fences.get(fence).is_some_and(|it| cuts_off(&it.kind, device))
     };
     !config.fencing.is_empty() && config.fencing.iter().all(|level| level.iter().any(ends))
+}
+
+/// Whether one of a server's fencing levels has nothing but its watchdog to cut off its writes to a disk. Its guard must
+/// then let the machine be reset if it still holds that disk after its lease.
+#[must_use]
+pub fn relies_on_watchdog(settings: &ClusterSettings, levels: &[Vec<FenceName>], device: &Path) -> bool {
+    levels.iter().any(|level| {
+        let kinds = level.iter().filter_map(|fence| Some(&settings.fences.get(fence)?.kind));
+        let mut effective = kinds.filter(|kind| cuts_off(kind, device)).peekable();
+        effective.peek().is_some() && effective.all(|kind| *kind == FenceKind::Watchdog)
+    })
+}
+
+fn cuts_off(fence: &FenceKind, device: &Path) -> bool {
+    match fence {
+        FenceKind::Agent { .. } | FenceKind::Script { .. } | FenceKind::Watchdog => true,
+        FenceKind::Reservation { devices } => devices.iter().any(|one| one == device),
+    }
 }
 
 #[cfg(test)]
@@ -276,6 +294,24 @@ mod tests {
         let mut frozen = config(&[&["off"]], &[]);
         frozen.groups.values_mut().for_each(|group| group.on_quorum_loss = crate::config::QuorumLoss::Freeze);
         assert_eq!(found(&frozen), ["mount: `on_quorum_loss` of its group, which leaves programs using it"]);
+    }
+
+    #[test]
+    fn r37_a_reset_is_needed_only_where_a_level_has_nothing_else_for_the_disk() {
+        let relies = |levels: &[&[&str]], reserved| {
+            let config = config(levels, &[reserved]);
+            relies_on_watchdog(
+                &config.settings,
+                &config.servers[&"kiki".into()].fencing,
+                Path::new("/dev/sdb"),
+            )
+        };
+        assert!(relies(&[&["pr"], &["off"]], "/dev/sdb") && relies(&[&["pr", "off"]], "/dev/sdx"));
+        assert!(
+            !relies(&[&["pr", "off"]], "/dev/sdb")
+                && !relies(&[&["pr"]], "/dev/sdx")
+                && !relies(&[], "/dev/sdb")
+        );
     }
 
     /// The remedies for a `Filesystem` agent with this `device`, and another on lala.

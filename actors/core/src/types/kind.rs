@@ -115,6 +115,20 @@ impl ResourceKind {
         }
     }
 
+    /// Its mount point, or that of a `Filesystem` agent.
+    #[must_use]
+    pub fn mount_point(&self) -> Option<&Path> {
+        let agent = self.typed(self.type_name()).filter(|_| self.is_storage());
+        self.mount().or_else(|| agent?.path("parameters.directory"))
+    }
+
+    /// The block device of a `disk` or a `Filesystem` agent, without the overrides of single servers.
+    #[must_use]
+    pub fn mounted_device(&self) -> Option<std::path::PathBuf> {
+        let Self::Typed(typed) = self else { return None };
+        super::disk::device(typed).or_else(|| super::ocf::device(typed))
+    }
+
     /// Every path, on any server, of the shared device that it uses exclusively. Each begins with `/`, so
     /// none clashes with the name of a mirrored volume.
     pub fn shared_devices(&self) -> impl Iterator<Item = VolumeName> {

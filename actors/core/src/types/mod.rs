@@ -56,6 +56,7 @@ mod vip;
 pub use self::{
     attribute::{AttributeKind, BuiltIn, Preset},
     common::{CLUSTER, EXEC, LOCAL, RESTART_ATTEMPTS, ROOT},
+    disk::{DISK, relies_on_watchdog},
     floating_ip::FLOATING_IP,
     health_port::{HEALTH_PORT, HealthPortConfig},
     listener::{

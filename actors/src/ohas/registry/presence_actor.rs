@@ -394,7 +394,7 @@ impl State {
 }
 
 /// R7, in this order: stop the groups, void pending lease requests, end the lease in the guard and await its
-/// confirmation, then commit the stop.
+/// confirmation, release the shared disks (R37), then commit the stop.
 async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     let me = context.me().clone();
     let mut registry = context.registry.subscribe();
@@ -425,9 +425,12 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
         tracing::error!(%error, "the guard did not confirm that everything has stopped");
         return;
     }
+    let released = context.ports.agent.release_shared_disks().await;
     let incarnation = *context.incarnation.borrow();
     let last = leads && others.as_ref().is_some_and(|others| !others.is_empty());
-    if incarnation.0 > 0 && !last {
+    if let Err(error) = &released {
+        tracing::error!(%error, "a shared disk is still held: this server reports no stop, and has to be fenced");
+    } else if incarnation.0 > 0 && !last {
         let command = Command::ServerStopped { server: me.clone(), incarnation };
         if let Err(error) = propose(context, Author::Server(me.clone()), command, None, Vec::new()).await {
             tracing::warn!(%error, "cannot report the stop; the cluster will wait for lease expiry");
@@ -439,7 +442,9 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
         others.retain(|other| Some(other) != leader.as_ref());
         wait_until_down(context, &others).await;
     }
-    context.tell("server-stopped", format!("server/{me}"), "has stopped");
+    if released.is_ok() {
+        context.tell("server-stopped", format!("server/{me}"), "has stopped");
+    }
 }
 
 /// Waits until these servers are down in the registry or silent, with a timeout in case one hangs.

@@ -445,6 +445,11 @@ async fn unfence(
     if !may_unfence(context, &registry) {
         return Err(format!("{me} cannot be unfenced: its fencing is requested, or it is not up"));
     }
+    // R37: a file system that a reservation has cut off would write again.
+    if !devices.is_empty() && is_unfence_due(context, &registry) {
+        let released = context.ports.agent.release_shared_disks().await;
+        released.map_err(|why| format!("TSK-1737: {me} stays fenced while it holds a shared disk: {why}"))?;
+    }
     for device in devices {
         let registered = run_action(context, lease, device, FenceAction::On, &me).await;
         registered.map_err(|why| format!("TSK-1737: {me} is not registered with {device}: {why}"))?;

@@ -1,28 +1,33 @@
 //! Tests of the shared disk agent on a loop device.
 #![allow(clippy::unwrap_used)]
 
-use std::process::{Command, Stdio};
+mod holders;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
 
 use tasuki_core::{
     config::{AtLeaseEnd, Value},
-    ids::Epoch,
+    ids::{BootId, Epoch},
     types,
 };
+use tasuki_system::layout::Layout;
 
 use super::*;
 
 struct Bench {
     dir: tempfile::TempDir,
     device: PathBuf,
+    filesystem: &'static str,
     disks: SharedDisks,
 }
 
 impl Drop for Bench {
     fn drop(&mut self) {
-        let mount = self.dir.path().join("mnt");
-        while mounts::at(&mount).unwrap().is_some() {
-            nix::mount::umount2(&mount, nix::mount::MntFlags::MNT_DETACH).unwrap();
-        }
+        self.sh("mount --make-rprivate $DIR; cd /; umount --lazy $DIR");
         run("losetup", &["-d", self.device.to_str().unwrap()]);
     }
 }
@@ -35,27 +40,54 @@ fn run(program: &str, arguments: &[&str]) -> String {
 
 /// Prints a note and returns `None` if devices cannot be created.
 fn bench() -> Option<Bench> {
+    bench_with("ext4")
+}
+
+fn bench_with(filesystem: &'static str) -> Option<Bench> {
+    let mkfs = format!("/sbin/mkfs.{filesystem}");
+    if !Path::new(&mkfs).exists() {
+        eprintln!("skipped, because {mkfs} is not installed");
+        return None;
+    }
     if !nix::unistd::getuid().is_root() || !Path::new("/dev/loop-control").exists() {
         eprintln!("skipped, because loop devices need root and /dev/loop-control");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();
+    // Shared, as systemd makes all mounts.
+    run("mount", &["--make-shared", "-t", "tmpfs", "none", dir.path().to_str().unwrap()]);
     let data = dir.path().join("data");
-    fs::File::create(&data).unwrap().set_len(32 << 20).unwrap();
-    run("mkfs.ext4", &["-q", data.to_str().unwrap()]);
+    fs::File::create(&data).unwrap().set_len(320 << 20).unwrap();
+    run(&mkfs, &["-q", data.to_str().unwrap()]);
     let device = PathBuf::from(run("losetup", &["-f", "--show", data.to_str().unwrap()]));
     let disks = disks(dir.path());
-    Some(Bench { dir, device, disks })
+    Some(Bench { dir, device, filesystem, disks })
 }
 
 fn disks(dir: &Path) -> SharedDisks {
     let layout = Layout::open(&dir.join("lib"), &dir.join("run")).unwrap();
-    SharedDisks::new(&layout, BootId::new("this"))
+    SharedDisks::new(Arc::new(Claims::new(&layout, BootId::new("this"))))
 }
 
 impl Bench {
     fn mount(&self) -> PathBuf {
         self.dir.path().join("mnt")
+    }
+
+    /// A script in the test's directory `$DIR`, which has the mount point `mnt` of `$DEVICE`.
+    fn shell(&self, script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", script])
+            .current_dir(&self.dir)
+            .env("DIR", self.dir.path())
+            .env("DEVICE", &self.device);
+        command
+    }
+
+    fn sh(&self, script: &str) {
+        let ended = self.shell(script).output().unwrap();
+        assert!(ended.status.success(), "{script}: {ended:?}");
     }
 
     fn request(&self, more: &[(&str, Value)]) -> ResourceRequest {
@@ -65,6 +97,7 @@ impl Bench {
         let text = |path: &Path| Value::String(path.display().to_string());
         values.insert("device".into(), text(&self.device));
         values.insert("mount".into(), text(&self.mount()));
+        values.insert("filesystem".into(), Value::String(self.filesystem.into()));
         values.insert("mount_options".into(), Value::String("noatime".into()));
         values.extend(more.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
         ResourceRequest {

@@ -283,7 +283,7 @@ async fn a_disk_whose_users_are_restarted_from_outside_is_cut_off() {
     let _ended = bench.disks.start(&request, config).await.unwrap();
     let mount = config.mount.clone().unwrap();
     // The loop itself does not use the mount, and replaces each user that is killed.
-    let script = "while :; do (cd mnt && touch ready && exec sleep 600); done";
+    let script = "trap '' HUP TERM; while :; do (cd mnt && touch ready && exec sleep 600); done";
     let mut command = Command::new("sh");
     let mut spawner =
         command.args(["-c", script]).current_dir(bench.dir.path()).process_group(0).spawn().unwrap();

@@ -2,16 +2,16 @@
 //! processes that block it.
 
 pub(super) mod filesystem;
-mod freeze;
+mod ioctls;
 pub(super) mod mounts;
+mod options;
 mod release;
 mod table;
 mod users;
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io,
+    fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -20,23 +20,27 @@ use std::{
 use tasuki_actors::ports::AgentError;
 use tasuki_core::{
     config::MountUsers,
+    group::unmount::{Hold, RETRY_INTERVAL, Unmount},
     ids::{GroupName, ResourceName},
 };
-use tasuki_system::{confinement::Confinement, isolation::IsolationLock, layout::Layout};
+use tasuki_system::{
+    confinement::Confinement, isolation::IsolationLock, layout::Layout, process::ProcessId,
+    shared_disk::FileSystem,
+};
 use tasuki_volume::device::isolated::run_isolated;
 use tokio::{
     sync::OwnedMutexGuard,
     time::{Instant, timeout_at},
 };
 
-use self::{release::Release, users::User};
+use self::{
+    release::{Force, Release, Remainder},
+    table::MountTable,
+    users::User,
+};
 
-/// Retry interval for a busy unmount.
-const UNMOUNT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// A signalled process is killed after this, or after half of the timeout if that is shorter.
-const KILL_GRACE: Duration = Duration::from_secs(5);
-/// udev, `blkid`, LVM and `losetup --find` open devices that are not theirs, and get this long to close them.
-const BRIEF_OPEN: Duration = Duration::from_secs(1);
+/// A stop reports no more than this, however often its users are restarted.
+const MAX_REMARKS: usize = 20;
 /// An attempt to unmount that had less time than this says nothing about the disk.
 const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 /// How often a mounted disk checks itself.
@@ -46,9 +50,59 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Disk<'a> {
     pub(super) device: &'a Path,
+    pub(super) file_system: &'a FileSystem,
     pub(super) mount: Option<&'a Path>,
-    /// Then a process that has the device open is in the way too. That of a shared disk may be a path checker.
-    pub(super) is_removed_next: bool,
+    /// A mirror's device is removed next. So a process that has it open is in the way too, whereas that of a shared disk
+    /// may be a path checker. And a mirror that cannot be released is cut off.
+    pub(super) is_mirror: bool,
+}
+
+/// The result of one attempt to unmount.
+struct Attempt {
+    proof: io::Result<()>,
+    remainder: Remainder,
+    users: Vec<User>,
+}
+
+impl Attempt {
+    /// Blocks.
+    fn make(release: &Release, is_mirror: bool) -> io::Result<Self> {
+        let mut remainder = release.in_own_namespace()?;
+        let mut proof = prove_released(&release.file_system);
+        if proof.is_err() {
+            release.in_other_namespaces(&mut remainder);
+            proof = prove_released(&release.file_system);
+        }
+        let mut attempt = Self { proof, remainder, users: Vec::new() };
+        if is_mirror || !attempt.has_succeeded() {
+            let mounts: Vec<u32> = attempt.remainder.mounts.iter().map(|(id, _)| *id).collect();
+            attempt.users = users::find(&release.file_system, &mounts, is_mirror);
+            users::thaw_through(&attempt.users, &release.file_system);
+        }
+        Ok(attempt)
+    }
+
+    fn has_succeeded(&self) -> bool {
+        self.proof.is_ok() && self.remainder.mounts.is_empty() && self.users.is_empty()
+    }
+
+    /// Names what holds the disk, as far as that is known.
+    fn holder(&self, mount: Option<&Path>) -> String {
+        if !self.users.is_empty() {
+            return names(&self.users);
+        }
+        if let Some(error) = self.proof.as_ref().err().filter(|it| it.kind() != io::ErrorKind::ResourceBusy) {
+            return format!("the kernel, perhaps: its device cannot be opened ({error})");
+        }
+        let mut suspects = mount.map(users::suspects).unwrap_or_default();
+        if suspects.is_empty() {
+            suspects.extend(self.remainder.mounts.first().map(|(_, mount)| format!("the mount at {mount}")));
+        }
+        match suspects.join(" or ").as_str() {
+            "" => "the kernel".to_owned(),
+            suspects => format!("the kernel, probably for {suspects}"),
+        }
+    }
 }
 
 /// The mounts of one disk agent.
@@ -108,138 +162,125 @@ impl Mounts {
         })
     }
 
-    /// Unmounts a disk wherever it is mounted. Processes that still use it are signalled and then killed: all of
-    /// them if `users` says so, and the group's own in any case.
+    /// Unmounts a disk, until the kernel has released its device (R37) or a mirror is to be cut off. Processes that
+    /// still hold it are signalled and then killed: all of them if `users` says so, and the group's own in any case.
     pub(super) async fn unmount(
         &self,
         group: &GroupName,
         disk: Disk<'_>,
         until: Instant,
         users: MountUsers,
-        ended: &mut Vec<String>,
+        remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
-        let limit = until.saturating_duration_since(Instant::now());
-        let (grace_period, name) = ((limit / 2).min(KILL_GRACE), disk.mount.unwrap_or(disk.device));
-        // Retries are counted instead of time, so that a stall of the server does not make a brief open look long.
-        let brief_open_retries =
-            BRIEF_OPEN.min(grace_period / 2).div_duration_f32(UNMOUNT_RETRY_INTERVAL).ceil() as u32;
-        let (mut signalled_at, mut holders): (Option<Instant>, Vec<User>) = (None, Vec::new());
-        let mut process_seen_at = Instant::now();
+        let (began, name) = (Instant::now(), disk.mount.unwrap_or(disk.device));
+        let limit = until.saturating_duration_since(began);
+        let mount = disk.mount.map(|mount| fs::canonicalize(mount).unwrap_or_else(|_| mount.into()));
+        let mut release = Release {
+            file_system: disk.file_system.clone(),
+            mount,
+            force: Force::None,
+            syncs: disk.is_mirror,
+        };
+        let (mut unmount, mut previous) = (Unmount::new(limit), None::<Attempt>);
         loop {
-            let is_first = signalled_at.is_none();
-            let (mut release, device) = (Release::new(disk.device, disk.mount), disk.device.to_owned());
-            let is_removed_next = disk.is_removed_next;
-            let tried = tokio::task::spawn_blocking(move || {
-                release.attempt()?;
-                let busy: Vec<_> = release.busy.iter().map(|mounted| mounted.entry.clone()).collect();
-                let device = is_removed_next.then_some(&*device);
-                let holders =
-                    if busy.is_empty() && device.is_none() { Vec::new() } else { users::find(&busy, device) };
-                Ok::<_, String>((release, holders))
-            });
-            // A retry that the deadline cuts short has not hung: the mount is still in use.
-            let is_last_retry = !is_first && until < Instant::now() + SLOW_UNMOUNT;
-            let is_mounted = match timeout_at(until, tried).await {
-                Ok(tried) => {
-                    let tried = tried.map_err(|error| failed("TSK-1814", error))?;
-                    let (release, found) = tried.map_err(|why| failed("TSK-1814", why))?;
-                    ended.extend(release.remarks);
-                    holders = users::count_retries(found, &holders);
-                    !release.busy.is_empty()
-                }
-                Err(_) if is_last_retry => true,
-                Err(_) => {
-                    let what = format!("TSK-1814: unmounting {}", name.display());
-                    return Err(AgentError::Timeout { what, limit });
-                }
+            // A retry that the deadline cuts short has not hung: the disk is still in use.
+            let held = previous.take().filter(|_| until < Instant::now() + SLOW_UNMOUNT);
+            let (this, is_mirror) = (release.clone(), disk.is_mirror);
+            let attempt = timeout_at(until, blocking(move || Attempt::make(&this, is_mirror))).await;
+            let in_use = |held: &Attempt| {
+                failed(
+                    "TSK-1814",
+                    format!("{} is in use by {}", name.display(), held.holder(release.mount.as_deref())),
+                )
             };
-            if !is_mounted && holders.is_empty() {
+            let late =
+                || AgentError::Timeout { what: format!("TSK-1814: unmounting {}", name.display()), limit };
+            let attempt = attempt.map_err(|_| held.as_ref().map_or_else(late, in_use))?;
+            let mut attempt = attempt.map_err(|error| failed("TSK-1814", error))?;
+            remarks.append(&mut attempt.remainder.remarks);
+            if attempt.has_succeeded() || release.force == Force::DetachAll {
                 return Ok(());
             }
-            let names = |users: &[User]| users.iter().map(User::to_string).collect::<Vec<_>>().join(", ");
-            let persistent_holder = if holders.is_empty() {
-                (process_seen_at.elapsed() >= grace_period).then(|| "the kernel".to_owned())
+            if Instant::now() + RETRY_INTERVAL >= until {
+                return Err(in_use(&attempt));
+            }
+            let step = unmount.on_held(&self.holds(group, &attempt.users, users), began.elapsed());
+            let terminated = attempt.users.iter().filter(|user| step.terminate.contains(&user.process));
+            if !step.terminate.is_empty() && remarks.len() < MAX_REMARKS {
+                remarks.push(format!("{} still used {}: ended", names(terminated.clone()), name.display()));
+            }
+            terminated.for_each(|user| user.terminate(name));
+            attempt.users.iter().filter(|user| step.kill.contains(&user.process)).for_each(User::kill);
+            release.force = if step.is_stuck && disk.is_mirror {
+                let holder = attempt.holder(release.mount.as_deref());
+                remarks.push(format!("{} is in use by {holder}: its device is cut off", name.display()));
+                Force::DetachAll
+            } else if attempt.users.is_empty() {
+                // Not before: a chroot needs its `/proc` and `/usr` until it has ended.
+                Force::DetachNested
             } else {
-                process_seen_at = Instant::now();
-                // Killing has not helped for a grace period: something starts new users.
-                signalled_at.filter(|at| at.elapsed() >= 2 * grace_period).map(|_| names(&holders[..1]))
+                Force::None
             };
-            let may_cut_off = disk.is_removed_next && users == MountUsers::End;
-            if let Some(holder) = persistent_holder.filter(|_| may_cut_off) {
-                ended.push(format!("{holder} still holds {}: its device is cut off", name.display()));
-                return detach_busy(disk, until).await;
-            }
-            if Instant::now() + UNMOUNT_RETRY_INTERVAL >= until {
-                let users =
-                    if holders.is_empty() { "an unknown process".to_owned() } else { names(&holders) };
-                return Err(failed("TSK-1814", format!("{} is in use by {users}", name.display())));
-            }
-            let kill = signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
-            let is_brief = |user: &User| !user.uses_mount && user.retries < brief_open_retries;
-            let blockers = holders.iter().filter(|user| !is_brief(user)).cloned().collect();
-            let is_due =
-                |user: &User| if user.uses_mount { is_first } else { user.retries == brief_open_retries };
-            let (to_terminate, others): (Vec<_>, Vec<_>) =
-                self.users_to_kill(group, blockers, users).into_iter().partition(is_due);
-            if !to_terminate.is_empty() {
-                ended.push(format!("{} still used {}: ended", names(&to_terminate), name.display()));
-            }
-            to_terminate.iter().for_each(|user| user.terminate(name));
-            if kill {
-                others.iter().for_each(User::kill);
-            }
-            signalled_at.get_or_insert_with(Instant::now);
-            tokio::time::sleep(UNMOUNT_RETRY_INTERVAL).await;
+            previous = Some(attempt);
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// The processes to kill: all, or only the group's own.
-    fn users_to_kill(&self, group: &GroupName, mut all: Vec<User>, users: MountUsers) -> Vec<User> {
-        if users == MountUsers::Wait {
-            let running = self.confinement.running().unwrap_or_default();
-            let own = running.into_iter().filter(|((of, _), _)| of == group);
-            let own: Vec<_> = own.flat_map(|(_, processes)| processes).collect();
-            all.retain(|user| own.contains(&user.process));
-        }
-        all
+    fn holds(&self, group: &GroupName, all: &[User], users: MountUsers) -> Vec<(ProcessId, Hold)> {
+        let only: Option<Vec<ProcessId>> = (users == MountUsers::Wait).then(|| {
+            let running = self.confinement.running().unwrap_or_default().into_iter();
+            running.filter(|((of, _), _)| of == group).flat_map(|(_, processes)| processes).collect()
+        });
+        let hold = |user: &User| match user.file {
+            _ if only.as_ref().is_some_and(|only| !only.contains(&user.process)) => Hold::Protected,
+            Some(_) => Hold::FileSystem,
+            None => Hold::Device,
+        };
+        all.iter().map(|user| (user.process, hold(user))).collect()
     }
 }
 
-/// Syncs a file system that cannot be released, as with a loop device or a swap file on it, and detaches its mounts.
-async fn detach_busy(disk: Disk<'_>, until: Instant) -> Result<(), AgentError> {
-    let (device, mount) = (disk.device.to_owned(), disk.mount.map(Path::to_owned));
-    let detached = tokio::task::spawn_blocking(move || {
-        if let Some(mount) = mount {
-            run_isolated(&[], move || Ok::<_, io::Error>(nix::unistd::syncfs(File::open(mount)?)?))??;
-        }
-        mounts::take_off(&device)
-    });
-    let detached =
-        timeout_at(until, detached).await.map_err(|_| failed("TSK-1814", "the last sync has timed out"))?;
-    detached.map_err(io::Error::other).and_then(|it| it).map_err(|error| failed("TSK-1814", error))
+fn names<'a>(users: impl IntoIterator<Item = &'a User>) -> String {
+    users.into_iter().map(User::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Blocks. The thread has its own file table, so no child of the node inherits the exclusive open.
+pub(super) fn prove_released(file_system: &FileSystem) -> io::Result<()> {
+    let file_system = file_system.clone();
+    run_isolated(&[], move || file_system.prove_released())?
+}
+
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+/// Why a disk that was mounted with these options is unusable, if it is.
+pub(super) async fn problem(file_system: &FileSystem, mount: &Path, options: &[String]) -> Option<String> {
+    let (file_system, mount, options) = (file_system.clone(), mount.to_owned(), options.to_vec());
+    tokio::task::spawn_blocking(move || mounts::problem(&file_system, &mount, &options)).await.ok()?
 }
 
 /// Resolves with the reason when a mounted disk becomes unusable.
-pub(super) async fn until_unusable(device: PathBuf, mount: PathBuf, options: Vec<String>) -> String {
-    let disk = Arc::new((device, mount, options));
+pub(super) async fn until_unusable(file_system: FileSystem, mount: PathBuf, options: Vec<String>) -> String {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let disk = disk.clone();
-        if let Ok(Some(problem)) =
-            tokio::task::spawn_blocking(move || mounts::problem(&disk.0, &disk.1, &disk.2)).await
-        {
+        if let Some(problem) = problem(&file_system, &mount, &options).await {
             return problem;
         }
     }
 }
 
 /// Thaws a disk if it is frozen.
-pub(super) fn thaw_in_background(device: PathBuf, mount: PathBuf) {
+pub(super) fn thaw_in_background(file_system: FileSystem, mount: PathBuf) {
     tokio::task::spawn_blocking(move || {
-        if mounts::at(&mount).is_ok_and(|source| source.as_ref() == Some(&device)) {
-            freeze::thaw(&mount);
-        } else {
-            freeze::thaw_detached(&device);
+        let root = MountTable::open().ok().and_then(|table| {
+            table.open_root(&table.listed_at(&mount).ok()?.filter(|it| table.is_mount_of(it, &file_system))?)
+        });
+        let through_user = || users::thaw_through(&users::find(&file_system, &[], false), &file_system);
+        if root.as_ref().map_or_else(through_user, ioctls::thaw) {
+            tracing::warn!(mount = %mount.display(), "thawed a frozen file system, so that its group can stop");
         }
     });
 }

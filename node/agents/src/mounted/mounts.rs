@@ -5,75 +5,33 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::{
-    errno::Errno,
-    mount::{MntFlags, MsFlags},
-};
+use nix::{errno::Errno, mount::MsFlags};
+use serde::{Deserialize, Serialize};
+use tasuki_system::shared_disk::FileSystem;
 use tasuki_volume::device::isolated::run_isolated;
 
 use super::{
-    filesystem,
-    table::{self, MountEntry},
+    filesystem, ioctls, options,
+    release::{Force, unmount_all},
+    table::{MountEntry, MountTable},
 };
 
-/// The options that are flags of the system call; the others go to the file system.
-const FLAGS: [(&str, MsFlags); 12] = [
-    ("ro", MsFlags::MS_RDONLY),
-    ("nosuid", MsFlags::MS_NOSUID),
-    ("nodev", MsFlags::MS_NODEV),
-    ("noexec", MsFlags::MS_NOEXEC),
-    ("sync", MsFlags::MS_SYNCHRONOUS),
-    ("dirsync", MsFlags::MS_DIRSYNC),
-    ("noatime", MsFlags::MS_NOATIME),
-    ("nodiratime", MsFlags::MS_NODIRATIME),
-    ("relatime", MsFlags::MS_RELATIME),
-    ("strictatime", MsFlags::MS_STRICTATIME),
-    ("lazytime", MsFlags::MS_LAZYTIME),
-    ("mand", MsFlags::MS_MANDLOCK),
-];
+/// Recognises a mount whose device is gone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountId {
+    id: u32,
+    number: u64,
+    point: PathBuf,
+}
 
-/// Options that are the default, or that only mount(8) and systemd read.
-const IGNORED_OPTIONS: [&str; 21] = [
-    "defaults",
-    "rw",
-    "suid",
-    "dev",
-    "exec",
-    "async",
-    "atime",
-    "diratime",
-    "nomand",
-    "norelatime",
-    "nostrictatime",
-    "nolazytime",
-    "noiversion",
-    "iversion",
-    "silent",
-    "loud",
-    "auto",
-    "noauto",
-    "nouser",
-    "_netdev",
-    "nofail",
-];
-/// What fstab implies for a file system that users may mount.
-const UNTRUSTED: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
-const IGNORED_PREFIXES: [&str; 3] = ["x-", "X-", "comment="];
-
-fn parse_options(options: &[String]) -> (MsFlags, String) {
-    let mut flags = MsFlags::empty();
-    let mut data = Vec::new();
-    for option in options.iter().flat_map(|options| options.split(',')) {
-        match FLAGS.iter().find(|(name, _)| *name == option) {
-            Some((_, flag)) => flags |= *flag,
-            None if IGNORED_OPTIONS.contains(&option) => {}
-            None if IGNORED_PREFIXES.iter().any(|prefix| option.starts_with(prefix)) => {}
-            None if ["user", "users"].contains(&option) => flags |= UNTRUSTED | MsFlags::MS_NOEXEC,
-            None if ["owner", "group"].contains(&option) => flags |= UNTRUSTED,
-            None => data.push(option),
-        }
+impl MountId {
+    pub fn at(dir: &Path) -> Option<Self> {
+        MountTable::open().ok()?.listed_at(dir).ok()?.as_ref().map(Self::of)
     }
-    (flags, data.join(","))
+
+    fn of(entry: &MountEntry) -> Self {
+        Self { id: entry.id, number: entry.number, point: entry.point.clone() }
+    }
 }
 
 /// Mounts a device, creating the mount point if necessary.
@@ -85,7 +43,7 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
         Ok(Some(other)) => return Err(format!("{} is mounted at {mount_point} already", other.display())),
         Err(error) => return Err(error.to_string()),
     }
-    let (flags, data) = parse_options(options);
+    let (flags, data) = options::parse(options);
     let data = (!data.is_empty()).then_some(data);
     let (what, onto, of) = (device.to_owned(), at.to_owned(), filesystem.to_owned());
     let mounted = run_isolated(&[], move || {
@@ -106,66 +64,65 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
     })
 }
 
-/// Lazily unmounts a dead device, even if files on it are open.
-pub fn take_off(device: &Path) -> io::Result<()> {
-    for entry in table::with_descendants(&table::own()?, |entry| entry.source == device) {
-        // Its writers could never be killed, and no path would lead to it afterwards.
-        if entry.source == device {
-            super::freeze::thaw(&entry.point);
-        }
-        match nix::mount::umount2(&entry.point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
-            Ok(()) => tracing::info!(mount = %entry.point.display(), "detached the mount of a dead device"),
-            Err(Errno::EINVAL | Errno::ENOENT) => {}
-            Err(error) => return Err(error.into()),
+/// Whether a mirror's mount is still there, even if its device is not.
+pub fn is_left(device: &Path, mount: Option<&MountId>) -> io::Result<bool> {
+    Ok(MountTable::open()?.entries()?.iter().any(|entry| is_of_mirror(entry, device, mount)))
+}
+
+/// Only Tasuki gives out a mirror's name, but Btrfs may show another.
+fn is_of_mirror(entry: &MountEntry, device: &Path, mount: Option<&MountId>) -> bool {
+    entry.source == device || Some(&MountId::of(entry)) == mount
+}
+
+/// Thaws the file system on a mirror's dead device. Its writers could not be killed otherwise.
+pub fn thaw_dead(device: &Path, mount: Option<&MountId>) -> io::Result<()> {
+    let table = MountTable::open()?;
+    let dead = table.entries()?.into_iter().filter(|entry| is_of_mirror(entry, device, mount));
+    for root in dead.filter_map(|entry| table.open_root(&entry)) {
+        ioctls::thaw(&root);
+    }
+    Ok(())
+}
+
+/// Lazily unmounts a mirror's dead device, even if files on it are open.
+pub fn take_off(device: &Path, mount: Option<&MountId>) -> io::Result<()> {
+    thaw_dead(device, mount)?; // no path would lead to it afterwards
+    let table = MountTable::open()?;
+    let entries = table.entries()?;
+    for dead in entries.iter().filter(|entry| is_of_mirror(entry, device, mount)) {
+        for entry in unmount_all(&table, &entries, dead.number, Force::DetachAll) {
+            tracing::info!(mount = %entry.point.display(), "detached the mount of a dead device");
         }
     }
     Ok(())
 }
 
-fn topmost(dir: &Path) -> io::Result<Option<MountEntry>> {
-    let wanted = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-    Ok(table::own()?.into_iter().rfind(|entry| entry.point == wanted))
-}
-
 /// The source of the topmost mount at a directory.
 pub fn at(dir: &Path) -> io::Result<Option<PathBuf>> {
-    Ok(topmost(dir)?.map(|entry| entry.source))
+    Ok(MountTable::open()?.listed_at(dir)?.map(|entry| entry.source))
 }
 
-/// Why a disk that was mounted with these options is unusable, if it is. Reads nothing from the disk.
-pub fn problem(device: &Path, dir: &Path, options: &[String]) -> Option<String> {
+/// Whether the topmost mount at a directory belongs to a file system.
+pub fn is_mounted(file_system: &FileSystem, dir: &Path) -> io::Result<bool> {
+    Ok(mount_of(file_system, dir)?.is_some())
+}
+
+fn mount_of(file_system: &FileSystem, dir: &Path) -> io::Result<Option<MountEntry>> {
+    let table = MountTable::open()?;
+    Ok(table.listed_at(dir)?.filter(|entry| table.is_mount_of(entry, file_system)))
+}
+
+/// Why a disk that was mounted with these options is unusable, if it is. May block.
+pub fn problem(file_system: &FileSystem, dir: &Path, options: &[String]) -> Option<String> {
     let what = |problem: &str| Some(format!("{} {problem}", dir.display()));
-    // XFS fails every call after a shutdown, and ext4 lists an option.
-    if fs::metadata(dir).is_err_and(|error| error.raw_os_error() == Some(Errno::EIO as i32)) {
+    // After a shutdown, ext4 and XFS fail this call at once. Linux 6.12 to 6.14 show nothing of it in the options.
+    if rustix::fs::getxattr(dir, "trusted.tasuki", &mut [0_u8; 1]) == Err(rustix::io::Errno::IO) {
         return what("has shut down after an error");
     }
-    let Some(entry) = topmost(dir).ok()?.filter(|entry| entry.source == device) else {
-        return Some(format!("{} is not mounted at {} any more", device.display(), dir.display()));
+    let Some(entry) = mount_of(file_system, dir).ok()? else {
+        return Some(format!("the disk is not mounted at {} any more", dir.display()));
     };
     let has = |wanted: &str| entry.options.split(',').any(|option| option == wanted);
-    let is_writable = !parse_options(options).0.contains(MsFlags::MS_RDONLY);
-    match () {
-        () if has("shutdown") => what("has shut down after an error"),
-        () if is_writable && (has("ro") || has("emergency_ro")) => what("has become read-only"),
-        () => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn options_are_flags_or_the_file_systems() {
-        let options = ["noatime", "defaults", "errors=remount-ro", "ro", "discard"].map(str::to_owned);
-        let (set, data) = parse_options(&options);
-        assert_eq!(set, MsFlags::MS_NOATIME | MsFlags::MS_RDONLY);
-        assert_eq!(data, "errors=remount-ro,discard");
-    }
-
-    #[test]
-    fn the_options_of_fstab_do_not_reach_the_kernel() {
-        let options = ["_netdev,nofail", "x-systemd.automount", "noauto", "owner"].map(str::to_owned);
-        assert_eq!(parse_options(&options), (UNTRUSTED, String::new()));
-    }
+    let is_writable = !options::parse(options).0.contains(MsFlags::MS_RDONLY);
+    what("has become read-only").filter(|_| is_writable && (has("ro") || has("emergency_ro")))
 }

@@ -1,128 +1,189 @@
-//! Finds every mount of a device, in all mount namespaces, and unmounts them.
+//! Unmounts one file system, in this mount namespace and in those of other processes.
+//!
+//! The search need not be complete, because the kernel proves the release (R37). It must be certain: a path is
+//! unmounted only while it leads to the mount that was listed, and no unmount propagates into another file system.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeSet,
     fs::{self, File},
     io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
 use nix::{
-    errno::Errno,
-    mount::{MntFlags, umount2},
+    mount::{MntFlags, MsFlags, mount, umount2},
     sched::{CloneFlags, setns, unshare},
 };
+use tasuki_system::shared_disk::FileSystem;
 use tasuki_volume::device::isolated::run_isolated;
 
 use super::{
-    freeze,
-    table::{self, MountEntry},
+    ioctls,
+    table::{MountEntry, MountTable, ancestry},
 };
 
-/// A mount that has to go.
-#[derive(Clone, Debug)]
-pub(super) struct Mounted {
-    pub(super) entry: MountEntry,
-    /// The `/proc` directory of a process in its namespace; `None` for this process's own.
-    seen_by: Option<PathBuf>,
-    /// It is no mount of the device, but is mounted on one.
-    is_nested: bool,
+/// How far an attempt goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Force {
+    /// Unmounts the idle mounts.
+    None,
+    /// First detaches the other file systems that are mounted on them. Their users run on.
+    DetachNested,
+    /// Also detaches the busy mounts. Only for a mirror, whose device is cut off.
+    DetachAll,
 }
 
-/// One device's mounts, over repeated attempts to unmount them.
+/// One attempt to unmount a file system. Its methods block.
 #[derive(Clone, Debug)]
 pub(super) struct Release {
-    device: PathBuf,
-    mount: Option<PathBuf>,
-    /// What was unmounted besides the disk's own mount.
+    pub(super) file_system: FileSystem,
+    /// The configured mount point, without links.
+    pub(super) mount: Option<PathBuf>,
+    pub(super) force: Force,
+    /// Only the last unmount writes the cache back, and a device that is cut off never sees that one.
+    pub(super) syncs: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Remainder {
+    /// The mounts that are left: the id and a description of each.
+    pub(super) mounts: Vec<(u32, String)>,
+    /// What was done besides unmounting the disk's own mount.
     pub(super) remarks: Vec<String>,
-    /// The mounts that were busy in the last attempt.
-    pub(super) busy: Vec<Mounted>,
 }
 
 impl Release {
-    pub(super) fn new(device: &Path, mount: Option<&Path>) -> Self {
-        let (device, mount) = (device.to_owned(), mount.map(Path::to_owned));
-        Self { device, mount, remarks: Vec::new(), busy: Vec::new() }
+    pub(super) fn in_own_namespace(&self) -> io::Result<Remainder> {
+        let this = self.clone();
+        run_isolated(&[], move || this.unmount(&MountTable::open()?, ""))?
     }
 
-    /// Unmounts what is not busy. Blocks.
-    pub(super) fn attempt(&mut self) -> Result<(), String> {
-        let own_point =
-            self.mount.as_deref().map(|mount| fs::canonicalize(mount).unwrap_or_else(|_| mount.into()));
-        self.busy.clear();
-        for mounted in self.find().map_err(|error| error.to_string())? {
-            let point = mounted.entry.point.display();
-            let what = match &mounted.seen_by {
-                Some(process) => format!("{point} in the mount namespace of {}", process.display()),
-                None => point.to_string(),
+    pub(super) fn in_other_namespaces(&self, remainder: &mut Remainder) {
+        for process in other_namespaces() {
+            let this = self.clone();
+            let visit = move || {
+                let (table, namespace) = (MountTable::open()?, File::open(process.join("ns/mnt"))?);
+                unshare(CloneFlags::CLONE_FS).and_then(|()| setns(namespace, CloneFlags::CLONE_NEWNS))?;
+                this.unmount(&table, &format!(" in the mount namespace of {}", process.display()))
             };
-            let is_own = mounted.seen_by.is_none() && Some(&mounted.entry.point) == own_point.as_ref();
-            match mounted.unmount().map_err(|error| format!("{what} cannot be unmounted: {error}"))? {
-                Ok(()) if !is_own => {
-                    self.remarks.push(format!("{what} held {}: unmounted", self.device.display()))
-                }
-                // An earlier unmount has propagated to it, or its process has ended.
-                Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
-                Err(Errno::EBUSY) => self.busy.push(mounted),
-                Err(error) => return Err(format!("{what} cannot be unmounted: {}", error.desc())),
+            // The process may have ended.
+            if let Ok(Ok(there)) = run_isolated(&[], visit) {
+                remainder.mounts.extend(there.mounts);
+                remainder.remarks.extend(there.remarks);
             }
         }
-        Ok(())
     }
 
-    /// In the order of their unmounts. Other namespaces have their own `/dev`, so a name means nothing there.
-    fn find(&self) -> io::Result<Vec<Mounted>> {
-        let own = table::own()?;
-        let named = own.iter().filter(|entry| entry.source == self.device).map(|entry| entry.number);
-        let number =
-            fs::metadata(&self.device).ok().map(|device| device.rdev()).filter(|number| *number != 0);
-        let numbers: BTreeSet<u64> = named.chain(number).collect();
-        let is_device = |entry: &MountEntry| numbers.contains(&entry.number);
-        let others = other_namespaces().into_iter().filter_map(|it| Some((table::read(&it).ok()?, Some(it))));
-        let mut found = Vec::new();
-        for (table, seen_by) in std::iter::once((own.clone(), None)).chain(others) {
-            let mounted = |entry| Mounted { is_nested: !is_device(&entry), entry, seen_by: seen_by.clone() };
-            found.extend(table::with_descendants(&table, is_device).into_iter().map(mounted));
+    fn unmount(&self, table: &MountTable, location: &str) -> io::Result<Remainder> {
+        let (entries, mut remainder) = (table.entries()?, Remainder::default());
+        let Some(one) = entries.iter().find(|it| table.is_mount_of(it, &self.file_system)) else {
+            return Ok(remainder);
+        };
+        let describe = |entry: &MountEntry| format!("{}{location}", entry.point.display());
+        let ours = entries.iter().filter(|entry| entry.number == one.number);
+        if let Some((entry, root)) = ours.clone().find_map(|entry| Some((entry, table.open_root(entry)?))) {
+            // A frozen file system would outlive its last mount, and keep the device.
+            if ioctls::thaw(&root) {
+                remainder.remarks.push(format!("{} was frozen: thawed", describe(entry)));
+            }
+            if self.syncs {
+                let _a_failed_disk_must_stop_too = nix::unistd::syncfs(root);
+            }
         }
-        Ok(found)
+        for entry in unmount_all(table, &entries, one.number, self.force) {
+            if entry.number != one.number {
+                remainder.remarks.push(format!("{} was mounted on the disk: detached", describe(entry)));
+            } else if !location.is_empty() || Some(&entry.point) != self.mount.as_ref() {
+                remainder.remarks.push(format!("{} held the disk: unmounted", describe(entry)));
+            }
+        }
+        // The kernel reuses ids and numbers at once, so the whole line has to match.
+        let left = table.entries()?;
+        remainder.mounts = ours.filter(|it| left.contains(it)).map(|it| (it.id, describe(it))).collect();
+        Ok(remainder)
     }
 }
 
-impl Mounted {
-    /// Reads the table again, because another mount may be on top at this path by now.
-    fn is_on_top(&self) -> nix::Result<()> {
-        let table = table::read(self.seen_by.as_deref().unwrap_or("/proc/self".as_ref())).unwrap_or_default();
-        let mut here = table.iter().filter(|entry| entry.point == self.entry.point);
-        match (here.clone().any(|entry| *entry == self.entry), here.next_back() == Some(&self.entry)) {
-            (false, _) => Err(Errno::EINVAL),
-            (true, false) => Err(Errno::EBUSY),
-            (true, true) => Ok(()),
+/// Unmounts the superblock with this number as far as `force` allows, and returns the mounts that are gone. A mount may
+/// be busy, covered, or locked by a user namespace.
+pub(super) fn unmount_all<'a>(
+    table: &MountTable,
+    entries: &'a [MountEntry],
+    number: u64,
+    force: Force,
+) -> Vec<&'a MountEntry> {
+    // An unmount propagates to the peers of its parent: that of `DISK/dev/pts` would take the server's `/dev/pts`.
+    let make_private = |entry: &MountEntry| {
+        let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+        table.reaches(entry) && mount(None::<&str>, &entry.point, None::<&str>, flags, None::<&str>).is_ok()
+    };
+    let mut gone = unmount_order(entries, number);
+    gone.retain(|entry| {
+        let unmount =
+            |flags| table.reaches(entry) && umount2(&entry.point, flags | MntFlags::UMOUNT_NOFOLLOW).is_ok();
+        let detach = || make_private(entry) && unmount(MntFlags::MNT_DETACH);
+        match ancestry(entries, entry).find(|it| it.number == number) {
+            Some(disk) if disk.id == entry.id => {
+                if force == Force::DetachAll {
+                    detach()
+                } else {
+                    unmount(MntFlags::empty())
+                }
+            }
+            Some(disk) => {
+                force >= Force::DetachNested && (disk.id == entry.parent || make_private(disk)) && detach()
+            }
+            None => false,
         }
-    }
+    });
+    gone
+}
 
-    fn unmount(&self) -> io::Result<nix::Result<()>> {
-        let this = self.clone();
-        run_isolated(&[], move || {
-            this.is_on_top()?;
-            if let Some(process) = &this.seen_by {
-                let namespace = File::open(process.join("ns/mnt")).map_err(|_| Errno::ENOENT)?;
-                unshare(CloneFlags::CLONE_FS).and_then(|()| setns(namespace, CloneFlags::CLONE_NEWNS))?;
-            }
-            // A frozen file system would outlive its last mount, and keep the device.
-            if !this.is_nested {
-                freeze::thaw(&this.entry.point);
-            }
-            umount2(&this.entry.point, MntFlags::UMOUNT_NOFOLLOW)
-        })
+/// The mounts of a superblock and those that sit directly on its directories, each before its parent.
+fn unmount_order(entries: &[MountEntry], number: u64) -> Vec<&MountEntry> {
+    let is_ours = |entry: &MountEntry| entry.number == number;
+    // Unmounting a namespace's root would remount it read-only. That namespace ends with its processes.
+    if entries.iter().any(|entry| is_ours(entry) && entry.point == Path::new("/")) {
+        return Vec::new();
     }
+    let is_in_the_way = |entry: &&MountEntry| {
+        ancestry(entries, entry).find(|it| is_ours(it) || it.point != entry.point).is_some_and(is_ours)
+    };
+    let mut order: Vec<_> = entries.iter().rev().filter(is_in_the_way).collect();
+    order.sort_by_cached_key(|entry| Reverse(ancestry(entries, entry).count()));
+    order
 }
 
 /// The `/proc` directory of one process in each other mount namespace.
 fn other_namespaces() -> Vec<PathBuf> {
     let namespace = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
-    let mut seen = BTreeSet::from_iter(namespace("/proc/self".as_ref()));
+    let mut seen = BTreeSet::from_iter(namespace("/proc/thread-self".as_ref()));
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
     processes.filter(|process| namespace(process).is_some_and(|namespace| seen.insert(namespace))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::makedev;
+
+    use super::*;
+    use crate::mounted::table::parse_line;
+
+    #[test]
+    fn nested_and_bind_mounts_come_before_the_disk_and_a_root_stays() {
+        let table = [
+            "1 1 8:1 / / rw - ext4 /dev/sda1 rw",
+            "5 2 0:9 / /srv/db/nas rw - autofs none rw",
+            "6 5 0:10 / /srv/db/nas rw - nfs nas:/ rw",
+            "7 6 0:11 / /srv/db/nas/deeper rw - tmpfs none rw",
+            "2 1 7:3 / /srv/db rw - ext4 /dev/md rw",
+            "3 1 7:3 /files /export rw - ext4 /dev/md rw",
+            "4 1 8:2 / /srv/db2 rw - ext4 /dev/md rw",
+        ];
+        let table: Vec<_> = table.into_iter().filter_map(|line| parse_line(line.as_bytes())).collect();
+        let order = |number| unmount_order(&table, number).iter().map(|entry| entry.id).collect::<Vec<_>>();
+        assert_eq!(order(makedev(7, 3)), [6, 5, 3, 2]);
+        assert_eq!(order(makedev(8, 1)), [0_u32; 0]);
+    }
 }

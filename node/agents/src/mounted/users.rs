@@ -1,27 +1,31 @@
-//! Finds and signals the processes that block an unmount, through their working directory, executable or open
-//! files.
+//! Finds and signals the processes that hold a file system: by their root, working directory, program, open files or
+//! mappings. A file counts by its device number or its mount's id, never by its name.
 
 use std::{
     fmt, fs,
     io::Write,
-    os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{FileTypeExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
-use rustix::process::{Signal, getppid};
-use tasuki_system::process::{self, ProcessId};
+use rustix::{
+    fs::{AtFlags, CWD, FileType, StatxFlags, makedev, statx},
+    process::{Signal, getppid},
+};
+use tasuki_system::{
+    process::{self, ProcessId},
+    shared_disk::FileSystem,
+};
 
-use super::table::MountEntry;
+use super::{ioctls, table::MountTable};
 
-/// A process that uses a mount or its device.
+/// A process that holds a file system or its device.
 #[derive(Clone, Debug)]
 pub(super) struct User {
     pub(super) process: ProcessId,
     name: String,
-    /// If not, the process only has the device open.
-    pub(super) uses_mount: bool,
-    /// How many attempts in a row had found this process before.
-    pub(super) retries: u32,
+    /// A link in `/proc` to one of its files there. Without one, it only has the device open.
+    pub(super) file: Option<PathBuf>,
 }
 
 impl fmt::Display for User {
@@ -65,55 +69,75 @@ impl User {
     }
 }
 
-/// The processes that use these mounts, or have `device` open. Never Tasuki's own, nor PID 1.
-pub(super) fn find(mounts: &[MountEntry], device: Option<&Path>) -> Vec<User> {
-    // A Btrfs subvolume has its own device number.
-    let of_root =
-        |mount: &MountEntry| fs::metadata(&mount.point).ok().filter(|_| mount.options.contains("subvol"));
-    let numbers: Vec<u64> = mounts
-        .iter()
-        .flat_map(|it| of_root(it).map(|dir| dir.dev()).into_iter().chain([it.number]))
-        .collect();
-    let device = device.and_then(|device| fs::metadata(device).ok()).map(|device| device.rdev());
-    let is_in_mount = |link: PathBuf| {
-        let is_below = |target: PathBuf| mounts.iter().any(|mount| target.starts_with(&mount.point));
-        // A container may have another file system under the same name. One that has shut down fails the call.
-        fs::read_link(&link).is_ok_and(is_below)
-            && fs::metadata(&link).map_or_else(
-                |error| error.raw_os_error() == Some(nix::libc::EIO),
-                |file| numbers.contains(&file.dev()),
-            )
+/// The users of a file system, which has at least these mounts, and those of its device if `with_device`. Never Tasuki's
+/// own processes, nor PID 1.
+pub(super) fn find(file_system: &FileSystem, mounts: &[u32], with_device: bool) -> Vec<User> {
+    let (number, Ok(table)) = (file_system.number(), MountTable::open()) else { return Vec::new() };
+    // Cached attributes suffice, and a hung network file system blocks no request for them.
+    let attributes = |link: &Path| statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::TYPE);
+    let is_on_it = |link: &PathBuf| match attributes(link) {
+        Ok(it) if file_system.btrfs_uuid().is_none() => {
+            Some(makedev(it.stx_dev_major, it.stx_dev_minor)) == number
+        }
+        // Each Btrfs subvolume has its own number, and an XFS that has shut down fails the call.
+        _ => table.id_at(link).is_some_and(|id| mounts.contains(&id)),
     };
     let is_device = |link: PathBuf| {
-        let is_it = |file: fs::Metadata| file.file_type().is_block_device() && Some(file.rdev()) == device;
-        fs::read_link(&link).is_ok_and(|target| target.starts_with("/dev"))
-            && fs::metadata(&link).is_ok_and(is_it)
-    };
-    let as_user = |process: ProcessId| {
-        let directory = PathBuf::from(format!("/proc/{}", process.pid));
-        let links_in =
-            |name| fs::read_dir(directory.join(name)).into_iter().flatten().flatten().map(|it| it.path());
-        let own_links = ["cwd", "root", "exe"].map(|link| directory.join(link));
-        let uses_mount = !mounts.is_empty()
-            && links_in("fd").chain(own_links).chain(links_in("map_files")).any(is_in_mount);
-        let is_user = uses_mount || device.is_some() && links_in("fd").any(is_device);
-        (is_user && !is_mirror_process(&directory)).then(|| {
-            let name = fs::read_to_string(directory.join("comm")).unwrap_or_default();
-            User { process, name: name.trim().to_owned(), uses_mount, retries: 0 }
+        attributes(&link).is_ok_and(|it| {
+            FileType::from_raw_mode(it.stx_mode.into()) == FileType::BlockDevice
+                && Some(makedev(it.stx_rdev_major, it.stx_rdev_minor)) == number
         })
     };
     let guard = getppid().map_or(1, |parent| parent.as_raw_nonzero().get());
-    let own = i32::try_from(std::process::id()).unwrap_or_default();
-    let all = process::all().unwrap_or_default().into_iter().map(|stat| stat.id);
-    all.filter(|process| ![1, own, guard].contains(&process.pid)).filter_map(as_user).collect()
+    let spared = [1, guard, i32::try_from(std::process::id()).unwrap_or_default()];
+    let as_user = |directory: PathBuf| {
+        let pid = directory.file_name()?.to_str()?.parse().ok().filter(|pid| !spared.contains(pid))?;
+        let process = process::stat(pid)?.id;
+        // A killed process may have only its blocked thread left.
+        let thread = entries(&directory.join("task")).find(|it| it.join("cwd").read_link().is_ok())?;
+        let links = ["cwd", "root", "exe"].map(|link| thread.join(link)).into_iter();
+        let file = links
+            .chain(entries(&thread.join("fd")))
+            .chain(entries(&directory.join("map_files")))
+            .find(is_on_it);
+        let is_user = file.is_some() || with_device && entries(&thread.join("fd")).any(is_device);
+        (is_user && !is_mirror_process(&directory)).then(|| {
+            let name = fs::read_to_string(directory.join("comm")).unwrap_or_default();
+            User { process, name: name.trim().to_owned(), file }
+        })
+    };
+    entries("/proc".as_ref()).filter_map(as_user).collect()
 }
 
-/// Counts a retry for each of the users that the previous attempt found too.
-pub(super) fn count_retries(mut users: Vec<User>, previous: &[User]) -> Vec<User> {
-    for user in &mut users {
-        user.retries = previous.iter().find(|it| it.process == user.process).map_or(0, |it| it.retries + 1);
-    }
-    users
+/// Thaws a file system that has no mount, as after `umount --lazy`, through one of its users.
+pub(super) fn thaw_through(users: &[User], file_system: &FileSystem) -> bool {
+    let mut files = users.iter().filter_map(|user| ioctls::open(user.file.as_ref()?));
+    // The process may have opened another file under that link since.
+    let file =
+        files.find(|file| rustix::fs::fstat(file).is_ok_and(|it| Some(it.st_dev) == file_system.number()));
+    file.as_ref().is_some_and(ioctls::thaw)
+}
+
+/// Things that name a path below a mount point, and hold it without an open file. They are only guesses, for a message.
+pub(super) fn suspects(mount: &Path) -> Vec<String> {
+    let prefix = mount.join("").display().to_string();
+    let named_in = |what: &str, file: &Path| {
+        let text = String::from_utf8_lossy(&fs::read(file).ok()?).into_owned();
+        text.split_whitespace()
+            .find(|word| word.starts_with(&prefix))
+            .map(|path| format!("the {what} {path}"))
+    };
+    let listed = [("Unix socket", "/proc/net/unix"), ("swap file", "/proc/swaps")];
+    let listed = listed.into_iter().filter_map(|(what, file)| named_in(what, file.as_ref()));
+    let loops = entries("/sys/block".as_ref())
+        .filter_map(|it| named_in("loop device on", &it.join("loop/backing_file")));
+    let mounts = MountTable::open().and_then(|table| table.entries()).unwrap_or_default();
+    let overlays = mounts.iter().filter(|it| it.kind == "overlay" && it.options.contains(&prefix));
+    listed.chain(loops).chain(overlays.map(|it| format!("the overlay at {}", it.point.display()))).collect()
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 fn is_mirror_process(directory: &Path) -> bool {

@@ -34,6 +34,7 @@ use crate::{
     isolation::{BootScoped, HeldLock, IsolationLock, parse_boot_scoped},
     layout::Layout,
     process::{self, ProcessId},
+    shared_disk::DiskClaim,
 };
 
 /// Performs the guard's actions on this server.
@@ -132,6 +133,13 @@ impl GuardEffects {
     /// Whether anything runs that needs a lease. True if that cannot be determined.
     pub(super) fn anything_needs_lease(&self) -> bool {
         self.cleaner.needs_lease(self.lease_file.read().is_none_or(|end| end <= clock::now()))
+    }
+
+    /// Whether this server holds a shared disk that the others take over on the word of its watchdog (R37).
+    pub(super) fn holds_disk_until_reset(&mut self) -> bool {
+        self.restore_run_directory();
+        let claims = DiskClaim::records(&self.layout, self.boot.clone()).all();
+        claims.map_or(true, |claims| claims.iter().any(|claim| claim.content.needs_reset()))
     }
 
     /// Keeps a copy of the records, and restores the run directory if it was deleted.

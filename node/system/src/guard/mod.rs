@@ -463,7 +463,9 @@ impl Guard {
         if now.since(self.last_pet) < budget / 8 {
             return;
         }
-        let runs = lease_end.is_none() && !self.decider.is_isolated() && self.effects.anything_needs_lease();
+        let runs = lease_end.is_none()
+            && (!self.decider.is_isolated() && self.effects.anything_needs_lease()
+                || self.effects.holds_disk_until_reset());
         if rule.may_pet(now, lease_end, runs) {
             self.last_pet = now;
             if let Err(error) = watchdog.pet() {
@@ -490,8 +492,11 @@ impl Guard {
                 "TSK-1506: the guard ends with leftover resources; the next guard retries their stop"
             );
         }
+        let needs_reset = self.watchdog.is_some() && self.effects.holds_disk_until_reset();
         self.effects.remove_own_state();
-        if let Some(watchdog) = self.watchdog.take()
+        if needs_reset {
+            tracing::error!("TSK-1814: a shared disk is still held; the watchdog will reset this machine");
+        } else if let Some(watchdog) = self.watchdog.take()
             && let Err(error) = watchdog.close()
         {
             tracing::error!(%error, "the watchdog was not closed: it will reset the machine");

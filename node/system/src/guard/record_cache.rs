@@ -1,16 +1,16 @@
 //! A copy in memory of the records that the guard needs at lease expiry.
 //!
 //! A cleanup job may delete the run directory. Processes can still be found by their cgroups then, but an address,
-//! an agent, a stop command or a systemd unit is known by its record alone.
+//! an agent, a stop command, a shared disk or a systemd unit is known by its record alone.
 
 use std::{collections::BTreeMap, fs, io, os::unix::fs::DirEntryExt as _, path::PathBuf, time::SystemTime};
 
-use tasuki_core::types::OCF;
+use tasuki_core::types::{DISK, OCF};
 
 use crate::layout::Layout;
 
 #[derive(Debug)]
-pub(super) struct RecordCache([Directory; 4]);
+pub(super) struct RecordCache([Directory; 5]);
 
 #[derive(Debug)]
 struct Directory {
@@ -28,13 +28,19 @@ struct Directory {
 impl RecordCache {
     pub(super) fn new(layout: &Layout) -> Self {
         Self(
-            [layout.address_records(), layout.unit_records(), layout.records_of(OCF), layout.stop_records()]
-                .map(|path| Directory {
-                    path,
-                    modified: [None; 2],
-                    files: BTreeMap::new(),
-                    deleted: BTreeMap::new(),
-                }),
+            [
+                layout.address_records(),
+                layout.unit_records(),
+                layout.records_of(OCF),
+                layout.records_of(DISK),
+                layout.stop_records(),
+            ]
+            .map(|path| Directory {
+                path,
+                modified: [None; 2],
+                files: BTreeMap::new(),
+                deleted: BTreeMap::new(),
+            }),
         )
     }
 

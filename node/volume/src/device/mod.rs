@@ -227,14 +227,12 @@ impl Device {
         Ok(())
     }
 
-    /// Whether no mount and no process is left that could be made to release it. A device may be stacked on it, or a
-    /// file system may have outlived its last mount.
+    /// Whether no process has it open. A device may be stacked on it, or its file system may be out of reach: detached,
+    /// covered, or locked in a user namespace.
     pub async fn has_only_kernel_users(&self) -> bool {
         let node = self.record.node.clone();
-        let is_visible =
-            |user: &DeviceUser| matches!(user, DeviceUser::Mount(_) | DeviceUser::Process { .. });
         let users = spawn_blocking(move || find_users(&node)).await;
-        users.is_ok_and(|users| users.is_ok_and(|users| !users.iter().any(is_visible)))
+        users.is_ok_and(|users| users.is_ok_and(|users| !users.iter().any(DeviceUser::is_transient)))
     }
 
     /// Removes the device at once, even if it is in use. Pending and later I/O fails. Does not wait for the

@@ -15,7 +15,7 @@ use tasuki_actors::{
 use tasuki_core::{
     config::ResourceKind,
     ids::{BootId, GroupName, ResourceName, ServerName, VolumeName},
-    registry::state::AfterStop,
+    registry::{leftovers::Leftovers, state::AfterStop},
     time::{Timestamp, WallTime},
 };
 use tokio::{
@@ -61,12 +61,20 @@ struct Inner {
     fail_starts: u32,
     /// Resources that are mirrored volumes: they end with the mirror process.
     mirrored: BTreeSet<ResourceKey>,
+    /// Resources that are shared disks: the guard cannot stop them.
+    shared: BTreeSet<ResourceKey>,
+    /// The kernel does not release the shared disks.
+    holds_disks: bool,
+    /// The node has started without a lease, and could not release them.
+    has_leftovers: bool,
     disks: Option<(ServerName, Arc<Disks>)>,
     watchdog: Option<Duration>,
 }
 
 /// The initial wall-clock time, in milliseconds.
 const WALL: u64 = 1_700_000_000_000;
+
+const HELD: &str = "the kernel holds the disk";
 
 /// The guard. It runs outside the node, as the real one is a separate process.
 async fn guard(watched: Weak<Mutex<Inner>>, renewed: Arc<Notify>) {
@@ -99,6 +107,9 @@ impl Machine {
             log: Vec::new(),
             fail_starts: 0,
             mirrored: BTreeSet::new(),
+            shared: BTreeSet::new(),
+            holds_disks: false,
+            has_leftovers: false,
             disks: None,
             watchdog: None,
         };
@@ -115,7 +126,9 @@ impl Machine {
 
     /// Powers the machine on, before a node starts.
     pub(super) fn switch_on(&self) {
-        self.inner().off = false;
+        let mut inner = self.inner();
+        inner.off = false;
+        inner.has_leftovers = inner.lease.is_none() && inner.release_shared_disks().is_err();
     }
 
     /// Attaches a running node.
@@ -176,6 +189,7 @@ impl Machine {
         let mut inner = self.inner();
         inner.boots += 1;
         inner.off = true;
+        inner.shared.clear();
         inner.lease = None;
         inner.stop_all();
     }
@@ -190,6 +204,21 @@ impl Machine {
                 let _ = watcher.send("killed by SIGKILL".into());
             }
         }
+    }
+
+    /// Makes a resource's self-check fail once, although the resource keeps running.
+    pub fn fail_self_check(&self, group: &str, resource: &str) {
+        let watchers = self.inner().running.get_mut(&(group.into(), resource.into())).map(std::mem::take);
+        for watcher in watchers.into_iter().flatten() {
+            let _ = watcher.send("it has become read-only".into());
+        }
+    }
+
+    /// Makes the kernel hold the shared disks that are mounted here, or let go of them.
+    pub fn hold_disks(&self, holds: bool) {
+        let mut inner = self.inner();
+        inner.holds_disks = holds;
+        inner.has_leftovers = inner.has_leftovers && inner.release_shared_disks().is_err();
     }
 
     pub fn fail_starts(&self, count: u32) {
@@ -207,9 +236,25 @@ impl Inner {
     }
 
     fn stop_all(&mut self) {
-        for which in std::mem::take(&mut self.running).into_keys() {
+        let (stay, stop): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut self.running).into_iter().partition(|(which, _)| self.shared.contains(which));
+        self.running = stay;
+        stop.into_keys().for_each(|which| self.record(MachineEvent::Stopped(which)));
+    }
+
+    fn stop(&mut self, which: ResourceKey) -> Result<(), AgentError> {
+        if self.holds_disks && self.shared.contains(&which) {
+            return Err(AgentError::Failed(HELD.into()));
+        }
+        self.shared.remove(&which);
+        if self.running.remove(&which).is_some() {
             self.record(MachineEvent::Stopped(which));
         }
+        Ok(())
+    }
+
+    fn release_shared_disks(&mut self) -> Result<(), AgentError> {
+        self.shared.clone().into_iter().try_for_each(|which| self.stop(which))
     }
 
     fn stand_down(&mut self, why: &str) {
@@ -283,6 +328,7 @@ impl Guard for Machine {
         let mut inner = self.inner();
         inner.record(MachineEvent::Reset(why.into()));
         inner.boots += 1;
+        inner.shared.clear();
         inner.lease = None;
         inner.stop_all();
     }
@@ -322,7 +368,9 @@ impl ResourceAgent for Machine {
             "{} started without a lease",
             request.resource
         );
-        Ok(Some(inner.run((request.group.clone(), request.resource.clone()))))
+        let which = (request.group.clone(), request.resource.clone());
+        inner.shared.extend(request.kind.mounted_device().map(|_| which.clone()));
+        Ok(Some(inner.run(which)))
     }
 
     async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
@@ -353,12 +401,17 @@ impl ResourceAgent for Machine {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        let which = (group.clone(), resource.clone());
-        let mut inner = self.inner();
-        if inner.running.remove(&which).is_some() {
-            inner.record(MachineEvent::Stopped(which));
-        }
-        Ok(())
+        self.inner().stop((group.clone(), resource.clone()))
+    }
+
+    fn leftovers(&self) -> Leftovers {
+        let inner = self.inner();
+        let left = inner.shared.iter().filter(|_| inner.has_leftovers).cloned();
+        left.map(|(group, resource)| (group, [(resource, HELD.to_owned())].into())).collect()
+    }
+
+    async fn release_shared_disks(&self) -> Result<(), AgentError> {
+        self.inner().release_shared_disks()
     }
 }
 

@@ -94,7 +94,7 @@ impl Power {
         let works = !self.inner().broken.contains(&attempt.device);
         if attempt.action == FenceAction::Off {
             self.inner().tries.push((attempt.device.clone(), attempt.target.clone(), works));
-            if works {
+            if works && attempt.config.kind.proves_off() {
                 self.cut(&attempt.target).await;
             }
         }

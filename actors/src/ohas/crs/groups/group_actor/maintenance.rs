@@ -66,6 +66,9 @@ impl State {
             self.probe_results.clear();
             self.suspended_exits.clear();
         }
+        // A disk that was read-only or unmounted meanwhile may be healthy again.
+        let resources = &self.lifecycle.config().resources;
+        self.suspended_exits.retain(|(name, _)| !resources.get(name).is_some_and(|it| it.kind.is_storage()));
         let may_run = |name: &ResourceName, state: ResourceState| {
             let is_up =
                 matches!(state, ResourceState::Online | ResourceState::Intermediate | ResourceState::Unknown);
