@@ -7,7 +7,10 @@ use std::{
 };
 
 use tasuki_app::{App, Caller, Node, Role};
-use tasuki_core::config::ClusterConfig;
+use tasuki_core::{
+    config::ClusterConfig,
+    registry::{Author, Command},
+};
 
 use crate::support::{
     self, FakeNode, Registry, app,
@@ -156,4 +159,26 @@ async fn stops_are_announced_before_they_happen() {
     let pushed = served.push(&file).await;
     assert_eq!(pushed.code, Some(0), "{pushed:?}");
     assert!(served.show().await.starts_with("[cluster]"), "not every member could read the text");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nested_mount_points_are_refused_unless_they_are_stored_already() {
+    let group = |name: &str, mount: &str| {
+        format!(
+            "[[group]]\nname = \"{name}\"\nservers = [\"kiki\"]\n[[group.resource]]\nname = \"{name}-disk\"\n\
+             type = \"disk\"\ndevice = \"/dev/{name}\"\nmount = \"{mount}\"\n"
+        )
+    };
+    let stored = own() + &group("shop", "/srv/shop") + &group("logs", "/srv/shop/logs");
+    let (mut registry, config) =
+        (Registry::running().at_newest_level(), tasuki_config::parse(&stored, "").unwrap().config);
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    let served = Served::of(registry).await;
+    assert!(served.run(&["cluster", "status"]).await.out.contains("TSK-1080"));
+
+    let beside =
+        served.push(&served.file("beside.toml", &(stored.clone() + &group("mail", "/srv/mail")))).await;
+    assert!(beside.code == Some(0) && beside.out.contains("warning[TSK-1080]"), "{beside:?}");
+    let below = served.push(&served.file("below.toml", &(stored + &group("mail", "/srv/shop/mail")))).await;
+    assert!(below.code != Some(0) && below.err.contains("/srv/shop/mail of group mail"), "{below:?}");
 }

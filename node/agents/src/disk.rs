@@ -95,7 +95,7 @@ impl Agent for SharedDisks {
         let wanted = claims::claim_of(request).ok_or_else(|| unsupported_type(request))?;
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
-        if let Some(held) = self.claims.read(group, resource)? {
+        if let Some(held) = self.claims.read(group, resource)?.filter(|held| !held.is_passive) {
             if (&held.device, &held.mount) == (&wanted.device, &wanted.mount)
                 && let Some(file_system) = &held.file_system
                 && problem(file_system, &held.mount, &mount_options(typed)).await.is_none()
@@ -110,7 +110,7 @@ impl Agent for SharedDisks {
         let up = timeout_at(until, self.bring_up(request, &wanted)).await.unwrap_or_else(|_| {
             Err(AgentError::Timeout { what: format!("TSK-1813: check or mount of disk {resource}"), limit })
         });
-        if up.is_err()
+        if !matches!(up, Ok(()) | Err(AgentError::Misconfigured(_)))
             && let Err(error) = self.clean(group, resource).await
         {
             tracing::warn!(%resource, %error, "the disk may still be mounted after its failed start");
@@ -147,7 +147,8 @@ impl Agent for SharedDisks {
 
     fn thaw_disks(&self, group: &GroupName) {
         for record in self.claims.all().into_iter().flatten().filter(|record| record.group == *group) {
-            if let DiskClaim { file_system: Some(file_system), mount, .. } = record.content {
+            if let DiskClaim { file_system: Some(file_system), mount, is_passive: false, .. } = record.content
+            {
                 thaw_in_background(file_system, mount);
             }
         }

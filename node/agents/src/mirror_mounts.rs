@@ -398,7 +398,7 @@ impl MirrorDisks {
         for record in self.all_records().into_iter().flatten().filter(|record| record.group == *group) {
             if let DiskRecord { device: Some(device), mount: Some(mount), mount_id } = record.content {
                 match FileSystem::on(&device) {
-                    Ok(file_system) => thaw_in_background(file_system, mount),
+                    Ok(file_system) => drop(thaw_in_background(file_system, mount)),
                     Err(_) => drop(tokio::task::spawn_blocking(move || {
                         mounts::thaw_dead(&device, mount_id.as_ref())
                     })),

@@ -296,7 +296,7 @@ impl Agent for Agents {
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         if self.has_record(request)? {
-            self.disks.record(request)?; // an older version may have started it
+            self.disks.thaw(request).await?;
         }
         self.stop_resource(request, remarks).await?;
         // The agent has ended the users that its parameters allow it to.

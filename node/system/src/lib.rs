@@ -18,6 +18,7 @@
 //! | [`fence`] | fencing devices |
 //! | [`agent_metadata`] | the XML metadata of OCF and fence agents |
 //! | [`records`] | records of running resources, for a restarted node |
+//! | [`shared_disk`] | the proof that a shared disk is released (R37) |
 //! | [`scsi`] | SCSI commands |
 //! | [`address`] | floating IP addresses |
 //! | [`echo`] | ICMP ping |

@@ -32,6 +32,8 @@ pub struct DiskClaim {
     pub file_system: Option<FileSystem>,
     /// An OCF agent mounts and unmounts it.
     pub by_agent: bool,
+    /// A start found it mounted elsewhere on this server. Its release is awaited, but nothing is done to bring it about.
+    pub is_passive: bool,
     /// The other servers take the disk over once this server's watchdog must have reset it.
     pub fenced_by_watchdog: bool,
 }

@@ -394,6 +394,10 @@ fn filesystem() {
     let request = order("ocf:heartbeat:Filesystem", &given);
     lives(&server, &request, || fs::read_to_string("/proc/self/mounts").unwrap().contains(&dir));
 
+    server.start(&request).unwrap();
+    run("fsfreeze", &format!("--freeze {dir}"));
+    server.stop(&request).unwrap();
+
     // R37: the agent sees no mount, but the kernel still has the file system.
     server.start(&request).unwrap();
     let open = fs::File::open(&dir).unwrap();

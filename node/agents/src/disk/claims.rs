@@ -14,7 +14,7 @@ use tasuki_core::{
     config::MountUsers,
     group::unmount::RETRY_INTERVAL,
     ids::{BootId, GroupName, ResourceName, ServerName},
-    registry::State,
+    registry::{State, state::Target},
     types::{DISK, relies_on_watchdog},
 };
 use tasuki_system::{
@@ -24,10 +24,13 @@ use tasuki_system::{
     shared_disk::{DiskClaim, FileSystem},
 };
 use tasuki_volume::device::DEVICE_DIRECTORY;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use crate::{
-    mounted::{Disk, Mounts, blocking, mounts, prove_released},
+    mounted::{Disk, Mounts, blocking, failed, mounts, prove_released, thaw_in_background},
     record_error,
 };
 
@@ -73,12 +76,15 @@ impl Claims {
     pub(crate) async fn acquire(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let Some(claim) = claim_of(request).map(identified) else { return Ok(()) };
         if let Some(file_system) = &claim.file_system
-            && self.read(&request.group, &request.resource)?.is_none()
+            && self.read(&request.group, &request.resource)?.is_none_or(|old| old.is_passive)
             && !mounts::is_mounted(file_system, &claim.mount).unwrap_or(false)
             && !self.is_shared_in(&request.group, &request.resource, &claim)?
             && stays_held(file_system).await
         {
-            // A claim would end that holder's users, and a failover could mount the disk a second time.
+            if mounts::anywhere(file_system).is_some() {
+                self.write(request, |claim| claim.is_passive = true)?;
+            }
+            // A failover could mount the disk a second time.
             return Err(AgentError::Misconfigured(format!(
                 "TSK-1813: {} is already in use on this server: it is mounted elsewhere, or part of another device",
                 claim.device.display()
@@ -89,14 +95,26 @@ impl Claims {
 
     /// Records a resource's claim, or adds what its mount reveals. `None` if it mounts no shared disk.
     pub(crate) fn record(&self, request: &ResourceRequest) -> Result<Option<DiskClaim>, AgentError> {
+        self.write(request, |_| ())
+    }
+
+    fn write(
+        &self,
+        request: &ResourceRequest,
+        change: fn(&mut DiskClaim),
+    ) -> Result<Option<DiskClaim>, AgentError> {
         let Some(new) = claim_of(request) else { return Ok(None) };
         let (node, ResourceRequest { group, resource, epoch, .. }) = (self.lock(), request);
         let is_current = |old: &DiskClaim| {
             (&old.device, &old.mount) == (&new.device, &new.mount)
                 || old.file_system.as_ref().is_some_and(|it| prove_released(it).is_err())
         };
-        let mut claim = self.read(group, resource)?.filter(is_current).unwrap_or_else(|| identified(new));
-        update_fencing(&node, group, &mut claim);
+        let mut claim = self
+            .read(group, resource)?
+            .filter(|old| !old.is_passive && is_current(old))
+            .unwrap_or_else(|| identified(new));
+        change(&mut claim);
+        update_fencing(&node, &mut claim);
         self.records.write(group, resource, *epoch, claim.clone()).map_err(record_error)?;
         Ok(Some(claim))
     }
@@ -119,12 +137,44 @@ impl Claims {
                 _ => return self.records.remove(group, resource).map_err(record_error),
             }
         };
-        if let Some(file_system) = &claim.file_system {
+        if claim.is_passive {
+            self.await_release(group, &claim, until).await?;
+        } else if let Some(file_system) = &claim.file_system {
             let disk = Disk { device: &claim.device, file_system, mount: Some(&mount), is_mirror: false };
             self.mounts.unmount(group, disk, until, users, remarks).await?;
         }
         let _not_rewritten_meanwhile = self.lock();
         self.records.remove(group, resource).map_err(record_error)
+    }
+
+    /// A passive claim also ends once its group is stopped or names another device, because the name may be a mistake.
+    async fn await_release(
+        &self,
+        group: &GroupName,
+        claim: &DiskClaim,
+        until: Instant,
+    ) -> Result<(), AgentError> {
+        while let Some(file_system) =
+            claim.file_system.as_ref().filter(|_| is_wanted(&self.lock(), group, claim))
+            && stays_held(file_system).await
+        {
+            if Instant::now() >= until {
+                let point = mounts::anywhere(file_system).unwrap_or_else(|| claim.device.clone());
+                return Err(failed(
+                    "TSK-1814",
+                    format!("{} was not mounted by Tasuki, and is still in use", point.display()),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// For an agent's `stop`, whose unmount would leave a frozen file system out of reach.
+    pub(crate) async fn thaw(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        if let Some(DiskClaim { file_system: Some(file_system), mount, .. }) = self.record(request)? {
+            let _the_stop_finds_out = timeout(CLEAN_TIMEOUT, thaw_in_background(file_system, mount)).await;
+        }
+        Ok(())
     }
 
     pub(super) async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
@@ -172,7 +222,7 @@ impl Claims {
     fn rewrite_all(&self) -> io::Result<()> {
         let node = self.lock();
         self.records.all()?.into_iter().try_for_each(|mut it| {
-            update_fencing(&node, &it.group, &mut it.content);
+            update_fencing(&node, &mut it.content);
             self.records.write(&it.group, &it.resource, it.epoch, it.content)
         })
     }
@@ -216,12 +266,20 @@ async fn stays_held(file_system: &FileSystem) -> bool {
     true
 }
 
-fn update_fencing(node: &Node, group: &GroupName, claim: &mut DiskClaim) {
+/// Whether a group is to run, with the device of this claim.
+fn is_wanted(node: &Node, group: &GroupName, claim: &DiskClaim) -> bool {
+    let Some((server, registry)) = node else { return true };
+    let state = registry.borrow();
+    let entry = state.group_created_as(group).filter(|entry| entry.target.value == Target::Online);
+    let mut resources =
+        entry.iter().flat_map(|entry| &entry.config).flat_map(|config| config.value.resources.values());
+    resources.any(|resource| resource.kind.on(server).mounted_device().as_ref() == Some(&claim.device))
+}
+
+fn update_fencing(node: &Node, claim: &mut DiskClaim) {
     let Some((server, registry)) = node else { return };
     let state = registry.borrow();
     let (Some(settings), Some(entry)) = (&state.settings, state.servers.get(server)) else { return };
-    let config = state.group_created_as(group).and_then(|group| group.config.as_ref());
-    let can_move = config.is_none_or(|config| config.value.servers.iter().any(|other| other != server));
     claim.fenced_by_watchdog =
-        can_move && relies_on_watchdog(&settings.value, &entry.config.value.fencing, &claim.device);
+        relies_on_watchdog(&settings.value, &entry.config.value.fencing, &claim.device);
 }

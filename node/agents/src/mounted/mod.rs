@@ -273,7 +273,7 @@ pub(super) async fn until_unusable(file_system: FileSystem, mount: PathBuf, opti
 }
 
 /// Thaws a disk if it is frozen.
-pub(super) fn thaw_in_background(file_system: FileSystem, mount: PathBuf) {
+pub(super) fn thaw_in_background(file_system: FileSystem, mount: PathBuf) -> tokio::task::JoinHandle<()> {
     tokio::task::spawn_blocking(move || {
         let root = MountTable::open().ok().and_then(|table| {
             table.open_root(&table.listed_at(&mount).ok()?.filter(|it| table.is_mount_of(it, &file_system))?)
@@ -282,7 +282,7 @@ pub(super) fn thaw_in_background(file_system: FileSystem, mount: PathBuf) {
         if root.as_ref().map_or_else(through_user, ioctls::thaw) {
             tracing::warn!(mount = %mount.display(), "thawed a frozen file system, so that its group can stop");
         }
-    });
+    })
 }
 
 pub(super) fn failed(code: &str, why: impl std::fmt::Display) -> AgentError {

@@ -107,6 +107,17 @@ pub fn is_mounted(file_system: &FileSystem, dir: &Path) -> io::Result<bool> {
     Ok(mount_of(file_system, dir)?.is_some())
 }
 
+/// Any mount point of a file system.
+pub fn anywhere(file_system: &FileSystem) -> Option<PathBuf> {
+    let table = MountTable::open().ok()?;
+    table
+        .entries()
+        .ok()?
+        .into_iter()
+        .find(|entry| table.is_mount_of(entry, file_system))
+        .map(|entry| entry.point)
+}
+
 fn mount_of(file_system: &FileSystem, dir: &Path) -> io::Result<Option<MountEntry>> {
     let table = MountTable::open()?;
     Ok(table.listed_at(dir)?.filter(|entry| table.is_mount_of(entry, file_system)))

@@ -82,6 +82,9 @@ pub(super) fn find(file_system: &FileSystem, mounts: &[u32], with_device: bool) 
         // Each Btrfs subvolume has its own number, and an XFS that has shut down fails the call.
         _ => table.id_at(link).is_some_and(|id| mounts.contains(&id)),
     };
+    if is_on_it(&"/".into()) {
+        return Vec::new(); // a wrong device name must not end every process of the server
+    }
     let is_device = |link: PathBuf| {
         attributes(&link).is_ok_and(|it| {
             FileType::from_raw_mode(it.stx_mode.into()) == FileType::BlockDevice

@@ -112,15 +112,18 @@ async fn what_is_bound_into_a_disk_keeps_its_users_and_its_own_mounts() {
 }
 
 #[tokio::test]
-async fn a_device_that_is_mounted_elsewhere_is_neither_started_nor_unmounted() {
+async fn a_device_that_is_mounted_elsewhere_is_neither_started_nor_unmounted_nor_handed_over() {
     let Some(bench) = bench() else { return };
     bench.sh("mkdir home; mount $DEVICE home");
     let (mut user, request) = (bench.sleeper("cd home; exec"), bench.request(&[]));
     let error = bench.disks.start(&request, &mut Vec::new()).await.unwrap_err();
     assert!(matches!(error, AgentError::Misconfigured(_)), "{error}");
-    bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
+    bench.assert_held_by("home").await;
     assert!(user.is_alive());
-    bench.sh("mountpoint home");
+    drop(user);
+    bench.sh("umount home");
+    bench.start().await;
+    bench.assert_stops().await;
 }
 
 #[tokio::test]
