@@ -34,8 +34,16 @@ pub struct VolumeSpec {
     /// The registry has no record of the volume, or does not count this replica as good, so a blank
     /// management area means a new replica. Otherwise it means a lost one.
     pub may_be_new: bool,
-    /// An operator has declared the failed disk repaired; its content is distrusted.
+    /// An operator has declared the failed disk repaired; its content is distrusted. But see [`Self::is_forced`].
     pub start_over: bool,
+}
+
+impl VolumeSpec {
+    /// An operator has just forced this replica, so it is opened even if it fails its checks (R50).
+    #[must_use]
+    pub fn is_forced(&self) -> bool {
+        self.start_over && !self.may_be_new
+    }
 }
 
 /// Why a data path operation failed.

@@ -176,8 +176,11 @@ async fn keep_configured(connection: Arc<Connection>, identity: Identity, node: 
 
 #[async_trait]
 impl Volumes for RemoteVolumes {
-    async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, mut spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         let connection = self.connect().await?;
+        if spec.is_forced() {
+            spec.start_over = connection.ask(Request::CanForce).await.is_ok();
+        }
         let (latest, (sender, events)) = (Arc::<Mutex<_>>::default(), mpsc::unbounded_channel());
         let subscriber = Subscriber { status: latest.clone(), events: sender };
         let (id, adopted) = connection.send(Request::Open(Box::new(spec)), Some(subscriber));

@@ -49,6 +49,8 @@ pub enum Request {
     /// Closes the replicas that this connection has not opened, except these.
     CloseUnclaimed(Vec<VolumeName>),
     Ping,
+    /// Succeeds if the mirror process knows [`VolumeSpec::is_forced`]. An older one would erase the replica's history.
+    CanForce,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -124,7 +124,7 @@ impl Server {
                 self.credentials.send_replace(state.into());
                 Ok(Value::Null)
             }
-            Request::Ping => Ok(Value::Null),
+            Request::Ping | Request::CanForce => Ok(Value::Null),
             Request::CloseUnclaimed(keep) => {
                 self.close_unclaimed(&keep);
                 Ok(Value::Null)

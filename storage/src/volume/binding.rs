@@ -1,6 +1,7 @@
 //! Binds a replica's metadata to its data area (R50).
 
 use std::{
+    collections::BTreeMap,
     fs::{self, Metadata},
     io,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
@@ -10,13 +11,19 @@ use std::{
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
-use tasuki_core::mirror::evidence::{Examination, SAMPLE_SIZE};
+use tasuki_core::{
+    ids::ServerName,
+    mirror::evidence::{Examination, SAMPLE_SIZE},
+};
 
 use super::area::Area;
 
 /// The files in a disk's sysfs directory that may identify it, best first.
 const DISK_IDENTIFIERS: [&str; 7] =
     ["dm/uuid", "md/uuid", "wwid", "device/wwid", "serial", "device/serial", "loop/backing_file"];
+
+/// The most that is read to prove an area blank, in bytes, because its replica stays closed meanwhile. Holes cost nothing.
+const MAX_BLANK_SCAN: u64 = 256 << 20;
 
 /// What the superblock knows about the data area. An older version drops it with its first write of the superblock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,20 +33,60 @@ pub struct Binding {
     pub identity: Option<u32>,
     /// Block numbers with their checksums.
     pub samples: Vec<(u64, u32)>,
+    /// A hash of the configured path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<u32>,
+    /// The [write counter](tasuki_core::mirror::rollback) for each peer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub counters: BTreeMap<ServerName, u64>,
+    /// The identity has changed, and no verification has compared the whole area since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
+    /// The replica counts as failed only because its path led to another drive, so it is examined again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_displaced: bool,
 }
 
 impl Binding {
+    /// A bad sector refutes nothing, and is left out.
+    ///
     /// # Errors
-    /// If the area cannot be read.
+    /// If no sample can be read.
     pub fn examine(&self, area: &dyn Area) -> io::Result<Examination> {
-        let mut found = Examination::new(self.identity == identity_of(area.place()));
-        let mut bytes = [0; SAMPLE_SIZE as usize];
+        let identity = identity_of(area.place());
+        let mut found = Examination::new(self.identity == identity);
+        found.is_anonymous = identity.is_none();
+        let (mut bytes, mut failure) = ([0; SAMPLE_SIZE as usize], None);
         for (block, expected) in self.samples.iter().filter(|(block, _)| *block < area.size() / SAMPLE_SIZE) {
-            area.read_at(&mut bytes, block * SAMPLE_SIZE)?;
-            found.add(checksum(&bytes) == *expected, bytes.iter().all(|byte| *byte == 0));
+            match area.read_at(&mut bytes, block * SAMPLE_SIZE) {
+                Ok(()) => found.add(checksum(&bytes) == *expected, bytes.iter().all(|byte| *byte == 0)),
+                Err(error) => failure = Some(error),
+            }
         }
-        Ok(found)
+        failure.filter(|_| found.samples == 0).map_or(Ok(found), Err)
     }
+}
+
+/// Whether all of an area is proven to be zeroes.
+///
+/// # Errors
+/// If it cannot be read.
+pub fn is_blank(area: &dyn Area) -> io::Result<bool> {
+    const CHUNK: u64 = 1 << 20;
+    let (zeroes, mut bytes, mut offset) = (vec![0; CHUNK as usize], vec![0; CHUNK as usize], 0);
+    for _ in 0..=MAX_BLANK_SCAN / CHUNK {
+        offset = area.next_data(offset);
+        let length = area.size().saturating_sub(offset).min(CHUNK) as usize;
+        if length == 0 {
+            return Ok(true);
+        }
+        area.read_at(&mut bytes[..length], offset)?;
+        if bytes != zeroes {
+            break;
+        }
+        offset += length as u64;
+    }
+    Ok(false)
 }
 
 #[must_use]

@@ -12,5 +12,6 @@ pub mod mirror;
 pub mod mirror_process;
 pub mod postgresql;
 pub mod restoration;
+pub mod rollback;
 pub mod votes;
 pub mod walk;

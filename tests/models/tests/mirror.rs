@@ -89,3 +89,20 @@ fn r51_the_secondary_keeps_one_moment_of_a_group() {
     assert_eq!(without(|rules| rules.fall_behind_together = false).0, Some("one moment"));
     assert_eq!(without(|rules| rules.end_together = false).0, Some("one moment"));
 }
+
+#[test]
+fn r50_a_restored_replica_is_never_the_source_and_no_crash_looks_like_a_restore() {
+    use tasuki_models::rollback::{Restores, Rules};
+    let with = |change: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        change(&mut rules);
+        let walk = tasuki_models::walk::walk("restores", Restores(rules), 1_000_000);
+        (walk.broken.map(|(what, _)| what), walk.never.is_empty())
+    };
+    let loss = Some("the source has every settled write");
+    assert_eq!(with(|_| ()), (None, true));
+    assert_eq!(with(|rules| rules.checks_samples = false).0, loss);
+    assert_eq!(with(|rules| rules.tolerance = u8::MAX).0, loss);
+    assert_eq!(with(|rules| rules.increments = 2).0, loss);
+    assert_eq!(with(|rules| rules.tolerance = 0).0, Some("only a restore raises an alarm"));
+}

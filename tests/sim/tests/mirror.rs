@@ -658,3 +658,23 @@ async fn planned_work_raises_no_error() {
     cluster.cut_network("inter");
     cluster.until("a monitor reports the cut link", has_raised_error).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn r50_the_replica_that_was_not_restored_becomes_the_source() {
+    for (restored, intact) in [(kiki(), lala()), (lala(), kiki())] {
+        let mut config = mirrored(3, 2, |_| {});
+        let disk = config.groups.get_mut(&"web".into()).unwrap().resources.get_mut(&VOLUME.into()).unwrap();
+        (disk.on_start_failure.retries, disk.on_start_failure.failovers) = (1, 1);
+        let cluster = form(config).await;
+        cluster.until_online("web", &[kiki()]).await;
+        until_good(&cluster, &["kiki", "lala"]).await;
+        cluster.disks().write(&kiki(), VOLUME, 3, 42).await.unwrap();
+        propose(&cluster, &lala(), Command::StopGroup { group: "web".into(), force: false }).await;
+        cluster.until("it has stopped", |state| state.owned_by(&kiki()).count() == 0).await;
+        cluster.disks().restore(&restored, VOLUME);
+        propose(&cluster, &lala(), Command::StartGroup { group: "web".into(), on: None }).await;
+        cluster.until_online("web", &[intact]).await;
+        until_good(&cluster, &["kiki", "lala"]).await;
+        assert_eq!([kiki(), lala()].map(|server| cluster.disks().blocks(&server, VOLUME)[3]), [42, 42]);
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! The metadata has the area's identity, and the checksums of a few blocks. A checksum is removed durably before its
 //! block is written, and added only after a flush. So after any crash, one wrong checksum proves a foreign change.
+//! Right checksums prove nothing about the other blocks.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -13,12 +14,18 @@ const SPREAD_SAMPLES: u64 = 12;
 const RECENT_SAMPLES: usize = 20;
 /// The recent samples that one renewal adds. The next write to each costs a write of the metadata.
 const NEW_SAMPLES: usize = 6;
+/// So many of them are cold blocks, if there are any. A block that is written again loses its sample.
+const COLD_SAMPLES: usize = 4;
+/// The slots for remembering when blocks were written.
+const HEAT_SLOTS: usize = 1 << 16;
 
 /// The result of comparing a data area with its metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Examination {
     pub has_same_identity: bool,
+    /// The kernel reports no identity, so `has_same_identity` only says that there was none before either.
+    pub is_anonymous: bool,
     pub samples: usize,
     pub wrong: usize,
     /// The right samples that are not all zeroes, which any blank disk would have too.
@@ -37,7 +44,7 @@ impl Examination {
         self.significant += usize::from(is_right && !is_zero);
     }
 
-    /// A faithful copy on another device is the same replica.
+    /// Whether nothing refutes it. A copy on another device still needs a full comparison.
     #[must_use]
     pub fn is_proven(&self) -> bool {
         self.wrong == 0 && (self.has_same_identity || self.significant > 0)
@@ -50,9 +57,9 @@ impl Examination {
 pub enum Unproven {
     /// It counts as up to date, and may be the last such replica. Nothing is changed, so the right disk can return.
     Refuse,
-    /// It is another device, and has content that a resync would destroy.
+    /// It may be another device, and has content that a resync would destroy.
     AwaitOperator,
-    /// It becomes inconsistent, and all of it is compared.
+    /// It becomes inconsistent but keeps its history, and all of it is compared.
     Resync,
 }
 
@@ -61,7 +68,7 @@ impl Unproven {
     pub fn decide(found: &Examination, is_relied_on: bool, has_content: bool) -> Self {
         match () {
             () if is_relied_on => Self::Refuse,
-            () if has_content && !found.has_same_identity => Self::AwaitOperator,
+            () if has_content && (found.is_anonymous || !found.has_same_identity) => Self::AwaitOperator,
             () => Self::Resync,
         }
     }
@@ -84,6 +91,10 @@ pub struct Sampler {
     /// The blocks of the writes that have begun and not completed.
     writing: Vec<Range<u64>>,
     written: VecDeque<u64>,
+    /// The last blocks that were written only once in two renewal intervals, unlike those of a log's ring.
+    cold: VecDeque<u64>,
+    /// By block number modulo its length: for how many more renewals a block counts as hot.
+    heat: Vec<u8>,
     is_current: bool,
 }
 
@@ -139,6 +150,12 @@ impl Sampler {
             }
             self.written.push_back(blocks.start);
         }
+        self.heat.resize(HEAT_SLOTS, 0);
+        self.cold.retain(|block| !blocks.contains(block));
+        if std::mem::replace(&mut self.heat[blocks.start as usize % HEAT_SLOTS], 2) == 0 {
+            self.cold.push_front(blocks.start);
+            self.cold.truncate(COLD_SAMPLES);
+        }
         self.is_current = false;
     }
 
@@ -149,7 +166,9 @@ impl Sampler {
         }
         self.samples.retain(|sample| sample.checksum.is_some());
         let (spread, mut new) = (spread(size), Vec::new());
-        for block in spread.clone().chain(self.written.iter().copied()) {
+        self.heat.iter_mut().for_each(|heat| *heat = heat.saturating_sub(1));
+        let recent = std::mem::take(&mut self.cold).into_iter().chain(self.written.iter().rev().copied());
+        for block in spread.clone().chain(recent.take(NEW_SAMPLES)) {
             let is_taken = self.samples.iter().any(|sample| sample.block == block);
             if !is_taken
                 && block < size / SAMPLE_SIZE
@@ -320,6 +339,20 @@ mod tests {
     }
 
     #[test]
+    fn r50_a_cold_block_keeps_its_sample_beside_a_busy_log() {
+        let mut sampler = Sampler::default();
+        for interval in 0..20 {
+            for block in (5000..5001).filter(|_| interval == 1).chain((1100..1400).cycle().take(900)) {
+                sampler.begin_write(block * SAMPLE_SIZE, SAMPLE_SIZE);
+                sampler.end_write(block * SAMPLE_SIZE, SAMPLE_SIZE);
+            }
+            sampler.on_stored(&sampler.valid());
+            sampler.begin_renewal(64 << 20).into_iter().flatten().for_each(|block| sampler.on_read(block, 7));
+        }
+        assert!(sampler.valid().contains(&(5000, 7)));
+    }
+
+    #[test]
     fn r50_zeroes_prove_nothing_about_another_device() {
         let found = |is_same, samples: &[(bool, bool)]| {
             let mut found = Examination::new(is_same);
@@ -334,5 +367,8 @@ mod tests {
         assert_eq!(Unproven::decide(&found(false, &[]), true, false), Unproven::Refuse);
         assert_eq!(Unproven::decide(&found(false, &[]), false, true), Unproven::AwaitOperator);
         assert_eq!(Unproven::decide(&found(true, &[]), false, true), Unproven::Resync);
+        let anonymous = Examination { is_anonymous: true, ..found(true, &[(false, false)]) };
+        assert_eq!(Unproven::decide(&anonymous, false, true), Unproven::AwaitOperator);
+        assert_eq!(Unproven::decide(&anonymous, false, false), Unproven::Resync);
     }
 }

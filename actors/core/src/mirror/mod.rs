@@ -10,6 +10,7 @@
 //! | `handshake` | whether two replicas may connect, and what a resync copies |
 //! | `wire` | protocol version negotiation |
 //! | `history` | data generations: same, ahead, behind or diverged |
+//! | `evidence`, `rollback` | whether a replica was changed, replaced or restored |
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
 //! | `verification` | the schedule of verifications, and the differences that are stored |
@@ -30,6 +31,7 @@ pub mod history;
 pub(crate) mod mutant;
 pub mod report;
 pub mod resync;
+pub mod rollback;
 pub mod state;
 mod states;
 pub mod verification;

@@ -21,7 +21,7 @@ pub struct WireVersions {
 
 impl WireVersions {
     /// The versions that this program supports.
-    pub const OURS: Self = Self { oldest: FIRST, newest: QUERIES };
+    pub const OURS: Self = Self { oldest: FIRST, newest: COUNTERS };
 
     #[must_use]
     pub const fn only(version: u32) -> Self {
@@ -54,6 +54,8 @@ impl fmt::Display for WireVersions {
 pub const FIRST: u32 = 1;
 /// Adds queries for holes, and for zeroing the new range before a volume grows.
 pub const QUERIES: u32 = 2;
+/// Adds the write counters (R50).
+pub const COUNTERS: u32 = 3;
 
 /// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]

@@ -234,6 +234,7 @@ impl State {
             (inner.wanted, inner.problem.clone())
         };
         if self.machine.is_none() {
+            let problem = problem.filter(|_| wanted.is_none() || !self.retry_if_forced());
             let mut inner = self.volume_slot.inner();
             inner.answer_demoting();
             if let Some(why) = problem {

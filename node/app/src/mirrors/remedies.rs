@@ -26,7 +26,9 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         }
         "TSK-1828" => "free some space; it is retried automatically",
         "TSK-1829" => "use a dedicated partition or file",
-        "TSK-1831" => "check the path and the mount; it is resynced once another replica is primary",
+        "TSK-1831" => {
+            "check the path and the mount; it is resynced once another replica is primary, or `tasuki mirror force` uses it as it is"
+        }
         "TSK-1832" => "check the path; `tasuki mirror rebuild` overwrites that device",
         "TSK-1833" => "check the drive and its path; the replica returns to normal by itself",
         "TSK-1834" => "nothing, if those disks are being resynced; otherwise bring back their replicas",

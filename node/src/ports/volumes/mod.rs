@@ -9,6 +9,7 @@ mod snapshots;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 use std::{
     collections::BTreeSet,

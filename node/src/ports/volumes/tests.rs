@@ -3,9 +3,12 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod trust;
+
 use std::{
     collections::BTreeSet,
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
+    sync::atomic::{AtomicU8, Ordering},
     time::{Duration, Instant},
 };
 
@@ -32,8 +35,14 @@ struct Host {
     lineage: tasuki_core::ids::Lineage,
 }
 
+/// On an address of its own, so that no other host or connection takes the port before it is used.
 fn free() -> SocketAddr {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    static HOSTS: AtomicU8 = AtomicU8::new(2);
+    let [.., high, low] = std::process::id().to_be_bytes();
+    std::net::TcpListener::bind((Ipv4Addr::new(127, high, low, HOSTS.fetch_add(1, Ordering::Relaxed)), 0))
+        .unwrap()
+        .local_addr()
+        .unwrap()
 }
 
 impl Host {
@@ -191,112 +200,4 @@ async fn r31_a_primary_of_an_older_epoch_is_notified() {
     let event = next(&mut here.events).await;
     assert!(matches!(&event, VolumeEvent::PeerRefused { peer, .. } if *peer == lala.name), "{event:?}");
     assert_eq!(there.path.copy().epoch, Epoch(7));
-}
-
-/// Makes a host the primary, without connecting to its peer.
-async fn lone_primary(host: &Host, peer: &Host, epoch: u64) -> Result<Arc<SystemPath>, VolumeError> {
-    let (path, _) = host.volumes.open_path(host.spec(&peer.name, epoch == 1)).await?;
-    path.store_epoch(Epoch(epoch)).await?;
-    path.store_step(Generation(1), &host.name).await?;
-    path.become_primary(Epoch(epoch)).await?;
-    Ok(path)
-}
-
-async fn write_and_close(path: Arc<SystemPath>, block: u64) {
-    write(&path.volume.door(), block * 4096, Bytes::from(vec![7; 4096])).await;
-    path.become_secondary().await.unwrap();
-    path.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r50_a_blank_or_older_data_area_is_refused_and_a_faithful_copy_is_not() {
-    let dir = TempDir::new().unwrap();
-    let (kiki, lala) = two(&dir);
-    write_and_close(lone_primary(&kiki, &lala, 1).await.unwrap(), 1001).await;
-    let older = fs::read(kiki.data()).unwrap();
-    write_and_close(lone_primary(&kiki, &lala, 2).await.unwrap(), 1003).await;
-    let current = fs::read(kiki.data()).unwrap();
-    let refusal = async || lone_primary(&kiki, &lala, 3).await.err().unwrap().to_string();
-
-    fs::write(kiki.data(), &older).unwrap();
-    assert!(refusal().await.contains("describes: 1 of"), "a restored snapshot");
-    fs::remove_file(kiki.data()).unwrap();
-    assert!(refusal().await.contains("it is another device"), "a file system that is not mounted");
-    fs::remove_file(kiki.data()).unwrap();
-    fs::write(kiki.data(), current).unwrap();
-    write_and_close(lone_primary(&kiki, &lala, 3).await.unwrap(), 1005).await;
-
-    // Once it is outdated, it is resynced.
-    fs::write(kiki.data(), older).unwrap();
-    let outdated = kiki.volumes.open(kiki.spec(&lala.name, true)).await.unwrap().copy;
-    assert!(outdated.disk == DiskState::Inconsistent && outdated.history.0.is_empty(), "{outdated:?}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r50_a_replica_that_is_restored_with_its_metadata_is_not_promoted() {
-    let dir = TempDir::new().unwrap();
-    let (kiki, lala) = two(&dir);
-    write_and_close(lone_primary(&kiki, &lala, 1).await.unwrap(), 1001).await;
-    let areas = [kiki.data(), kiki.dir.join("meta.img")];
-    let snapshot = areas.each_ref().map(|area| fs::read(area).unwrap());
-    let restore = || areas.iter().zip(&snapshot).for_each(|(area, old)| fs::write(area, old).unwrap());
-    write_and_close(lone_primary(&kiki, &lala, 2).await.unwrap(), 1003).await;
-
-    restore();
-    let refusal = lone_primary(&kiki, &lala, 3).await.err().unwrap().to_string();
-    fs::remove_file(refusal.split_once("to use it as it is, delete ").unwrap().1).unwrap();
-    write_and_close(lone_primary(&kiki, &lala, 3).await.unwrap(), 1005).await;
-
-    // Once it is outdated, it is resynced, and can then be relied on again.
-    restore();
-    let outdated = kiki.volumes.open(kiki.spec(&lala.name, true)).await.unwrap();
-    assert_eq!(outdated.copy.disk, DiskState::Inconsistent);
-    outdated.path.close().await;
-    drop(outdated);
-    kiki.volumes.open(kiki.spec(&lala.name, false)).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r50_another_device_with_a_file_system_is_overwritten_only_on_request() {
-    let dir = TempDir::new().unwrap();
-    let (kiki, lala) = two(&dir);
-    write_and_close(lone_primary(&kiki, &lala, 1).await.unwrap(), 1001).await;
-    let (other, mut content) = (kiki.dir.join("other"), vec![0; SIZE as usize]);
-    content[..4].copy_from_slice(b"XFSB");
-    fs::write(&other, content).and_then(|()| fs::rename(&other, kiki.data())).unwrap();
-    let state = async |start_over| {
-        let opened =
-            kiki.volumes.open(VolumeSpec { start_over, ..kiki.spec(&lala.name, true) }).await.unwrap();
-        opened.path.close().await;
-        opened.copy.disk
-    };
-    assert_eq!([state(false).await, state(true).await], [DiskState::Failed, DiskState::Inconsistent]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r50_a_secondary_that_is_restored_with_its_metadata_is_compared_in_full() {
-    let dir = TempDir::new().unwrap();
-    let (kiki, lala) = two(&dir);
-    let (here, mut events) = kiki.volumes.open_path(kiki.spec(&lala.name, true)).await.unwrap();
-    let there = lala.volumes.open(lala.spec(&kiki.name, true)).await.unwrap();
-    here.store_step(Generation(1), &kiki.name).await.unwrap();
-    open_with_peer(&here, &mut events, &lala, Epoch(1)).await;
-    let areas = [lala.data(), lala.dir.join("meta.img")];
-    let snapshot = areas.each_ref().map(|area| fs::read(area).unwrap());
-    let handle = here.volume.door();
-    for block in 1000..1100 {
-        write(&handle, block * 4096, Bytes::from(vec![7; 4096])).await;
-    }
-    flush(&handle).await;
-    there.path.close().await;
-    drop(there);
-    assert!(matches!(next(&mut events).await, VolumeEvent::PeerLost { .. }));
-    assert!(here.set_peer(&lala.name, PeerMode::Syncing).await);
-
-    areas.iter().zip(snapshot).for_each(|(area, content)| fs::write(area, content).unwrap());
-    let _there = lala.volumes.open(lala.spec(&kiki.name, true)).await.unwrap();
-    while !matches!(next(&mut events).await, VolumeEvent::PeerMet { .. }) {}
-    here.start_resync(&lala.name, false, false);
-    while !matches!(next(&mut events).await, VolumeEvent::Synced { .. }) {}
-    assert!(fs::read(kiki.data()).unwrap() == fs::read(lala.data()).unwrap());
 }

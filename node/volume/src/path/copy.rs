@@ -195,6 +195,9 @@ impl ReplicaStore {
                 if superblock.history.generation() < generation {
                     superblock.history.step(generation, &by);
                 }
+                if superblock.disk == DiskState::Inconsistent {
+                    superblock.disk = DiskState::Consistent; // an operator has forced it
+                }
             })
         };
         self.with_management(change).await

@@ -184,6 +184,19 @@ pub(super) enum Query {
     NextData(u64),
     /// Takes a step in zeroing the data area from the volume's end up to this size. The answer is how far that is done.
     PrepareGrowth(u64),
+    /// Durably raises the write counter for the primary to this value (R50). Needs [`wire::COUNTERS`], like the next.
+    RaiseCounter(u64),
+    /// A verification has compared the whole replica.
+    Verified,
+}
+
+/// What a replica's metadata says about its standing with one peer (R50). From [`wire::COUNTERS`] on, it is the data of
+/// [`Body::Welcome`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Provenance {
+    pub counter: Option<u64>,
+    /// Its data area has been another device since the last verification.
+    pub is_unverified: bool,
 }
 
 /// The compression of a frame's data, with the uncompressed length.

@@ -130,6 +130,23 @@ impl Management {
         Ok(())
     }
 
+    /// Durably marks every extent in every peer's map, so that the next resync compares everything.
+    ///
+    /// # Errors
+    /// When the area fails.
+    pub fn mark_all_dirty(&self) -> Result<(), AreaError> {
+        let geometry = self.superblock().geometry;
+        let mut all = StoredDirtyMap {
+            words: vec![u64::MAX; geometry.map_pages() as usize * WORDS_PER_PAGE],
+            unsure: Vec::new(),
+        };
+        all.truncate_to(geometry);
+        let pages: Vec<_> = (0..geometry.map_pages())
+            .map(|page| MapPage { page, words: page_words(&all.words, page) })
+            .collect();
+        self.peers().iter().try_for_each(|peer| self.write_map_pages(peer, &pages))
+    }
+
     /// Reads a peer's dirty map.
     ///
     /// # Errors

@@ -19,8 +19,8 @@ use tasuki_actors::ports::{
 use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
     mirror::{
-        DiskState, Role, geometry::Geometry, handshake::LocalCopy, history::History, state::PeerMode,
-        wire::WireVersions,
+        DiskState, Role, geometry::Geometry, handshake::LocalCopy, history::History, rollback::INCREMENTS,
+        state::PeerMode, wire::WireVersions,
     },
 };
 use tokio::sync::mpsc;
@@ -66,6 +66,8 @@ struct Copy {
     dirty: BTreeMap<ServerName, BTreeSet<usize>>,
     /// Writes in flight.
     log: BTreeSet<usize>,
+    /// The write counter (R50). Only a restore and a resync change it.
+    counter: u64,
 }
 
 /// An open replica.
@@ -116,6 +118,7 @@ impl Copy {
             crashed: false,
             dirty: BTreeMap::new(),
             log: BTreeSet::new(),
+            counter: INCREMENTS.into(),
         }
     }
 
@@ -230,6 +233,13 @@ impl Disks {
     /// Replaces a disk with an empty one.
     pub fn replace_disk(&self, server: &ServerName, volume: &str) {
         self.inner().copies.remove(&(server.clone(), VolumeName::from(volume)));
+    }
+
+    /// Takes a replica and its write counter back to before the first write.
+    pub fn restore(&self, server: &ServerName, volume: &str) {
+        if let Some(copy) = self.inner().copies.get_mut(&(server.clone(), VolumeName::from(volume))) {
+            (copy.blocks, copy.counter) = (vec![0; BLOCKS], 0);
+        }
     }
 
     /// The blocks of one replica.
@@ -384,7 +394,7 @@ impl Volumes for OfServer {
         if inner.recovered.remove(&which) {
             inner.copies.entry(which.clone()).and_modify(|copy| copy.disk = DiskState::Consistent);
         }
-        if let Some(copy) = inner.copies.get_mut(&which).filter(|_| spec.start_over) {
+        if let Some(copy) = inner.copies.get_mut(&which).filter(|_| spec.start_over && !spec.is_forced()) {
             (copy.disk, copy.history, copy.crashed) = (DiskState::Inconsistent, History::default(), false);
         }
         let copy = inner.copies[&which].local_copy();

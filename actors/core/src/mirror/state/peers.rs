@@ -265,12 +265,13 @@ impl Mirror {
             SyncDecision::Diverged if discard => Stream::Behind { full: compare || all, save: true },
             SyncDecision::PeerIsNewer if discard => Stream::Behind { full: true, save: true },
             SyncDecision::Diverged | SyncDecision::PeerIsNewer => {
-                todo.push(Action::Tell(Note::Diverged(name.clone())));
-                todo.push(Action::Disconnect { peer: name.clone() });
                 if good && let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
                     let (volume, peer) = (self.rules.volume.clone(), name.clone());
                     tenure.end(super::PromoteError::PeerIsNewer { volume, peer });
+                } else {
+                    todo.push(Action::Tell(Note::Diverged(name.clone())));
                 }
+                todo.push(Action::Disconnect { peer: name.clone() });
                 peer.reset_stream();
                 Stream::Apart
             }

@@ -100,6 +100,8 @@ impl Mirror {
         }
         match &peer.stream {
             Stream::Calling => waited,
+            // R50: a peer whose newer data has ended this promotion must remain able to take over.
+            Stream::Apart if !self.is_serving() => false,
             Stream::Resting | Stream::Apart => true,
             // It reconnected while the outcome of its "UpToDate" proposal was unknown.
             Stream::Met(..) => self.claimed.contains_key(name),

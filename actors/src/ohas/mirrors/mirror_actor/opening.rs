@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use tasuki_core::{
-    ids::Lineage,
+    ids::{Lineage, ServerName, VolumeName},
     mirror::{
         Role,
         state::{Action, Mirror},
     },
+    registry::State as Registry,
 };
 
 use super::{
@@ -31,7 +32,25 @@ const OPEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Callers waiting for a repair get an error after this many failures.
 const REPAIR_ATTEMPTS: u32 = 3;
 
+/// Whether the volume's last change was that an operator forced this server's replica.
+fn is_just_forced(registry: &Registry, volume: &VolumeName, server: &ServerName) -> bool {
+    registry.volumes.get(volume).is_some_and(|item| {
+        item.value.forced.as_ref().is_some_and(|forced| forced.server == *server && forced.at == item.at)
+    })
+}
+
 impl State {
+    /// A start must not fail for a refusal that a force has overruled since. Returns whether the replica is being opened.
+    pub(super) fn retry_if_forced(&mut self) -> bool {
+        let is_due =
+            !self.is_disk_retried && is_just_forced(&self.context.state(), &self.volume, self.context.me());
+        if is_due {
+            (self.volume_slot.inner().problem, self.is_disk_retried) = (None, true);
+            self.open();
+        }
+        is_due
+    }
+
     /// Adopts the data path that an earlier instance of this actor opened, if there is one.
     pub(super) fn adopt_or_open(&mut self) {
         let open = self.volume_slot.inner().open.clone();
@@ -78,6 +97,7 @@ impl State {
             };
             let facts = registry.volumes.get(&volume);
             let may_be_new = facts.is_none_or(|item| !item.value.good.contains(context.me()));
+            let start_over = repairing && may_be_new || is_just_forced(&registry, &volume, context.me());
             let spec = VolumeSpec {
                 volume,
                 config: disk,
@@ -86,7 +106,7 @@ impl State {
                 at,
                 lineage: registry.lineage.clone().unwrap_or_else(|| Lineage::new("")),
                 may_be_new,
-                start_over: repairing && may_be_new,
+                start_over,
             };
             let opened = context.ports.volumes.open(spec).await;
             let _gone = me.cast(MirrorMsg::Opened(opened));

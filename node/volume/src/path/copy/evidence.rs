@@ -1,14 +1,21 @@
-//! Keeps the checksums in the metadata true, and renews them after writes (R50).
+//! Keeps the checksums in the metadata true, and renews them after writes; stores the write counters (R50).
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use tasuki_core::mirror::evidence::{SAMPLE_SIZE, Sampler};
-use tasuki_storage::volume::{AreaError, Management, binding::checksum};
+use tasuki_core::{
+    ids::ServerName,
+    mirror::evidence::{SAMPLE_SIZE, Sampler},
+};
+use tasuki_storage::volume::{
+    AreaError, Management,
+    binding::{Binding, checksum},
+};
 
 use super::{DiskError, ReplicaStore};
+use crate::path::frame::Provenance;
 
 /// After a crash, a rollback of only the blocks that were written in this time is noticed only by comparing with the peer.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
@@ -112,6 +119,41 @@ impl ReplicaStore {
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || management.update_checkpoint()).await {
             tracing::warn!(volume = %self.volume, %error, "cannot write the replica's checkpoint");
         }
+    }
+
+    /// `None` unless the metadata is bound to the data area.
+    pub(in crate::path) fn provenance(&self, peer: &ServerName) -> Option<Provenance> {
+        let superblock = self.evidence.as_ref().map(|_| self.management.superblock())?;
+        let binding = superblock.binding()?;
+        Some(Provenance {
+            counter: binding.counters.get(peer).copied(),
+            is_unverified: binding.is_unverified,
+        })
+    }
+
+    /// A counter never falls, so a call of an earlier session that completes late does no harm.
+    pub(in crate::path) async fn raise_counter(&self, peer: ServerName, to: u64) -> Result<(), DiskError> {
+        let peers = self.journal().peers();
+        self.change_binding(move |binding| {
+            binding.counters.retain(|server, _| peers.contains(server));
+            let counter = binding.counters.entry(peer).or_default();
+            *counter = to.max(*counter);
+        })
+        .await
+    }
+
+    pub(in crate::path) async fn mark_verified(&self) -> Result<(), DiskError> {
+        self.change_binding(|binding| binding.is_unverified = false).await
+    }
+
+    async fn change_binding(
+        &self,
+        change: impl FnOnce(&mut Binding) + Send + 'static,
+    ) -> Result<(), DiskError> {
+        if self.evidence.is_none() {
+            return Ok(());
+        }
+        self.with_management(|management| management.store(|superblock| change(superblock.bind()))).await
     }
 
     /// The blocks that are worth comparing with a peer.

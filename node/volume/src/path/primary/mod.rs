@@ -10,6 +10,7 @@
 //! | [`session`] | a session with a peer; its two streams are [`lane`]s, and [`resync_stream`] opens the second |
 //! | [`resize`] | online resize |
 //! | [`peers`] | connections to peers, and their replication modes |
+//! | [`provenance`] | the write counters, which show that a replica was restored |
 //! | [`topology`] | changes of the peers, and keeping step with the group's other volumes |
 //! | [`diskless`] | continuing through a peer after a local disk failure |
 
@@ -19,6 +20,7 @@ mod flush;
 mod flush_predictor;
 mod lane;
 mod peers;
+mod provenance;
 mod requests;
 mod resize;
 mod resync_stream;

@@ -22,7 +22,7 @@ use super::{Engine, Session};
 use crate::path::{
     Progress,
     events::VolumeEvent,
-    frame::{Body, Frame, FrameEncoding, decode, encode},
+    frame::{Body, Frame, FrameEncoding, Provenance, decode, encode},
     options::{Shared, lacks},
     stream::{Duplex, StreamEnded},
     work::work,
@@ -52,6 +52,8 @@ pub struct Peer {
     pub resting: Rc<ResyncPause>,
     /// The blocks that were sampled when it was last in use.
     pub last_shared: Vec<u64>,
+    /// From its last handshake; `None` if it keeps no write counter.
+    pub(super) provenance: Option<Provenance>,
 }
 
 /// Whether a resync is paused.
@@ -82,6 +84,7 @@ impl Peer {
             progress: None,
             resting: Rc::default(),
             last_shared: Vec::new(),
+            provenance: None,
         }
     }
 
@@ -139,7 +142,7 @@ impl Drop for AwaitedReport<'_> {
 
 /// The result of a handshake.
 enum HandshakeOutcome {
-    In(Welcome, Duplex),
+    In(Welcome, Option<Provenance>, Duplex),
     Refused(HandshakeRefusal),
     Lost(StreamEnded),
 }
@@ -218,7 +221,8 @@ impl Engine {
             () = connect_once.stop.notified() => return,
         };
         match met {
-            HandshakeOutcome::In(welcome, duplex) => {
+            HandshakeOutcome::In(mut welcome, provenance, duplex) => {
+                self.compare_counters(slot, &mut welcome, provenance);
                 self.run_session(slot, epoch, welcome, duplex, (connect_once, at)).await
             }
             HandshakeOutcome::Refused(why) => self.shared.tell(VolumeEvent::PeerRefused { peer, why }),
@@ -245,7 +249,7 @@ impl Engine {
             let frame = decode(answer).map_err(|why| StreamEnded(why.to_string()))?;
             match frame.body {
                 Body::Welcome(welcome) if frame.number == 1 && wires.has(welcome.wire) => {
-                    Ok(HandshakeOutcome::In(welcome, duplex))
+                    Ok(HandshakeOutcome::In(welcome, postcard::from_bytes(&frame.data).ok(), duplex))
                 }
                 Body::Unwelcome(why) => Ok(HandshakeOutcome::Refused(why)),
                 _ => Err(StreamEnded("unexpected reply to the handshake".to_owned())),
@@ -285,6 +289,7 @@ impl Engine {
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
             ended = self.keep_beside(&peer, &session, at) => ended,
             () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
+            never = self.keep_counting(slot, &session) => match never {},
             () = self.until_withheld(&session) => StreamEnded("it lacks writes of another disk of the group".to_owned()),
             () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
         };
@@ -382,7 +387,9 @@ impl Engine {
                 let required = self.peers.borrow().get(slot).is_some_and(|peer| peer.mode == mode);
                 let in_step =
                     adopted && now && required && session.is_used() && self.dirty_map_is_empty(slot);
-                if in_step {
+                if in_step && self.needs_verification(slot) {
+                    self.verify(slot, None);
+                } else if in_step {
                     self.report_different_samples(slot, session);
                 }
                 in_step || lacks!(self.shared.options, R26Blind)

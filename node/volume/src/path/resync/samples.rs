@@ -1,5 +1,5 @@
-//! Compares a few blocks with a peer whose metadata claims that they are equal (R50). This finds a replica that was
-//! rolled back together with its metadata.
+//! Compares a few blocks with a peer whose metadata claims that they are equal (R50). A difference does not show
+//! which replica is right.
 
 use std::{rc::Rc, time::Duration};
 
@@ -17,12 +17,6 @@ use crate::path::{
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Engine {
-    /// Whether a resync's target differs outside the dirty map. One block is no proof: it may be corrupt on either
-    /// replica, so it is left to [`Self::report_different_samples`].
-    pub(super) async fn is_rolled_back(&self, slot: usize, session: &Session) -> bool {
-        self.different_samples(slot, session).await.len() > 1
-    }
-
     /// Compares with a peer that counts as up to date. Either replica may be the wrong one, so an operator decides.
     pub(in crate::path) fn report_different_samples(self: &Rc<Self>, slot: usize, session: Rc<Session>) {
         let engine = self.clone();

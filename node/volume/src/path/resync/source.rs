@@ -146,6 +146,7 @@ impl Engine {
                 }
             }
         }
+        self.level_counters(slot, session).await.ok_or(ResyncError::Stream)?;
         // A stopped resync's blocks in flight must arrive before newer writes.
         session.fence().await.ok_or(ResyncError::Stream)?;
         session.open_beside(begin.data).await;
@@ -154,14 +155,6 @@ impl Engine {
         self.use_session(slot, session);
         // Holes are skipped without a lock, so the writes that went to this replica alone must have completed.
         drop(self.ranges.hold(0, u64::MAX).await);
-        if self.is_rolled_back(slot, session).await {
-            let (volume, peer) = (&self.copy.volume, self.name_of(slot));
-            tracing::warn!(%volume, %peer, "TSK-1831: the replica lacks writes that it has acknowledged; all of it is compared");
-            if let Some(leg) = self.copy.journal().legs.get_mut(slot) {
-                leg.map.set(0, extents);
-            }
-            self.copy.keep_maps(false).await?;
-        }
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
         let progress = ResyncProgress::new(self, slot, LinkState::SyncSource, total);

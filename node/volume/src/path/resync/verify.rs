@@ -43,6 +43,9 @@ impl Engine {
                 engine.compare(slot, &session, &stopped, repair.as_mut(), &mut report).await.err();
             report.saved = repair.and_then(|repair| repair.image());
             report.repaired = report.saved.is_some() && report.problem.is_none();
+            if report.repaired || report.problem.is_none() && report.different.is_empty() {
+                engine.mark_verified(slot, &session).await;
+            }
             engine.set_progress(slot, None, None);
             engine.shared.tell(VolumeEvent::Verified(report));
         });

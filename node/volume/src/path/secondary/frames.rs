@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tasuki_core::{
     ids::{Epoch, ServerName},
-    mirror::DiskState,
+    mirror::{DiskState, wire},
 };
 use tokio::sync::{Notify, mpsc};
 
@@ -115,7 +115,12 @@ impl ReplicaGate {
             flushing: false,
             jobs,
         };
-        session.queue_frame(first, Bytes::new());
+        let has_provenance = matches!(first, Body::Welcome(_)) && encoding.wire >= wire::COUNTERS;
+        let provenance = self.copy.provenance(primary).filter(|_| has_provenance);
+        session.queue_frame(
+            first,
+            provenance.and_then(|it| postcard::to_stdvec(&it).ok()).unwrap_or_default().into(),
+        );
         // With `peer_timeout` zero, the operator wants writes to wait for this disk.
         let may_leave = !self.shared.options.peer_timeout.is_zero();
         let mut unresponsive = pin!(self.copy.until_unresponsive());
@@ -309,11 +314,13 @@ impl Session<'_> {
     }
 
     fn answer_query(&self, number: u64, query: Query) {
-        let copy = self.copy().clone();
+        let (copy, primary) = (self.copy().clone(), self.primary.clone());
         self.spawn_answer(number, async move {
             let answer = match query {
                 Query::NextData(offset) => copy.next_data(offset).await?,
                 Query::PrepareGrowth(size) => copy.prepare_growth(size).await?,
+                Query::RaiseCounter(to) => copy.raise_counter(primary, to).await.map(|()| to)?,
+                Query::Verified => copy.mark_verified().await.map(|()| 0)?,
             };
             Ok(Bytes::copy_from_slice(&answer.to_le_bytes()))
         });

@@ -12,6 +12,7 @@ use tasuki_core::{
         DiskState, LinkState, Role,
         handshake::{HandshakeRefusal, Hello, LocalCopy, Welcome, answer},
         report::ReplicaReport,
+        rollback::Rollback,
         state::PeerMode,
     },
 };
@@ -131,7 +132,11 @@ fn greet(
     };
     copy.epoch = epoch;
     let differing = u64::try_from(copy.differing(&which.0).len()).unwrap_or(u64::MAX);
-    let welcome = Welcome { server: peer.clone(), copy: copy.local_copy(), differing, wire };
+    let mut welcome = Welcome { server: peer.clone(), copy: copy.local_copy(), differing, wire };
+    if let Some(rollback) = Rollback::find(Some(own.counter), Some(copy.counter)) {
+        rollback.amend(&mut welcome);
+        inner.copies.get_mut(which)?.dirty.insert(peer.clone(), (0..super::BLOCKS).collect());
+    }
     if let Some(live) = inner.open.get(&there) {
         let _gone = live.events.send(VolumeEvent::Primary { server: Some(which.0.clone()), epoch });
     }

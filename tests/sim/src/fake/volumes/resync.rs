@@ -46,11 +46,12 @@ pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: S
     }
     let Some(source) = inner.copies.get_mut(&which) else { return };
     source.dirty.remove(&peer);
-    let history = source.history.clone();
+    let (history, counter) = (source.history.clone(), source.counter);
     if let Some(copy) = inner.copies.get_mut(&there) {
         (copy.disk, copy.history, copy.crashed) = (DiskState::Consistent, history, false);
         copy.dirty.remove(&which.0);
         copy.log.clear();
+        copy.counter = counter;
     }
     if let Some(live) = inner.open.get_mut(&which).filter(|live| live.life == life) {
         let _gone = live.events.send(VolumeEvent::Synced { peer: peer.clone() });

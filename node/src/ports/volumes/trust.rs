@@ -1,0 +1,147 @@
+//! Checks a replica before it is opened: were its areas restored, changed or replaced (R50)? All functions block.
+
+use std::{fs, io, os::unix::ffi::OsStrExt as _, path::Path};
+
+use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
+use tasuki_core::mirror::{
+    DiskState,
+    evidence::{Examination, Unproven},
+};
+use tasuki_storage::volume::{
+    Area, Content, Management, Superblock,
+    binding::{checksum, identity_of, is_blank},
+};
+
+use super::areas::area_error;
+
+pub(super) fn check(
+    spec: &VolumeSpec,
+    data: &dyn Area,
+    management: &Management,
+    checkpoint: &Path,
+) -> Result<(), VolumeError> {
+    check_checkpoint(spec, management, checkpoint)?;
+    if spec.start_over && !spec.is_forced() {
+        management.store(Superblock::start_over).map_err(area_error)?;
+    }
+    check_binding(spec, data, management)
+}
+
+/// Keeps a replica from being promoted, and has all of it compared. Its history stays, so it is not overwritten if it
+/// has writes that the primary lacks. A forced one loses its history instead, so that it overwrites no peer unasked.
+pub(super) fn mark_suspect(spec: &VolumeSpec, management: &Management, why: &str) -> Result<(), VolumeError> {
+    let outcome =
+        if spec.is_forced() { "it was forced, and is used as it is" } else { "all of it will be compared" };
+    tracing::warn!(volume = %spec.volume, "{why}; {outcome}");
+    management.set_peers(&spec.peers).and_then(|()| management.mark_all_dirty()).map_err(area_error)?;
+    let marked = management.store(|superblock| match superblock.failed {
+        _ if spec.is_forced() => superblock.start_over(),
+        None => superblock.disk = DiskState::Inconsistent,
+        Some(_) => {}
+    });
+    marked.map_err(area_error)
+}
+
+/// Trusts the metadata only if it is not older than this server has seen it.
+fn check_checkpoint(spec: &VolumeSpec, management: &Management, path: &Path) -> Result<(), VolumeError> {
+    if !management.is_older_than_checkpoint(path) {
+        return Ok(());
+    }
+    let metadata = spec.config.areas(&spec.server).metadata;
+    let why = format!("TSK-1831: {} was restored to an earlier state", metadata.display());
+    if !spec.may_be_new && !spec.is_forced() {
+        return Err(VolumeError::Area(why));
+    }
+    mark_suspect(spec, management, &why)?;
+    // The sequence number is still lower, and the next opening must not find that again.
+    let removed = fs::remove_file(path).and_then(|()| fs::File::open(path.with_file_name("."))?.sync_all());
+    removed.map_err(|error| VolumeError::Area(format!("{why}; cannot delete {}: {error}", path.display())))
+}
+
+/// Trusts the data area only if nothing shows that the metadata describes another, and binds the two.
+fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
+    let read_error = |error: io::Error| {
+        VolumeError::Disk(format!("TSK-1820: cannot read {}: {error}", data.place().display()))
+    };
+    let superblock = management.superblock();
+    let is_displaced = superblock.binding().is_some_and(|binding| binding.is_displaced);
+    if superblock.failed.is_some() && !is_displaced && !spec.is_forced() {
+        return Ok(());
+    }
+    // A replica that was never used has nothing to prove, and may be prepared by hand.
+    let is_unused = superblock.history.0.is_empty() && superblock.disk == DiskState::Consistent;
+    let Some(binding) = superblock.binding().filter(|_| !is_unused) else {
+        return bind(data, management, None);
+    };
+    let found = binding.examine(data).map_err(read_error)?;
+    let is_relied_on = !spec.may_be_new;
+    let is_new_path = binding.path.is_some_and(|old| old != path_hash(data));
+    let has_signature = || Content::of(data).map(|content| content.is_some()).map_err(read_error);
+    // Zeroes tell no drive from another.
+    let is_unknown = found.significant == 0 && (found.is_anonymous || !found.has_same_identity);
+    let is_ours = found.is_proven() && (!is_unknown || is_relied_on || !has_signature()?);
+    let why = match superblock.failed.clone().filter(|_| is_ours) {
+        Some(failure) => format!("the replica had failed ({failure})"),
+        None if is_ours => return bind(data, management, Some(&found)),
+        None => mismatch(data.place(), &found),
+    };
+    if spec.is_forced() && is_unknown && !found.has_same_identity && !is_new_path {
+        return Err(VolumeError::Area(format!(
+            "{why}; a force uses it only if you also zero the metadata area"
+        )));
+    }
+    if !is_ours && !spec.is_forced() {
+        // An operator has named a new path, so only what looks like a mistake needs a second word.
+        let has_content = is_relied_on
+            || if is_new_path { has_signature()? } else { !is_blank(data).map_err(read_error)? };
+        match Unproven::decide(&found, is_relied_on, has_content) {
+            Unproven::Resync => {}
+            Unproven::AwaitOperator => return await_operator(data, management),
+            _ => return Err(VolumeError::Area(why)),
+        }
+    }
+    mark_suspect(spec, management, &why)?;
+    bind(data, management, None)
+}
+
+fn await_operator(data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
+    let why = format!(
+        "TSK-1832: {} is not known to be this replica's device, or to be blank",
+        data.place().display()
+    );
+    let marked = management.store(|superblock| {
+        superblock.fail(&why);
+        superblock.bind().is_displaced = true;
+    });
+    marked.map_err(area_error)
+}
+
+/// The samples stay if they have `matched`.
+fn bind(data: &dyn Area, management: &Management, matched: Option<&Examination>) -> Result<(), VolumeError> {
+    let identity = identity_of(data.place());
+    let bound = management.store(|superblock| {
+        if superblock.failed.take().is_some() {
+            superblock.disk = DiskState::Inconsistent;
+        }
+        let binding = superblock.bind();
+        (binding.identity, binding.path, binding.is_displaced) = (identity, Some(path_hash(data)), false);
+        binding.is_unverified |= matched.is_some_and(|found| !found.has_same_identity);
+        binding.samples.retain(|_| matched.is_some());
+    });
+    bound.map_err(area_error)
+}
+
+fn path_hash(data: &dyn Area) -> u32 {
+    checksum(data.place().as_os_str().as_bytes())
+}
+
+fn mismatch(path: &Path, found: &Examination) -> String {
+    let what = match (found.has_same_identity, found.wrong) {
+        (false, 0) => "it is another device".to_owned(),
+        (false, wrong) => {
+            format!("it is another device, and {wrong} of {} sampled blocks differ", found.samples)
+        }
+        (true, wrong) => format!("{wrong} of {} sampled blocks differ", found.samples),
+    };
+    format!("TSK-1831: {} is not the data area that the metadata describes: {what}", path.display())
+}

@@ -1,0 +1,98 @@
+//! Keeps and compares the [write counters](tasuki_core::mirror::rollback), and has a replica verified whose device has
+//! changed (R50). No write waits for any of this.
+
+use std::{convert::Infallible, time::Duration};
+
+use tasuki_core::mirror::{
+    handshake::Welcome,
+    rollback::{INCREMENTS, Rollback},
+    state::PeerMode,
+};
+use tokio::task::AbortHandle;
+
+use super::{Engine, Session, peers::Peer};
+use crate::path::frame::{Provenance, Query};
+
+/// The counters do not show a restore that loses only the writes of this last period.
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Engine {
+    /// Of this replica and of the peer, if both keep one.
+    fn provenances(&self, slot: usize) -> Option<(Provenance, Provenance)> {
+        Some((self.copy.provenance(&self.name_of(slot))?, self.peers.borrow().get(slot)?.provenance?))
+    }
+
+    pub(super) fn compare_counters(&self, slot: usize, welcome: &mut Welcome, theirs: Option<Provenance>) {
+        if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
+            peer.provenance = theirs;
+        }
+        let found =
+            self.provenances(slot).and_then(|(own, theirs)| Rollback::find(own.counter, theirs.counter));
+        let Some(rollback) = found else { return };
+        let server = if rollback == Rollback::Primary { &self.copy.server } else { &welcome.server };
+        tracing::warn!(volume = %self.copy.volume, "TSK-1831: the replica on {server} was restored or replaced");
+        rollback.amend(welcome);
+        if let Some(leg) = self.copy.journal().legs.get_mut(slot) {
+            leg.map.set(0, welcome.differing);
+        }
+    }
+
+    /// For a resync whose dirty map is durable, and whose target is marked inconsistent. `None` after a failure.
+    pub(in crate::path) async fn level_counters(&self, slot: usize, session: &Session) -> Option<()> {
+        let Some((own, theirs)) = self.provenances(slot) else { return Some(()) };
+        self.raise_counters(slot, session, own.counter.max(theirs.counter).unwrap_or_default()).await
+    }
+
+    /// Raises the counters once the peer gets the writes, and then after writes and throughout a resync.
+    pub(super) async fn keep_counting(&self, slot: usize, session: &Session) -> Infallible {
+        let mut counted = None;
+        while self.provenances(slot).is_some() {
+            tokio::time::sleep(COUNT_INTERVAL).await;
+            let (writes, _) = self.timed();
+            let mode = self.peers.borrow().get(slot).map(|peer| peer.mode);
+            let state = Some((writes, mode));
+            if session.is_used()
+                && self.has_own_disk()
+                && (counted != state || mode == Some(PeerMode::Syncing))
+            {
+                counted = state;
+                let _the_stream_or_the_disk_has_failed = self.increment_counters(slot, session).await;
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn increment_counters(&self, slot: usize, session: &Session) -> Option<()> {
+        for _ in 0..INCREMENTS {
+            let (own, theirs) = self.provenances(slot)?;
+            self.raise_counters(slot, session, own.counter.or(theirs.counter).unwrap_or_default() + 1)
+                .await?;
+        }
+        Some(())
+    }
+
+    async fn raise_counters(&self, slot: usize, session: &Session, to: u64) -> Option<()> {
+        session.query(Query::RaiseCounter(to)).await?;
+        self.copy.raise_counter(self.name_of(slot), to).await.inspect_err(|why| self.disk_failed(why)).ok()
+    }
+
+    pub(super) fn needs_verification(&self, slot: usize) -> bool {
+        let theirs = self.peers.borrow().get(slot).and_then(|peer| peer.provenance);
+        let both = [self.copy.provenance(&self.name_of(slot)), theirs];
+        let is_idle = |peer: &Peer| peer.work.as_ref().is_none_or(AbortHandle::is_finished);
+        self.has_own_disk()
+            && self.peers.borrow().get(slot).is_some_and(is_idle)
+            && both.iter().flatten().any(|it| it.is_unverified)
+    }
+
+    /// The replicas are equal. A failure only causes another verification.
+    pub(in crate::path) async fn mark_verified(&self, slot: usize, session: &Session) {
+        let take = |it: &mut Provenance| std::mem::take(&mut it.is_unverified);
+        let is_peer_unverified =
+            self.peers.borrow_mut().get_mut(slot).and_then(|it| it.provenance.as_mut()).is_some_and(take);
+        if is_peer_unverified {
+            session.query(Query::Verified).await;
+        }
+        let _the_next_write_reports_it = self.copy.mark_verified().await;
+    }
+}
