@@ -6,7 +6,7 @@ use std::{
     io::{self, Read as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -21,7 +21,7 @@ use tasuki_tests::{
 };
 
 use crate::{
-    disk::Disk,
+    disk::{Disk, Medium},
     history::{Event, Recorder},
     layout::{DiskUse, Layout},
     machine::{Machine, Outcome},
@@ -55,9 +55,10 @@ impl Cluster {
         let older =
             plan.features.iter().any(|feature| feature == MIXED_VERSIONS).then(older_program).flatten();
         let (mut machines, mut provided) = (Vec::new(), Vec::new());
+        let shared = Arc::new(Medium::new(DATA_MEBIBYTES << 20));
         for host in workload.hosts {
-            let machine =
-                machine(*host, &layout).map_err(|error| format!("no drive can be simulated: {error}"))?;
+            let machine = machine(*host, &layout, &shared)
+                .map_err(|error| format!("no drive can be simulated: {error}"))?;
             provided.extend(files(&machine, older.as_deref()).map_err(|error| error.to_string())?);
             machines.push(machine);
         }
@@ -206,12 +207,15 @@ pub fn own_loop_devices(machine: &Machine) -> Vec<PathBuf> {
     names.filter(is_bound).map(|name| Path::new("/dev").join(name)).collect()
 }
 
-fn machine(host: Host, layout: &Layout) -> io::Result<Machine> {
+fn machine(host: Host, layout: &Layout, shared: &Arc<Medium>) -> io::Result<Machine> {
     let sizes: &[usize] = match &layout.disk {
-        Some(_) if layout.witness.as_deref() == Some(host.name) => &[],
+        _ if layout.witness.as_deref() == Some(host.name) => &[],
         Some(DiskUse::Mirror { .. }) => &[DATA_MEBIBYTES, METADATA_MEBIBYTES],
         Some(DiskUse::Instance { .. }) => &[8 * DATA_MEBIBYTES],
         Some(DiskUse::Store) => &[DATA_MEBIBYTES],
+        None if layout.shared_mount().is_some() => {
+            return Ok(Machine::new(host, vec![Disk::of(Medium::path_to(shared.clone()))?]));
+        }
         None => &[],
     };
     Ok(Machine::new(host, sizes.iter().copied().map(Disk::new).collect::<io::Result<_>>()?))

@@ -106,8 +106,17 @@ impl Layout {
     pub fn data_mount(&self) -> Option<&str> {
         match &self.disk {
             Some(DiskUse::Mirror { mount, .. } | DiskUse::Instance { mount }) => Some(mount),
-            _ => None,
+            _ => self.shared_mount(),
         }
+    }
+
+    /// The mount point of the drive that all servers share as `/dev/sdb2`. They then have none of their own.
+    #[must_use]
+    pub fn shared_mount(&self) -> Option<&str> {
+        self.services.iter().flat_map(|service| &service.parts).find_map(|part| match part {
+            Part::Mount(mount) if self.disk.is_none() => Some(mount.as_str()),
+            _ => None,
+        })
     }
 }
 

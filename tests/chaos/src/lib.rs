@@ -13,6 +13,7 @@ pub mod history;
 pub mod known;
 pub mod layout;
 mod machine;
+mod outlet;
 pub mod plan;
 mod receiver;
 pub mod run;

@@ -15,6 +15,7 @@ use crate::{
     clients,
     cluster::Cluster,
     history::{Event, HARNESS, History},
+    outlet,
     plan::{Plan, Step},
     receiver,
     samplers::{presence, reports, usage},
@@ -143,13 +144,17 @@ fn observe<'scope>(
         presence::run(cluster, stop);
         Ok(())
     });
+    let outlet = scope.spawn(|| {
+        outlet::run(cluster, stop);
+        Ok(())
+    });
     let reports = cluster.servers().map(|server| scope.spawn(move || reports::run(cluster, server, stop)));
     let clients = cluster
         .layout
         .services
         .iter()
         .map(|service| scope.spawn(move || clients::run(cluster, service, stop)));
-    reports.chain(clients).chain([presence]).collect()
+    reports.chain(clients).chain([presence, outlet]).collect()
 }
 
 fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &dyn Fn(&str)) {
@@ -162,8 +167,24 @@ fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &d
         cluster.history.record(Event::RoundBegan(number));
         perform(cluster, steps);
         if !finish_round(cluster) || checkers::violates_safety(&cluster.history.read()) {
-            break;
+            return;
         }
+    }
+    compare_replicas(cluster);
+}
+
+/// Reads the drives of both replicas of a mirror. A block that the clients are writing differs only for a moment.
+fn compare_replicas(cluster: &Cluster) {
+    let Some(service) = cluster.layout.mirror().and(cluster.layout.services.first()) else { return };
+    let [one, other] = [0, 1].map(|index| &cluster.machine(&service.servers[index]).disks[0].medium);
+    let (began, mut different) = (Instant::now(), one.differences(other));
+    while !different.is_empty() && began.elapsed() < OPERATOR_DELAY {
+        thread::sleep(POLL_INTERVAL);
+        different = &different & &one.differences(other);
+    }
+    if let Some(first) = different.first() {
+        let error = format!("its replicas differ in {} blocks, from block {first} on", different.len());
+        cluster.history.record(Event::Unreadable { group: service.group.clone(), error });
     }
 }
 

@@ -1,7 +1,10 @@
 //! Work behind Tasuki's back.
 
 use super::{Action, Context, Kind::Operation};
-use crate::{history::Impact, layout::Protocol};
+use crate::{
+    history::Impact,
+    layout::{Layout, Protocol, Service},
+};
 
 pub const ACTIONS: &[Action] = &[
     Action::new("restart-by-hand", Operation, restart)
@@ -10,16 +13,21 @@ pub const ACTIONS: &[Action] = &[
     Action::new("reload-by-hand", Operation, reload)
         .at_once()
         .only(|_, service| service.reload_by_hand.is_some()),
-    Action::new("unmount", Operation, unmount).at_once().only(|layout, _| layout.mirror().is_some()),
-    Action::new("hold-mount", Operation, hold_mount)
-        .variants(&["bind-mount", "shell"])
-        .only(|layout, _| layout.mirror().is_some()),
+    Action::new("unmount", Operation, unmount).at_once().only(mounts_disk),
+    Action::new("hold-mount", Operation, hold_mount).variants(&["bind-mount", "shell"]).only(mounts_disk),
+    Action::new("move-held-disk", Operation, move_held_disk)
+        .variants(&["overlay", "socket", "sandbox"])
+        .only(mounts_disk),
     Action::new("fsfreeze", Operation, fsfreeze).only(|layout, _| layout.data_mount().is_some()),
     Action::new("alter-system", Operation, alter_system)
         .at_once()
         .variants(&["work_mem=8192", "default_transaction_isolation=serializable", "statement_timeout=5000"])
         .only(|_, service| service.protocol == Protocol::Postgres),
 ];
+
+fn mounts_disk(layout: &Layout, _: &Service) -> bool {
+    layout.mirror().or(layout.shared_mount()).is_some()
+}
 
 fn restart(step: &Context<'_>) {
     let Some(restart) = &step.service.restart_by_hand else { return };
@@ -63,6 +71,26 @@ fn hold_mount(step: &Context<'_>) {
     step.here(&format!("mountpoint -q {mount} && mount --bind {mount} /srv"));
     step.hold();
     step.here("! mountpoint -q /srv || umount /srv");
+}
+
+/// The kernel holds the disk for as long as the step lasts. A mirror is cut off, and a shared disk's server fenced.
+fn move_held_disk(step: &Context<'_>) {
+    let (Some(mount), seconds) = (step.cluster.layout.data_mount(), step.step.seconds) else { return };
+    step.on_group(Impact::Restarts);
+    if step.cluster.layout.shared_mount().is_some() {
+        step.on_machine(Impact::Lost);
+    }
+    let holder = match step.how {
+        "overlay" => format!(
+            "mkdir -p /run/merged; mount -t overlay -o lowerdir={mount}:/run/lock none /run/merged && sleep {seconds} && umount /run/merged"
+        ),
+        "socket" => format!(
+            "rm -f {mount}/held; python3 -c 'import socket, time; s = socket.socket(socket.AF_UNIX); s.bind(\"{mount}/held\"); time.sleep({seconds})'"
+        ),
+        _ => format!("unshare --map-root-user --mount sleep {seconds}"),
+    };
+    let relocate = format!("sleep 0.5; tasuki group move {} --no-wait", step.group);
+    step.here(&format!("mountpoint -q {mount} || exit; ({relocate}) & {holder}"));
 }
 
 /// As a backup tool does around a snapshot.

@@ -33,7 +33,11 @@ pub const ACTIONS: &[Action] = &[
         .on(ANY_SERVER)
         .variants(&["one-server-off", "all-servers-off"])
         // The manual forbids an old copy of Tasuki's own store.
-        .only(|layout, _| layout.data_mount().is_some()),
+        .only(|layout, _| layout.disk.is_some() && layout.data_mount().is_some()),
+    Action::new("replica-old", Kind::LossOfData, restore_snapshot)
+        .on(ANY_SERVER)
+        .variants(&["metadata", "both-areas", "both-areas-all-servers-off", "without-checkpoint"])
+        .only(|layout, _| layout.mirror().is_some()),
 ];
 
 fn has_drive(layout: &Layout, _: &Service) -> bool {
@@ -125,19 +129,28 @@ fn blank(step: &Context<'_>) {
     step.here("systemctl enable --now tasuki");
 }
 
-/// The data area returns to a snapshot, as after a restore by the storage array or the hypervisor.
+/// The data area, or what the variant names, returns to a snapshot, as after a restore by the storage array or the hypervisor.
 fn restore_snapshot(step: &Context<'_>) {
-    let medium = &step.machine.disks[0].medium;
-    let snapshot = medium.snapshot();
+    let disks = match step.how {
+        "one-server-off" | "all-servers-off" => &step.machine.disks[..1],
+        "metadata" => &step.machine.disks[1..],
+        _ => &step.machine.disks,
+    };
+    let snapshots: Vec<_> = disks.iter().map(|disk| disk.medium.snapshot()).collect();
+    let restore = || disks.iter().zip(snapshots).for_each(|(disk, snapshot)| disk.medium.restore(snapshot));
     // The clients' few rows may all go to one page of the database's log.
     if let Some(mount) = step.cluster.layout.data_mount().filter(|_| step.cluster.layout.mirror().is_some()) {
         step.insist(&format!("mountpoint -q {mount} && date >{mount}/after-snapshot && sync -f {mount}"));
     }
     thread::sleep(SNAPSHOT_AGE);
+    // As if the whole server were restored, which only the peer's write counter shows.
+    if step.how == "without-checkpoint" {
+        step.here("cd /var/lib/tasuki && rm replicas/* && mount -t tmpfs none replicas");
+    }
     match step.how {
-        "all-servers-off" => power_cycle_all(step, || medium.restore(snapshot)),
+        "all-servers-off" | "both-areas-all-servers-off" => power_cycle_all(step, restore),
         _ => reboot_with(step, || {
-            medium.restore(snapshot);
+            restore();
             step.hold();
         }),
     }

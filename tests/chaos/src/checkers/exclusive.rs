@@ -28,6 +28,8 @@ const LEASE_AND_BUDGET: Millis = 3_150;
 
 fn check(history: &History) -> Vec<Finding> {
     let mut findings = Vec::new();
+    // A shared disk has a fence, and so no exception.
+    let is_unfenced = history.layout.shared_mount().is_none();
     let samples: Vec<_> = presences(&history.entries).collect();
     for (index, pair) in samples.windows(2).enumerate() {
         // A sample visits one server after the other. Only two in a row prove that both acted at the same time.
@@ -53,9 +55,9 @@ fn check(history: &History) -> Vec<Finding> {
                 let unguarded = |server| round.is_some_and(|round| is_unguarded(round, server, at..until));
                 findings.push(
                     Finding::new(TWO_OWNERS, at, &one.group, text)
-                        .allow(STAYS_MOUNTED, is_isolated_mount)
-                        .allow(PAUSED, servers.into_iter().any(resumed))
-                        .allow(UNGUARDED, servers.into_iter().any(unguarded)),
+                        .allow(STAYS_MOUNTED, is_unfenced && is_isolated_mount)
+                        .allow(PAUSED, is_unfenced && servers.into_iter().any(resumed))
+                        .allow(UNGUARDED, is_unfenced && servers.into_iter().any(unguarded)),
                 );
             }
         }

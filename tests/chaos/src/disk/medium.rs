@@ -1,7 +1,7 @@
 //! The content of a drive with a volatile write cache, in memory.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
@@ -31,6 +31,8 @@ pub enum Health {
 pub struct Medium {
     state: Mutex<State>,
     changed: Condvar,
+    /// This medium is one server's path to that drive, and stores nothing itself.
+    target: Option<Arc<Self>>,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +47,21 @@ struct State {
 impl Medium {
     #[must_use]
     pub fn new(size: usize) -> Self {
-        Self { state: Mutex::new(State { size, ..State::default() }), changed: Condvar::new() }
+        Self { state: Mutex::new(State { size, ..State::default() }), ..Self::default() }
+    }
+
+    /// A path to a shared drive, with its own health and power.
+    pub(crate) fn path_to(target: Arc<Self>) -> Self {
+        let own = Self::new(target.size());
+        Self { target: Some(target), ..own }
+    }
+
+    /// The numbers of the blocks in which two media differ now.
+    pub(crate) fn differences(&self, other: &Self) -> BTreeSet<usize> {
+        let (own, other) = (self.lock(), other.lock());
+        let written =
+            [&own.flushed, &own.cache, &other.flushed, &other.cache].into_iter().flat_map(|it| it.0.keys());
+        written.copied().filter(|number| own.block(*number) != other.block(*number)).collect()
     }
 
     #[must_use]
@@ -89,6 +105,9 @@ impl Medium {
 
     pub fn read(&self, offset: usize, length: usize) -> Result<Vec<u8>, Errno> {
         let state = self.admit()?;
+        if let Some(target) = &self.target {
+            return target.read(offset, length);
+        }
         let (mut bytes, end) = (Vec::with_capacity(length), state.size.min(offset + length));
         while offset + bytes.len() < end {
             let at = offset + bytes.len();
@@ -100,6 +119,9 @@ impl Medium {
 
     pub fn write(&self, mut offset: usize, mut bytes: &[u8]) -> Result<(), Errno> {
         let mut state = self.admit()?;
+        if let Some(target) = &self.target {
+            return target.write(offset, bytes);
+        }
         while !bytes.is_empty() {
             let (number, within) = (offset / BLOCK_BYTES, offset % BLOCK_BYTES);
             let (piece, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - within));

@@ -32,7 +32,11 @@ pub struct Disk {
 
 impl Disk {
     pub fn new(mebibytes: usize) -> io::Result<Self> {
-        let medium = Arc::new(Medium::new(mebibytes << 20));
+        Self::of(Medium::new(mebibytes << 20))
+    }
+
+    pub(crate) fn of(medium: Medium) -> io::Result<Self> {
+        let medium = Arc::new(medium);
         let file = tempfile::NamedTempFile::new()?;
         fuse::mount(&medium, file.path())?;
         let mut command = Command::new("sh");

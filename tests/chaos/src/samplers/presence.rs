@@ -3,6 +3,7 @@
 use std::{
     io::{self, Read as _, Write as _},
     os::{fd::AsRawFd as _, unix::net::UnixStream},
+    path::Path,
     time::Duration,
 };
 
@@ -55,6 +56,9 @@ fn sample(server: &Machine, layout: &Layout) -> Vec<Sighting> {
         for part in &service.parts {
             let found = match part {
                 Part::Address(address) => routes.contains(&format!("-- {address}\n")).then_some((0, false)),
+                Part::Mount(_) if layout.shared_mount().is_some() => {
+                    has_superblock(server).then_some((0, false))
+                }
                 Part::Mount(path) => mounts.contains(&format!(" {path} ")).then_some((0, false)),
                 Part::HealthPort(port) => process(&format!("__health-port {port} ")),
                 Part::Process(text) | Part::Instance(text) => process(text),
@@ -80,6 +84,11 @@ fn sample(server: &Machine, layout: &Layout) -> Vec<Sighting> {
     }
     // A machine that lost power meanwhile was sampled in part.
     if server.init().is_some() { sightings } else { Vec::new() }
+}
+
+/// Whether the kernel has a file system on the server's drive, with or without a mount.
+fn has_superblock(server: &Machine) -> bool {
+    server.disks[0].device.file_name().is_some_and(|name| Path::new("/sys/fs/ext4").join(name).exists())
 }
 
 fn is_redis_primary(server: &Machine) -> io::Result<bool> {

@@ -8,6 +8,7 @@ use super::{Features, PAIR, Workload, append, form_cluster};
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, Service},
+    outlet,
 };
 
 pub const WORKLOAD: Workload = Workload {
@@ -22,6 +23,31 @@ pub const WORKLOAD: Workload = Workload {
 
 /// With a third server in place of the witness, to which a replica can move.
 pub const WITH_SPARE: Workload = Workload { name: "mariadb-spare", hosts: &THREE_SERVERS, ..WORKLOAD };
+
+/// With a shared disk in place of the mirror, and a power switch as its fence.
+pub const ON_SHARED_DISK: Workload = Workload {
+    name: "mariadb-shared",
+    describe: |layout, features| {
+        describe(layout, features);
+        layout.disk = None;
+    },
+    ..WORKLOAD
+};
+
+const SHARED_DISK: &str = r#"
+name = "shop-disk"
+type = "disk"
+device = "/dev/sdb2"
+mount = "/var/lib/mysql"
+stop_timeout = "10s"
+
+"#;
+const FENCE: &str = r#"
+[[fence]]
+name = "outlet"
+kind = "script"
+program = "/etc/tasuki/outlet"
+"#;
 
 /// The recipe's two settings, and a redo log that fits on the drive.
 const SETTINGS: &str = "[mariadbd]\nbind-address = 0.0.0.0\nignore_db_dirs = lost+found\n\
@@ -49,5 +75,15 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     cluster.prepare_servers("install -d -o mysql -g mysql /var/lib/mysql")?;
     cluster.prepare(cluster.machine("kiki"), DATABASE)?;
     cluster.prepare(cluster.machine("kiki"), &page.block("## MariaDB", "sh"))?;
-    form_cluster(cluster, features, &page.block("## MariaDB", "toml"))
+    let mut groups = page.block("## MariaDB", "toml");
+    if cluster.layout.shared_mount().is_some() {
+        let install =
+            format!("cat >/etc/tasuki/outlet <<'END'\n{}\nEND\nchmod 755 /etc/tasuki/outlet", outlet::SCRIPT);
+        cluster.prepare_servers(&install)?;
+        let resources = groups
+            .split("[[group.resource]]")
+            .map(|it| if it.contains("mirror_disk") { SHARED_DISK } else { it });
+        groups = resources.collect::<Vec<_>>().join("[[group.resource]]") + FENCE;
+    }
+    form_cluster(cluster, features, &groups)
 }

@@ -17,12 +17,13 @@ use crate::{
     receiver::{PORT, WEBHOOK_ADDRESS},
 };
 
-pub static ALL: [Workload; 7] = [
+pub static ALL: [Workload; 8] = [
     proxy::WORKLOAD,
     postgres_mirror::WORKLOAD,
     postgres_replication::WORKLOAD,
     mariadb::WORKLOAD,
     mariadb::WITH_SPARE,
+    mariadb::ON_SHARED_DISK,
     redis::WORKLOAD,
     generated::WORKLOAD,
 ];
@@ -122,8 +123,11 @@ fn form_cluster(cluster: &Cluster, features: &Features<'_>, groups: &str) -> Res
         None => ("postgres-replication", postgres_replication::page()),
     };
     // The sample's networks, servers and heartbeats precede its first resource.
-    let head =
-        format!("sed '/^\\[\\[resource\\]\\]/,$d' /usr/share/doc/tasuki/examples/{sample}.toml >{CONFIG}");
+    let fence =
+        cluster.layout.shared_mount().map_or("", |_| r#"-e '/^name *= "\(kiki\|lala\)"/a fence = "outlet"'"#);
+    let head = format!(
+        "sed {fence} -e '/^\\[\\[resource\\]\\]/,$d' /usr/share/doc/tasuki/examples/{sample}.toml >{CONFIG}"
+    );
     cluster.prepare(cluster.machine("kiki"), &format!("{head}\n{}", append(CONFIG, groups)))?;
     start_cluster(cluster, features, &page)
 }

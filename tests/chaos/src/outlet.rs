@@ -1,0 +1,32 @@
+//! A power switch with which the servers fence each other. A fenced server boots again by itself.
+
+use std::{fs, thread, time::Duration};
+
+use crate::{cluster::Cluster, run::Stop};
+
+/// The fencing script, which talks to the switch through files.
+pub(crate) const SCRIPT: &str = r#"#!/bin/sh
+case $1 in
+off) rm -f "/run/off-$2"; touch "/run/fence-$2"; until [ -e "/run/off-$2" ]; do sleep 0.1; done ;;
+status) ! rm "/run/off-$2" 2>/dev/null || exit 2 ;;
+esac"#;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const OFF_PERIOD: Duration = Duration::from_secs(3);
+
+pub(crate) fn run(cluster: &Cluster, stop: &Stop) {
+    while cluster.layout.shared_mount().is_some() && !stop.wait(POLL_INTERVAL) {
+        for (caller, target) in
+            cluster.servers().flat_map(|caller| cluster.servers().map(move |it| (caller, it)))
+        {
+            let file = |name: &str| caller.path(&format!("/run/{name}-{}", target.name()));
+            if caller.is_running() && fs::remove_file(file("fence")).is_ok() {
+                let was_on = cluster.power_off(target);
+                let _the_caller_may_be_off = fs::write(file("off"), "");
+                if was_on {
+                    thread::sleep(OFF_PERIOD);
+                    cluster.power_on(target);
+                }
+            }
+        }
+    }
+}
