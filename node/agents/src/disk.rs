@@ -27,7 +27,9 @@ use tokio::{
 
 pub(super) use self::claims::Claims;
 use super::{Agent, Name, unsupported_type};
-use crate::mounted::{failed, filesystem, mounts, problem, thaw_in_background, until_unusable};
+use crate::mounted::{
+    blocking, drop_cache, failed, filesystem, mounts, problem, thaw_in_background, until_unusable,
+};
 
 /// The shared disks of this server.
 #[derive(Debug)]
@@ -73,9 +75,12 @@ impl SharedDisks {
         DiskClaim { device, mount, .. }: &DiskClaim,
     ) -> Result<(), AgentError> {
         let typed = disk_config(request)?;
-        FileSystem::on(device)
-            .map_err(|error| failed("TSK-1813", format!("{} cannot be used: {error}", device.display())))?;
+        let unusable = |error| failed("TSK-1813", format!("{} cannot be used: {error}", device.display()));
+        FileSystem::on(device).map_err(unusable)?;
         self.claims.acquire(request).await?;
+        // `fsck` would read the blocks as they were before another server had the disk, and write them back.
+        let cached = device.clone();
+        blocking(move || drop_cache(&cached)).await.map_err(unusable)?;
         let name = typed.text("filesystem");
         if typed.flag("fsck") {
             filesystem::check(name, device).await.map_err(|why| failed("TSK-1812", why))?;

@@ -33,6 +33,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+pub(super) use self::ioctls::drop_cache;
 use self::{
     release::{Force, Release, Remainder},
     table::MountTable,

@@ -178,3 +178,15 @@ async fn the_record_of_an_older_version_is_adopted() {
     assert!(matches!(bench.disks.probe(&bench.request(&[])).await.unwrap(), RunStatus::Running(_)));
     bench.assert_stops().await;
 }
+
+#[tokio::test]
+async fn a_start_sees_the_writes_of_another_server_although_the_device_stayed_open() {
+    let Some(bench) = bench() else { return };
+    let mut path_checker = bench.sleeper("exec <$DEVICE; dd bs=1M count=64 of=/dev/null 2>/dev/null; exec");
+    bench.sh("debugfs -w -R 'mkdir from-elsewhere' data; e2label data elsewhere");
+    bench.start().await;
+    bench.sh("test -d mnt/from-elsewhere");
+    bench.assert_stops().await;
+    bench.sh("test \"$(e2label data)\" = elsewhere");
+    assert!(path_checker.is_alive());
+}
