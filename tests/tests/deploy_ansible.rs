@@ -116,6 +116,53 @@ fn a_restart_waits_for_whatever_it_would_take_down() {
     }
 }
 
+#[test]
+fn a_restart_forces_the_shutdown_only_on_versions_that_have_the_flag() {
+    if missing(&["ansible-playbook"]).is_some() {
+        println!("skipped, because ansible-core is not installed");
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let golden = fs::read_to_string(repository().join("node/tests/golden/status/all_up.json")).unwrap();
+    let mut status: Value = serde_json::from_str(&golden).unwrap();
+    status["groups"].as_array_mut().unwrap().retain(|group| group["name"] == "web");
+    status["survival"]["stranded"] = json!(["web"]);
+    fs::write(dir.path().join("status.json"), status.to_string()).unwrap();
+    let play = json!([{
+        "hosts": "kiki",
+        "gather_facts": false,
+        "tasks": [{ "import_role": { "name": repository().join("deploy/ansible/roles/tasuki"), "tasks_from": "restart" } }],
+    }]);
+    fs::write(dir.path().join("play.json"), play.to_string()).unwrap();
+    let vars = json!({
+        "ansible_connection": "local",
+        "ansible_python_interpreter": "/usr/bin/python3",
+        "ansible_pipelining": true,
+        "tasuki_members": [{ "host": "kiki" }, { "host": "lala" }],
+        "tasuki_next": { "host": "kiki", "name": "kiki", "witness": false },
+        "tasuki_restart_may_stop": ["web"],
+        "tasuki_timeout": 1,
+    });
+    for flag in ["", " --force"] {
+        // The shutdown fails, so the play ends before it restarts a unit.
+        let script = format!(
+            "cd \"$(dirname \"$0\")\"\ncase $* in\n*status) cat status.json ;;\n*--help) echo --timeout{flag} ;;\n\
+             *) echo \"$*\" >asked; exit 1 ;;\nesac"
+        );
+        write_script(&dir.path().join("tasuki"), &script);
+        let done = Command::new("ansible-playbook")
+            .args(["--inventory", "kiki,lala", "--extra-vars", &vars.to_string(), "play.json"])
+            .current_dir(dir.path())
+            .env("PATH", format!("{}:{}", dir.path().display(), env::var("PATH").unwrap()))
+            .env("LC_ALL", "C.UTF-8")
+            .env("ANSIBLE_HOME", dir.path())
+            .output()
+            .unwrap();
+        let asked = fs::read_to_string(dir.path().join("asked")).unwrap_or_default();
+        assert_eq!(asked, format!("server shutdown kiki --timeout 1s{flag}\n"), "{done:?}");
+    }
+}
+
 /// Two servers and a witness, and the inventory's directory. lala gets the RPM, the others the Debian package.
 struct Site {
     hosts: Vec<SystemdContainer>,

@@ -13,6 +13,14 @@
           A rolling upgrade needs another server in the play. Include one, or set tasuki_restart to never and
           restart {{ tasuki_next.name }} by hand.
 
+    - name: Read the options of a shutdown on {{ tasuki_next.name }}
+      ansible.builtin.command:
+        argv: [tasuki, server, shutdown, --help]
+      delegate_to: "{{ tasuki_next.host }}"
+      when: not tasuki_next.witness
+      register: tasuki_shutdown_help
+      changed_when: false
+
     - name: Wait until the cluster can do without {{ tasuki_next.name }}
       tasuki_wait:
         timeout: "{{ tasuki_timeout }}"
@@ -21,9 +29,13 @@
       delegate_to: "{{ tasuki_peers | first }}"
       register: tasuki_before
 
+    # The wait has checked the quorum and every group. The node's own check knows nothing of tasuki_restart_may_stop,
+    # and older versions have neither that check nor the flag.
     - name: Move the groups away and stop {{ tasuki_next.name }}
       ansible.builtin.command:
-        argv: [tasuki, server, shutdown, "{{ tasuki_next.name }}", --timeout, "{{ tasuki_timeout }}s"]
+        argv: >-
+          {{ ['tasuki', 'server', 'shutdown', tasuki_next.name, '--timeout', tasuki_timeout ~ 's']
+             + ['--force'] | select('in', tasuki_shutdown_help.stdout) | list }}
       delegate_to: "{{ tasuki_next.host }}"
       when: not tasuki_next.witness
       changed_when: true
