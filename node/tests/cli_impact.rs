@@ -9,6 +9,7 @@ use tasuki_core::{
     reason::Reason,
     registry::{
         Author, Command,
+        claims::{ClaimCommand, ClaimId, ClaimTarget},
         state::{AfterStop, ServerMode},
     },
 };
@@ -167,4 +168,25 @@ async fn the_compatibility_commands_are_checked() {
     let moved = cluster.typed("clpgrp -m shop").await;
     assert!(moved.code != Some(0) && moved.err.contains("TSK-1662"), "{moved:?}");
     cluster.ok("clpgrp -m shop -f").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quorum_of_a_stopped_cluster_is_kept_only_for_a_lock() {
+    let shutdown = "server shutdown lala --no-wait";
+    let idle = Cluster::of(pinned()).await;
+    idle.accepts("group stop web").await;
+    idle.accepts(shutdown).await;
+
+    let mut registry = pinned();
+    let command = ClaimCommand::Enter {
+        place: ClaimTarget::Lock("backup".into()),
+        id: ClaimId(1),
+        server: "kiki".into(),
+        incarnation: registry.0.presence(&"kiki".into()).unwrap().incarnation,
+        says: String::new(),
+    };
+    registry.must(Author::Operator("root".into()), None, Command::Claim { command });
+    let locked = Cluster::of(registry).await;
+    locked.accepts("group stop web").await;
+    locked.refuses(shutdown, "would lose its quorum").await;
 }

@@ -3,6 +3,7 @@
 //! A gRPC caller has to ask for the check, because programs written against earlier versions cannot force every
 //! request. A node's own shutdown does not pass through the service layer, so it is never checked.
 
+use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     placement::forecast::{
         Hazard,
@@ -127,6 +128,18 @@ impl App {
     }
 
     fn assess(&self, state: &State, commands: Vec<Command>) -> Assessment {
-        assess(&picture(state, &self.node.view(), &self.node.status()), commands)
+        let node = self.node.status();
+        let mut snapshot = picture(state, &self.node.view(), &node);
+        // A shutdown needs only a record that can be changed. Just after a server's return, it does not name both yet.
+        if matches!(commands[..], [Command::ServerLeave { .. }]) {
+            snapshot.no_tie_break = is_record_unavailable(state, &node);
+        }
+        assess(&snapshot, commands)
     }
+}
+
+/// Whether the tie-break's store does not answer, or has lost its record (R17).
+fn is_record_unavailable(state: &State, node: &NodeStatus) -> bool {
+    let was_made = state.tie_break.as_ref().is_some_and(|note| note.value.made);
+    node.tie_break.as_ref().is_some_and(|seen| seen.problem.is_some() || was_made && seen.record.is_none())
 }

@@ -6,6 +6,7 @@ use std::{
     fs,
     path::Path,
     process::ExitCode,
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
@@ -90,6 +91,8 @@ impl ShutdownWatch {
         else {
             return Ok(interrupted());
         };
+        // A quorum accepted the shutdown, which has succeeded even if it was the end of that quorum.
+        context.response_flags.may_be_old.store(false, Ordering::Relaxed);
         let value = json!({ "revision": revision, "stopped": true });
         context.show_outcome(&value, |_| format!("{name} has stopped (revision {revision})"))?;
         Ok(ExitCode::SUCCESS)

@@ -1,5 +1,5 @@
-//! Judges an operator's request before it is proposed: would it lose the quorum, stop a group that it does not name,
-//! or miss its aim?
+//! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
+//! it does not name, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -181,8 +181,24 @@ impl<'a> Trial<'a> {
             Hazard::Restarts { group, .. } => !interrupted.contains(group),
             _ => true,
         });
+        if side_effects.is_empty() && self.shuts_down_idle_cluster(&baseline) {
+            hazards.retain(|hazard| !matches!(hazard, Hazard::LosesQuorum { .. }));
+        }
         hazards.append(&mut side_effects);
         hazards
+    }
+
+    /// Whether the request is a shutdown after which no group, lock or crew needs a quorum. `baseline` includes the
+    /// groups that are about to start.
+    fn shuts_down_idle_cluster(&self, baseline: &SimulationEnd) -> bool {
+        let state = &self.snapshot.state;
+        let mut staying = state.servers.keys().filter(|server| !self.vacated.contains(*server));
+        let is_unharmed = |(group, server): (&GroupName, &ServerName)| {
+            self.end.online.contains_key(group) || self.stops_with_server(group, server)
+        };
+        matches!(self.aims[..], [Aim::ShutDown(_)])
+            && baseline.online.iter().all(is_unharmed)
+            && !staying.any(|server| state.claims.has_some(server))
     }
 
     /// The groups that stop or restart although the request does not name them.
@@ -258,20 +274,26 @@ impl<'a> Trial<'a> {
         std::iter::once(hazard).chain(causes).collect()
     }
 
-    /// Whether a start waits for something that the simulation lacks: the return of the server that an instance is
-    /// bound to, or an agent's report, which follows the start of its resource.
+    /// Whether a start waits for something that the simulation lacks: the return of one of its servers, or
+    /// an agent's report, which follows the start of its resource.
     fn starts_later(&self, group: &GroupName, on: Option<&ServerName>) -> bool {
         let state = &self.end.state;
         if self.end.online.contains_key(group) {
             return false;
         }
-        let bound = config_of(state, group).and_then(|config| config.instance.as_ref()?.bound.as_ref());
-        if bound.is_some_and(|server| !state.presence(server).is_some_and(|presence| presence.up)) {
+        let board = Board::new(state, None);
+        let rejected = rejections(&board, group);
+        let is_away = |(server, why): &(ServerName, Rejection)| {
+            on.is_none_or(|on| on == server)
+                && matches!(
+                    why,
+                    Rejection::NotJoined | Rejection::Down { .. } | Rejection::Leaving | Rejection::Standby
+                )
+        };
+        if rejected.iter().any(is_away) {
             return true;
         }
-        let board = Board::new(state, None);
         // The agent has already ruled out the named server, but not all of them.
-        let rejected = rejections(&board, group);
         let is_unfit = |(server, why): &(ServerName, Rejection)| {
             Some(server) == on && matches!(why, Rejection::NotFit { score: Some(_), .. })
         };

@@ -2,6 +2,7 @@
 
 use super::{ForecastError, ScheduledEvent, Simulation, StepKind, millis};
 use crate::{
+    config::TieBreak,
     ids::{BootId, GroupName, ServerName},
     placement::forecast::Change,
     registry::{Author, Command, Refusal},
@@ -49,7 +50,25 @@ impl Simulation<'_> {
             let _ = self.lose_server(server);
             return Ok(());
         }
-        self.apply(self.author.clone(), None, Vec::new(), command)
+        let leaving = match &command {
+            Command::ServerLeave { server, .. } => Some(server.clone()),
+            _ => None,
+        };
+        self.apply(self.author.clone(), None, Vec::new(), command)?;
+        if let Some(server) =
+            leaving.filter(|server| self.cannot_give_up_vote(server) && self.has_staying_server())
+        {
+            // For the quorum, this shutdown is a loss.
+            let _ = self.lose_server(&server);
+        }
+        Ok(())
+    }
+
+    /// R22: one of two voters gives up its vote only after the tie-break record, if there is one, has been narrowed.
+    fn cannot_give_up_vote(&self, server: &ServerName) -> bool {
+        let tie_break = self.state.settings.as_ref().map(|settings| &settings.value.votes.tie_break);
+        let has_record = matches!(tie_break, Some(TieBreak::Witness { .. } | TieBreak::VotingFiles));
+        has_record && self.snapshot.no_tie_break && self.voters.len() == 2 && self.voters.contains(server)
     }
 
     pub(super) fn lose_server(&mut self, server: &ServerName) -> Result<(), ForecastError> {
