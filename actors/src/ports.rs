@@ -248,8 +248,10 @@ pub enum RunStatus {
 pub struct ContainmentReport {
     /// The guard could not end these.
     pub uncontained: BTreeSet<(GroupName, ResourceName)>,
-    /// The processes that were moved into a cgroup since the last report, one sentence each.
+    /// The processes that were moved into a cgroup or found outside since the last report, one sentence each.
     pub recaptured: Vec<((GroupName, ResourceName), String)>,
+    /// The name of a daemon that ends with each of these resources, although others may use it.
+    pub undeclared_daemons: BTreeMap<(GroupName, ResourceName), String>,
 }
 
 /// Starts, stops and probes resources (native, or child processes in the resource's cgroup).

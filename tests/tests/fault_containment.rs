@@ -1,5 +1,7 @@
 //! Resources that act outside their cgroup, and ride-through together with other features (R45, R47 to R49).
 
+mod ownership;
+
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Command, time::Duration};
 
 use tasuki_proto::v1 as wire;
@@ -138,9 +140,9 @@ fn daemon(name: &str, start: &str) -> String {
 struct ForeignCgroup(PathBuf);
 
 impl ForeignCgroup {
-    fn new(lab: &Lab) -> Self {
+    fn new(lab: &Lab, kind: &str) -> Self {
         let own = control_group(lab, 0).unwrap();
-        let name = format!("session-{}", own.file_name().unwrap().display());
+        let name = format!("{kind}-{}.scope", own.file_name().unwrap().display());
         let path = own.parent().unwrap().with_file_name(name);
         fs::create_dir(&path).unwrap();
         Self(path)
@@ -157,10 +159,12 @@ impl Drop for ForeignCgroup {
 #[test]
 fn r47_an_orphan_that_leaves_late_is_moved_back_and_one_that_leaves_last_is_frozen() {
     let Some(it) = Fixture::new() else { return };
-    let session = ForeignCgroup::new(it.cluster.lab());
+    let session = ForeignCgroup::new(it.cluster.lab(), "session");
     let (fifo, procs) = (it.path("requests"), session.0.join("cgroup.procs").display().to_string());
-    // Like `su -` with pam_systemd: no parent, no environment and another cgroup.
-    let escape = format!("setsid -f env -i /bin/sh -c \"echo 0 >{procs}; exec sleep $time\"");
+    // Like `su -` with pam_systemd: no parent, no environment and another cgroup. QEMU sets its timer slack.
+    let escape = format!(
+        "setsid -f env -i /bin/sh -c \"echo 1 >/proc/self/timerslack_ns; echo 0 >{procs}; exec sleep $time\""
+    );
     let start = it.script("start", &format!("while :; do read time <{fifo} && {escape}; done"));
     it.sh(0, &format!("mkfifo {fifo}"));
     it.push(&[("jobs", daemon("runner", &start))]);
@@ -179,25 +183,6 @@ fn r47_an_orphan_that_leaves_late_is_moved_back_and_one_that_leaves_last_is_froz
     assert_eq!(it.cluster.activity(0, "jobs", "runner"), Activity::Frozen);
     it.reconnect(&[0]);
     it.until("the jobs' end", || ["100471", "100472"].iter().all(|time| it.pids(time).is_empty()));
-}
-
-#[test]
-fn r47_a_daemon_that_is_restarted_by_hand_in_maintenance_is_adopted_and_frozen() {
-    let Some(it) = Fixture::new() else { return };
-    let command = it.echo.command(8147);
-    it.push(&[("shop", daemon("app", &command))]);
-    let listens = || it.sh(0, "ss -ltn").contains(":8147 ");
-    it.until("the listener", listens);
-    assert_eq!(it.tasuki(&["group", "maintenance", "shop"]).0, 0);
-    it.until("the maintenance", || it.tasuki(&["group", "status", "shop"]).1.contains("aintenance"));
-
-    Command::new("kill").args(it.pids("8147").iter().map(u32::to_string)).status().unwrap();
-    it.until("the daemon's end", || !listens());
-    it.sh(0, &format!("setsid -f {command} </dev/null >/dev/null 2>&1"));
-    it.until("the adoption", || matches!(it.pids("8147")[..], [pid] if Fixture::is_in(pid, "shop.app")));
-
-    it.disconnect(&[0]);
-    it.until("the isolation", || it.cluster.activity(0, "shop", "app") == Activity::Frozen);
 }
 
 #[test]
@@ -378,18 +363,6 @@ fn r48_a_program_thaws_only_with_its_address_and_its_back_end() {
 }
 
 #[test]
-fn r48_a_frozen_former_owner_does_not_keep_a_lock_from_the_new_one() {
-    let Some(it) = Fixture::new() else { return };
-    let (lock, holder) = (it.path("lock"), it.path("holder"));
-    let work = it.script("work", &format!("echo $TASUKI_SERVER >{holder}; exec sleep 100479"));
-    it.push(&[("queue", daemon("worker", &format!("flock {lock} {work}")))]);
-    let holder = || it.cluster.lab().number(fs::read_to_string(&holder).unwrap_or_default().trim());
-    it.until("the first holder", || holder() == Some(0));
-    it.disconnect(&[0]);
-    it.until("the next holder", || holder().is_some_and(|server| server != 0));
-}
-
-#[test]
 fn a_daemon_that_listens_late_is_started_once() {
     let Some(it) = Fixture::new() else { return };
     let starts = it.path("starts");
@@ -472,17 +445,20 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     let Some(it) = Fixture::new() else { return };
     let config = it.path("haproxy.cfg");
     fs::write(&config, "defaults\n mode http\n timeout client 5s\nfrontend front\n bind :8149\n").unwrap();
-    it.push(&[("proxy", daemon("front", &format!("haproxy -db -f {config}")))]);
+    // In the foreground, haproxy writes no pid file itself.
+    let start =
+        it.script("start", "echo $$ >$1; shift; exec haproxy -db \"$@\"") + " " + &it.path("haproxy.pid");
+    it.push(&[("proxy", daemon("front", &format!("{start} -f {config}")))]);
     let reload = || {
         let old = it.pids(&config)[0];
         let status = fs::read_to_string(format!("/proc/{old}/status")).unwrap();
         let inner =
             status.lines().find(|line| line.starts_with("NSpid:")).unwrap().rsplit('\t').next().unwrap();
-        it.sh(0, &format!("setsid -f haproxy -db -sf {inner} -f {config} </dev/null >/dev/null 2>&1"));
+        it.sh(0, &format!("setsid -f {start} -sf {inner} -f {config} </dev/null >/dev/null 2>&1"));
         it.until("the old process's end", || matches!(it.pids(&config)[..], [new] if new != old));
         it.pids(&config)[0]
     };
-    // The end of a maintenance runs the search that learns the listener.
+    // The end of a maintenance runs the search that finds the daemon.
     it.until("the listener", || it.sh(0, "ss -ltn").contains(":8149 "));
     assert_eq!(it.tasuki(&["group", "maintenance", "proxy"]).0, 0);
     assert_eq!(it.tasuki(&["group", "maintenance", "proxy", "--end"]).0, 0);

@@ -45,6 +45,11 @@ impl Programs {
         self.launcher.settings().map_err(failed)
     }
 
+    /// The programs that the guard has killed without running their stop commands, dependents first.
+    pub(super) fn pending_stops(&self) -> Result<Vec<Name>, AgentError> {
+        self.launcher.pending_stops().map_err(failed)
+    }
+
     /// Whether the program already runs, in which case a start leaves it alone.
     fn is_up(&self, request: &ResourceRequest, config: &ExecConfig) -> Result<bool, AgentError> {
         Ok(match self.launcher.probe(program(request, config)).map_err(failed)? {

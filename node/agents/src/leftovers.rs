@@ -1,5 +1,6 @@
 //! Finishes the guard's work after a lease has expired (R42): unmounts shared disks, hands units back to systemd,
-//! demotes instances and undoes settings. The node starts even where that fails, and blocks only the affected groups.
+//! demotes instances, undoes settings and runs the stop commands of killed programs. The node starts even where that
+//! fails, and blocks only the affected groups.
 
 use std::{sync::Arc, time::Duration};
 
@@ -142,11 +143,16 @@ impl SystemAgent {
                 agent.clean(group, &resource).await.map_err(|error| (resource, error))?;
             }
         }
+        // Last, because a watchdog may be waiting for the release of a disk.
+        let killed = self.programs.pending_stops().map_err(|error| ("exec".into(), error))?;
+        for (_, resource) in killed.into_iter().filter(|(of, _)| of == group) {
+            self.programs.clean(group, &resource).await.map_err(|error| (resource, error))?;
+        }
         Ok(())
     }
 
     async fn recorded(&self) -> Result<Vec<Name>, AgentError> {
-        let mut all = self.programs.settings()?;
+        let mut all = [self.programs.settings()?, self.programs.pending_stops()?].concat();
         for agent in self.typed_agents.values() {
             all.extend(agent.running().await?);
         }

@@ -1,9 +1,12 @@
 //! Shows strays, and resources that run outside Tasuki's control, in the status.
 
-use tasuki_core::registry::{
-    State,
-    drift::{Drift, DriftFinding},
-    state::{GroupState, ResourceState, Target},
+use tasuki_core::{
+    group::containment::SHARED_DAEMONS,
+    registry::{
+        State,
+        drift::{Drift, DriftFinding},
+        state::{GroupState, ResourceState, Target},
+    },
 };
 
 use super::status::GroupStatus;
@@ -23,6 +26,12 @@ pub(crate) fn warnings(state: &State) -> Vec<String> {
             0 => {}
             more => lines.push(format!("{}: and {more} more", kind.code())),
         }
+    }
+    let servers = state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up));
+    for (server, daemons) in servers.filter_map(|server| Some((server, state.undeclared_daemons(server)?))) {
+        lines.push(format!(
+            "TSK-1524: on {server}, {daemons}, which other resources may use; set {SHARED_DAEMONS} in that resource's environment"
+        ));
     }
     lines
 }

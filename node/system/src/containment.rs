@@ -36,6 +36,13 @@ pub(crate) struct StopCommand {
     pub(crate) needs: BTreeSet<ResourceName>,
 }
 
+impl StopCommand {
+    /// Whether there is evidence of something that only this command ends.
+    pub(crate) fn is_needed(&self, escape: Option<&Escape>) -> bool {
+        self.when == UndoWhen::Always || escape.is_some_and(Escape::needs_stop)
+    }
+}
+
 /// Whether this exit code of a program's check shows that it has stopped.
 pub(crate) fn check_reports_stop(code: i32) -> bool {
     code != 0 && !NOT_EXECUTED.contains(&code)
@@ -43,9 +50,23 @@ pub(crate) fn check_reports_stop(code: i32) -> bool {
 
 /// The resource acts outside its cgroup, so freezing that would not isolate it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Escape {
-    /// Its processes that stay in another cgroup. Empty if another daemon runs them.
+    /// Its descendants that stay in another cgroup.
     pub(crate) processes: Vec<ProcessId>,
+    /// A container engine or a service manager runs it.
+    pub(crate) has_client: bool,
+    /// It was restarted by hand. Only its `stop` knows the wrappers of this process.
+    pub(crate) successor: Option<ProcessId>,
+    /// These must never be signalled.
+    pub(crate) lookalikes: Vec<ProcessId>,
+}
+
+impl Escape {
+    /// Whether there is evidence of a part that no kill reaches. An older node writes an empty record for a client.
+    fn needs_stop(&self) -> bool {
+        self.has_client || *self == Self::default() || self.lookalikes.iter().any(ProcessId::is_alive)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -76,6 +97,16 @@ impl ContainmentRecords {
     pub(crate) fn may_act_outside(&self, name: &Name, has_processes: impl FnOnce() -> bool) -> bool {
         self.escape_of(name).is_some()
             || self.stop_of(name).is_some_and(|stop| stop.when.applies(has_processes(), false))
+    }
+
+    /// Leaves the stop command of a killed program to the node. Its empty cgroup must not look like a restart by hand.
+    pub(crate) fn defer_stop(&self, (group, resource): &Name) -> io::Result<()> {
+        let record =
+            self.stops.read(group, resource)?.filter(|it| it.content.when == UndoWhen::CgroupIsEmpty);
+        record.map_or(Ok(()), |record| {
+            let stop = StopCommand { when: UndoWhen::KnownOutside, ..record.content };
+            self.stops.write(group, resource, record.epoch, stop)
+        })
     }
 
     pub(crate) fn remove(&self, (group, resource): &Name) -> io::Result<()> {

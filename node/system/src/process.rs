@@ -1,5 +1,6 @@
 //! Processes of this machine, identified so that a reused pid is not mistaken for them.
 
+mod details;
 mod tree;
 
 use std::{
@@ -13,7 +14,6 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::Timestamp;
 
-pub(crate) use self::tree::tree;
 use crate::clock;
 
 /// A process: its pid and its start time (clock ticks since boot, `/proc/PID/stat`).

@@ -1,7 +1,7 @@
 //! Decides what an empty cgroup means for a resource that is up on its owner.
 //!
 //! A daemon that was restarted by hand runs outside its cgroup, where the guard cannot freeze it (R47). Unless it
-//! is [recognised](super::containment) and moved in, it is restarted under control. An empty cgroup can also mean that the start left only a short-lived helper, so a restart
+//! is a [successor](super::succession) and moved in, it is restarted under control. An empty cgroup can also mean that the start left only a short-lived helper, so a restart
 //! is not repeated unless there was a maintenance in between.
 
 use std::time::Duration;

@@ -1,23 +1,26 @@
-//! Decides when freezing or killing a resource's cgroup is not enough, and when a foreign process is an instance of
-//! the resource (R47).
+//! Decides when freezing or killing a resource's cgroup is not enough, and which descendants it does not own (R47).
+
+mod former;
 
 use std::{
-    collections::BTreeSet,
-    ffi::{OsStr, OsString},
-    net::SocketAddr,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::former::{Fingerprint, Holding};
 use super::order::GroupOrder;
 use crate::{
-    config::{ExecConfig, GroupConfig},
+    config::{ExecConfig, GroupConfig, ResourceKind},
     ids::ResourceName,
     types::Call,
 };
 
 /// When the guard runs a program's `stop` command. A process that is known to act outside the cgroup is always a reason.
+/// Otherwise the node runs the command, once the group is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -26,7 +29,7 @@ pub enum UndoWhen {
     Always,
     /// Its daemon may have been restarted by hand.
     CgroupIsEmpty,
-    /// It is starting, or is a job that may end.
+    /// It is starting, is a job that may end, or was killed by the guard.
     KnownOutside,
 }
 
@@ -53,7 +56,8 @@ impl UndoWhen {
 pub struct GroupFootprint {
     order: GroupOrder,
     mounts: Vec<PathBuf>,
-    pid_files: BTreeSet<PathBuf>,
+    pid_files: BTreeMap<ResourceName, Vec<PathBuf>>,
+    with_environment: BTreeSet<ResourceName>,
 }
 
 impl GroupFootprint {
@@ -65,7 +69,10 @@ impl GroupFootprint {
             let Some(programs) = resource.kind.programs(name, Call::Start) else { continue };
             let commands = programs.stop.iter().chain(programs.check.iter().map(|check| &check.command));
             let words = commands.flatten().chain(&programs.start).chain(programs.environment.values());
-            footprint.pid_files.extend(words.flat_map(|word| pid_files_in(word)));
+            footprint.pid_files.insert(name.clone(), words.flat_map(|word| pid_files_in(word)).collect());
+            if matches!(resource.kind, ResourceKind::Exec(_)) {
+                footprint.with_environment.insert(name.clone());
+            }
         }
         footprint
     }
@@ -82,7 +89,19 @@ impl GroupFootprint {
     }
 
     pub fn pid_files(&self) -> impl Iterator<Item = &Path> {
-        self.pid_files.iter().map(PathBuf::as_path)
+        self.pid_files.values().flatten().map(PathBuf::as_path).collect::<BTreeSet<_>>().into_iter()
+    }
+
+    /// Those that its commands, variables or parameters name.
+    #[must_use]
+    pub fn pid_files_of(&self, resource: &ResourceName) -> &[PathBuf] {
+        self.pid_files.get(resource).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether it can declare [`SHARED_DAEMONS`].
+    #[must_use]
+    pub fn has_environment(&self, resource: &ResourceName) -> bool {
+        self.with_environment.contains(resource)
     }
 }
 
@@ -92,75 +111,69 @@ pub fn pid_files_in(text: &str) -> impl Iterator<Item = PathBuf> {
     words.filter(|word| word.starts_with('/') && word.ends_with(".pid")).map(PathBuf::from)
 }
 
-/// Something that only an instance of a resource has.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The variable of a program's `environment` that lists the daemons which outlive it.
+pub const SHARED_DAEMONS: &str = "TASUKI_SHARED_DAEMONS";
+
+/// Podman starts these once for all containers.
+const PODMAN_DAEMONS: [&str; 1] = ["aardvark-dns"];
+/// The kernel cuts a process's name after so many bytes.
+const MAX_PROCESS_NAME: usize = 15;
+
+/// `None` without a declaration. An empty one says that all of its daemons are its own.
+#[must_use]
+pub fn shared_daemons(config: &ExecConfig) -> Option<Vec<&str>> {
+    Some(config.environment.get(SHARED_DAEMONS)?.split([' ', ',']).filter(|name| !name.is_empty()).collect())
+}
+
+#[must_use]
+pub fn is_shared_daemon(process_name: &str, declared: &[String]) -> bool {
+    let mut names = declared.iter().map(String::as_str).chain(PODMAN_DAEMONS);
+    names.any(|name| name.get(..MAX_PROCESS_NAME).unwrap_or(name) == process_name)
+}
+
+/// The purpose of a cgroup, by the naming conventions of Tasuki, systemd and podman.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Holding {
-    Listener(SocketAddr),
-    UnixListener(PathBuf),
-    /// The file has the process's id.
-    PidFile(PathBuf),
-    /// Shells and backup tools use a mount too, so the command line must be the same.
-    Mount {
-        path: PathBuf,
-        command: String,
-    },
+pub enum CgroupKind {
+    Resource,
+    Container,
+    Service,
+    /// Made for one daemon, as by `systemd-run --scope`.
+    Scope,
+    Other,
 }
 
-/// The executables of a resource's processes, each with what it was seen to hold.
-#[derive(Clone, Debug, Default)]
-pub struct Fingerprint(BTreeSet<(OsString, Holding)>);
-
-/// Only the file name counts, because an upgrade may install the executable in a new directory.
-fn name_of(executable: &Path) -> &OsStr {
-    executable.file_name().unwrap_or_default()
-}
-
-impl Fingerprint {
-    /// Bounds the memory for a program that opens listeners on changing ports.
-    const MAX_HOLDINGS: usize = 256;
-
-    pub fn learn(&mut self, executable: &Path, holdings: impl IntoIterator<Item = Holding>) {
-        let room = Self::MAX_HOLDINGS.saturating_sub(self.0.len());
-        self.0
-            .extend(holdings.into_iter().take(room).map(|holding| (name_of(executable).to_owned(), holding)));
-    }
-
-    /// Whether a process with this executable is worth examining.
+impl CgroupKind {
     #[must_use]
-    pub fn knows(&self, executable: &Path) -> bool {
-        self.0.iter().any(|(known, _)| known == name_of(executable))
-    }
-
-    pub fn pid_files(&self) -> impl Iterator<Item = &Path> {
-        self.0.iter().filter_map(|(_, holding)| match holding {
-            Holding::PidFile(path) => Some(path.as_path()),
-            _ => None,
-        })
-    }
-
-    /// The holding that makes a process an instance. Another program on the same port is none, and neither is one
-    /// that a stale or forged pid file names.
-    pub fn recognises(
-        &self,
-        executable: &Path,
-        holdings: impl IntoIterator<Item = Holding>,
-    ) -> Option<Holding> {
-        holdings
-            .into_iter()
-            .find(|holding| self.0.contains(&(name_of(executable).to_owned(), holding.clone())))
-    }
-}
-
-impl std::fmt::Display for Holding {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Listener(address) => write!(f, "listens on {address}"),
-            Self::UnixListener(path) => write!(f, "listens on {}", path.display()),
-            Self::PidFile(path) => write!(f, "is named by {}", path.display()),
-            Self::Mount { path, .. } => write!(f, "has its command line and uses {}", path.display()),
+    pub fn of(path: &str) -> Self {
+        let is_payload = |part: &str| part.starts_with("libpod-") && !part.starts_with("libpod-conmon-");
+        match path.rsplit('/').next().and_then(|name| name.rsplit_once('.')) {
+            _ if path.contains("/tasuki/") => Self::Resource,
+            _ if path.split('/').any(is_payload) => Self::Container,
+            Some((_, "service")) => Self::Service,
+            Some((name, "scope")) if !name.starts_with("session-") && !name.starts_with("libpod-") => {
+                Self::Scope
+            }
+            _ => Self::Other,
         }
     }
+}
+
+/// Whether a command only stands in for a container that an engine runs. Without a `stop` command, a reader of logs is
+/// taken for a log shipper.
+#[must_use]
+pub fn waits_for_container(arguments: &[String], has_stop: bool) -> bool {
+    let Some((program, words)) = arguments.split_first() else { return false };
+    let waits = |word: &String| word == "wait" || word == "attach" || has_stop && word == "logs";
+    matches!(program.rsplit('/').next(), Some("docker" | "docker-compose" | "nerdctl"))
+        && words.iter().any(waits)
+}
+
+/// The pause between two searches for a resource's descendants. It doubles up to 30 s, and further on a server with
+/// over 100 resources, so that the total cost is bounded.
+#[must_use]
+pub fn search_interval(age: Duration, resources: usize) -> Duration {
+    age.min(Duration::from_millis(300) * u32::try_from(resources.max(100)).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -188,15 +201,42 @@ mod tests {
     }
 
     #[test]
-    fn r47_an_instance_has_the_same_executable_and_holds_the_same_thing() {
-        let (haproxy, port) =
-            (Path::new("/usr/sbin/haproxy"), |port| Holding::Listener(([0; 4], port).into()));
-        let mut fingerprint = Fingerprint::default();
-        fingerprint.learn(haproxy, [port(80)]);
-        assert_eq!(fingerprint.recognises(haproxy, [port(81), port(80)]), Some(port(80)));
-        assert_eq!(fingerprint.recognises(haproxy, [port(81)]), None);
-        assert_eq!(fingerprint.recognises(Path::new("/opt/v2/haproxy"), [port(80)]), Some(port(80)));
-        assert_eq!(fingerprint.recognises(Path::new("/usr/sbin/nginx"), [port(80)]), None);
+    fn a_login_session_and_a_container_are_no_scopes_of_shared_daemons() {
+        for (path, kind) in [
+            ("/system.slice/run-r7.scope", CgroupKind::Scope),
+            ("/user.slice/user-26.slice/session-c4.scope", CgroupKind::Other),
+            ("/machine.slice/libpod-conmon-5e.scope", CgroupKind::Other),
+            ("/machine.slice/libpod-5e.scope/container", CgroupKind::Container),
+            ("/system.slice/tasuki.service/tasuki/1/g.r/libpod-payload-5e", CgroupKind::Resource),
+            ("/system.slice/tasuki.service", CgroupKind::Service),
+        ] {
+            assert_eq!(CgroupKind::of(path), kind, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_shared_daemon_is_named_in_full_or_as_the_kernel_cuts_it() {
+        let declared = ["license-manager-daemon".to_owned()];
+        let shared =
+            ["license-manager", "aardvark-dns", "license", ""].map(|name| is_shared_daemon(name, &declared));
+        assert_eq!(shared, [true, true, false, false]);
+    }
+
+    #[test]
+    fn only_an_engines_client_waits_for_a_container() {
+        for (line, expected) in [
+            ("/usr/bin/docker container wait app", [true, true]),
+            ("docker logs -f app", [false, true]),
+            ("docker events", [false, false]),
+            ("sh wait", [false, false]),
+        ] {
+            let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(
+                [false, true].map(|has_stop| waits_for_container(&arguments, has_stop)),
+                expected,
+                "{line}"
+            );
+        }
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub mod order;
 pub mod resume;
 pub mod returned;
 pub mod strays;
+pub mod succession;
 pub mod unmount;
 
 // Former names.

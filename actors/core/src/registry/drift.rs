@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    State,
+    Command, Level, State,
     state::{GroupEntry, ResourceState},
 };
 use crate::ids::{GroupName, ResourceName, Revision, ServerName};
@@ -111,7 +111,34 @@ pub(crate) fn is_reported_up(entry: &GroupEntry, resource: &ResourceName) -> boo
     matches!(reported_state(entry, resource), Some(Online | Intermediate | Unknown))
 }
 
+/// The server attribute that lists the daemons which end with one resource, although others may use them.
+const UNDECLARED_DAEMONS: &str = "tasuki-undeclared-daemons";
+/// Keeps that attribute short.
+const MAX_LISTED_DAEMONS: usize = 3;
+
 impl State {
+    /// As text for the status.
+    #[must_use]
+    pub fn undeclared_daemons(&self, server: &ServerName) -> Option<&str> {
+        Some(&self.notes.get(UNDECLARED_DAEMONS)?.value.servers.get(server)?.value)
+    }
+
+    /// The command that brings [`Self::undeclared_daemons`] up to date, if it needs one.
+    #[must_use]
+    pub fn report_undeclared_daemons(
+        &self,
+        server: &ServerName,
+        found: &BTreeMap<(GroupName, ResourceName), String>,
+    ) -> Option<Command> {
+        let listed = found.iter().take(MAX_LISTED_DAEMONS);
+        let listed = listed.map(|((_, resource), daemon)| format!("stopping {resource} kills {daemon:?}"));
+        let value = listed.reduce(|all, next| format!("{all}, {next}"));
+        let is_due =
+            value.as_deref() != self.undeclared_daemons(server) && self.level() >= Level::MAINTENANCE;
+        let (name, server) = (UNDECLARED_DAEMONS.to_owned(), Some(server.clone()));
+        is_due.then_some(Command::Note { name, server, value, until_reboot: true })
+    }
+
     /// The findings about a group that still apply. Those of a server that is down do not: it cannot withdraw them.
     pub fn drift_of<'a>(&'a self, group: &'a GroupName) -> impl Iterator<Item = DriftFinding<'a>> {
         let reports = self.drift.iter().filter_map(move |(server, report)| {

@@ -120,7 +120,7 @@ impl State {
         if self.unmanaged != unmanaged {
             self.unmanaged = unmanaged;
             self.drift.maintenance.send_replace(());
-            // A daemon that is restarted by hand is recognised by what its predecessor held.
+            // A daemon that is restarted by hand is recognised by its predecessor's pid file.
             let context = self.context.clone();
             task::spawn(async move { context.ports.agent.recapture().await });
         }
@@ -150,12 +150,15 @@ impl State {
         }
         let mut owned = self.drift.owned.borrow().clone();
         owned.extend(containment.uncontained.into_iter().map(|name| (name, Drift::Unconfined)));
-        let Some(update) = self.search.update(&registry, &owned) else { return };
+        let server = self.context.me().clone();
+        let command = match self.search.update(&registry, &owned) {
+            Some(update) => Some(Command::ReportDrift { server: server.clone(), update }),
+            None => registry.report_undeclared_daemons(&server, &containment.undeclared_daemons),
+        };
+        let Some(command) = command else { return };
         self.reported = None;
         let (context, me) = (self.context.clone(), me.clone());
         task::spawn(async move {
-            let server = context.me().clone();
-            let command = Command::ReportDrift { server: server.clone(), update };
             let outcome = propose(&context, Author::Server(server), command, None, Vec::new()).await;
             if outcome.is_err() {
                 sleep(IDLE_INTERVAL).await;

@@ -60,13 +60,6 @@ impl Root {
         &self.path
     }
 
-    /// The name of the resource's cgroup that `path` is in.
-    pub(super) fn name_at<'a>(&self, path: &'a Path) -> Option<&'a str> {
-        let below =
-            [&self.path].into_iter().chain(&self.alternate).find_map(|root| path.strip_prefix(root).ok());
-        below?.iter().next()?.to_str()
-    }
-
     /// The path of the cgroup with this name, which need not exist.
     pub(super) fn group(&self, name: &str) -> PathBuf {
         let other = self.alternate.as_ref().map(|other| other.join(name)).filter(|other| other.exists());

@@ -1,182 +1,108 @@
-//! Attributes processes to resources, wherever they have moved (R47).
+//! Finds a resource's descendants, wherever they have moved (R47).
 //!
-//! A process belongs to the resource of its nearest ancestor that is in a resource's cgroup. An orphan has lost that
-//! ancestor, but the guard adopts it, and it still has its resource's *tag*. The tag is the timer slack: every child
-//! inherits it, and unlike the environment and the limits it survives `su -`, PAM and container runtimes. It is always
-//! below the default, so no timer fires later for it.
+//! Each start command runs under a subreaper, to which the kernel gives all of its orphans. The subreapers are listed in
+//! an extended attribute of the resource's cgroup, so the list ends with the cgroup, and every node and guard can read it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs, io,
-    num::NonZeroU64,
-    os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, io, path::Path};
 
-use tasuki_core::{group::cleanup::Name, time::Timestamp};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use serde::{Serialize, de::DeserializeOwned};
+use tasuki_core::group::containment::{CgroupKind, is_shared_daemon};
 
-use super::{Confinement, Kind, Part, cgroup};
-use crate::{
-    clock,
-    process::{self, ProcessId},
-};
+use super::Cell;
+use crate::process::{self, ProcessId};
 
-/// In nanoseconds. The kernel's default timer slack is the end of this range.
-const TAGS: std::ops::Range<u64> = 20_000..50_000;
-/// Bounds the recursion over a process's ancestors.
-const MAX_DEPTH: u32 = 64;
+const SUBREAPERS: &str = "user.tasuki.subreapers";
+/// The names of the daemons that the configuration declares as shared. Absent without a declaration.
+const SHARED_DAEMONS: &str = "user.tasuki.shared";
+/// The detached daemons that were moved here from scopes of their own.
+const SCOPED_DAEMONS: &str = "user.tasuki.scoped";
+const MAX_ATTRIBUTE_BYTES: usize = 64 << 10;
 
-/// The inode numbers of cgroups are consecutive, so two resources share a tag only if 30,000 cgroups were created
-/// between their starts.
-fn tag_of(cgroup: &Path) -> Option<u64> {
-    Some(TAGS.start + fs::metadata(cgroup).ok()?.ino() % (TAGS.end - TAGS.start))
-}
-
-/// Gives this process, and so its descendants, the tag of its cgroup.
-pub(crate) fn tag_descendants(cgroup: &Path) {
-    let _ancestors_still_count =
-        rustix::thread::set_current_timer_slack(tag_of(cgroup).and_then(NonZeroU64::new));
-}
-
-/// Where a process comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Origin {
-    /// It is in this resource's cgroup.
-    Confined(Name),
-    /// It descends from this resource, and is in another cgroup.
-    Escaped(Name, ProcessId),
-    /// The guard, the node, or one of their helpers.
-    Tasuki,
-    /// A stop command, or a process of another server on this machine.
-    Other,
-    Foreign,
-}
-
-/// The origins of this machine's processes. Each is looked up once, so an idle pass reads one file.
+/// A descendant that is outside its resource's cgroup.
 #[derive(Debug)]
-pub(crate) struct Lineage {
-    confinement: Confinement,
-    /// The mount point of the cgroup hierarchy.
-    mount: PathBuf,
-    guard: i32,
-    origins: BTreeMap<i32, Origin>,
-    new_foreign: Vec<i32>,
-    /// The resource of each tag, read at most once per pass.
-    tags: Option<BTreeMap<u64, Option<Name>>>,
-    /// The last pid that the kernel had issued before the last pass.
-    last_pid: Option<String>,
+pub(crate) struct EscapedProcess {
+    pub(crate) id: ProcessId,
+    /// Below the root of the hierarchy.
+    pub(crate) cgroup: String,
+    /// Its parent is a subreaper.
+    is_detached: bool,
 }
 
-impl Lineage {
-    /// `None` without cgroups.
-    pub(crate) fn new(confinement: &Confinement, guard: i32) -> Option<Self> {
-        let mount = cgroup::mounted().filter(|_| !confinement.is_marked())?;
-        let (origins, confinement) = (BTreeMap::new(), confinement.clone());
-        Some(Self { confinement, mount, guard, origins, new_foreign: Vec::new(), tags: None, last_pid: None })
+impl EscapedProcess {
+    pub(crate) fn is_in_container(&self) -> bool {
+        CgroupKind::of(&self.cgroup) == CgroupKind::Container || !self.id.shares_namespace("pid")
+    }
+}
+
+fn read<T: DeserializeOwned>(cgroup: &Path, attribute: &str) -> Option<T> {
+    let mut value = vec![0; MAX_ATTRIBUTE_BYTES];
+    let length = getxattr(cgroup, attribute, &mut value[..]).ok()?;
+    serde_json::from_slice(&value[..length]).ok()
+}
+
+fn write(cgroup: &Path, attribute: &str, value: &impl Serialize) -> io::Result<()> {
+    Ok(setxattr(cgroup, attribute, &serde_json::to_vec(value)?, XattrFlags::empty())?)
+}
+
+fn live_processes(cgroup: &Path, attribute: &str) -> Vec<ProcessId> {
+    let listed: Vec<ProcessId> = read(cgroup, attribute).unwrap_or_default();
+    listed.into_iter().filter(ProcessId::is_alive).collect()
+}
+
+fn add_process(cgroup: &Path, attribute: &str, process: ProcessId) -> io::Result<()> {
+    write(cgroup, attribute, &[live_processes(cgroup, attribute), vec![process]].concat())
+}
+
+pub(crate) fn add_subreaper(cgroup: &Path, subreaper: ProcessId) -> io::Result<()> {
+    add_process(cgroup, SUBREAPERS, subreaper)
+}
+
+impl Cell {
+    pub(crate) fn declare_shared_daemons(&self, names: &[&str]) -> io::Result<()> {
+        self.prepare()?;
+        self.cgroup().map_or(Ok(()), |cgroup| write(cgroup, SHARED_DAEMONS, &names))
     }
 
-    /// Looks at the processes of the chosen resources again: one may move without a fork.
-    pub(crate) fn doubt(&mut self, chosen: impl Fn(&Name) -> bool) {
-        let is_doubted = |origin: &Origin| match origin {
-            Origin::Confined(name) | Origin::Escaped(name, _) => chosen(name),
-            Origin::Tasuki => true,
-            Origin::Other | Origin::Foreign => false,
-        };
-        let doubted: Vec<i32> =
-            self.origins.iter().filter(|(_, it)| is_doubted(it)).map(|(pid, _)| *pid).collect();
-        self.origins.retain(|_, origin| !is_doubted(origin));
-        self.tags = None;
-        doubted.into_iter().for_each(|pid| drop(self.origin(pid, MAX_DEPTH)));
+    /// The members that other resources may depend on, unless the configuration says which daemons are shared.
+    pub(crate) fn undeclared_daemons(&self) -> Vec<ProcessId> {
+        let cgroup = self.cgroup().filter(|cgroup| read::<Vec<String>>(cgroup, SHARED_DAEMONS).is_none());
+        cgroup.map(|cgroup| live_processes(cgroup, SCOPED_DAEMONS)).unwrap_or_default()
     }
 
-    /// Looks up the new processes, the highest pids first, until `deadline`.
-    pub(crate) fn update(&mut self, deadline: Option<Timestamp>) -> io::Result<()> {
-        let last_pid =
-            fs::read_to_string("/proc/loadavg").ok().and_then(|text| Some(text.rsplit(' ').next()?.into()));
-        if last_pid.is_some() && last_pid == self.last_pid {
-            return Ok(());
-        }
-        let names = fs::read_dir("/proc")?.flatten().map(|entry| entry.file_name());
-        let pids: BTreeSet<i32> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
-        self.origins.retain(|pid, _| pids.contains(pid));
-        (self.last_pid, self.tags) = (last_pid, None);
-        let new: Vec<i32> = pids.into_iter().rev().filter(|pid| !self.origins.contains_key(pid)).collect();
-        let in_time = new.into_iter().take_while(|_| deadline.is_none_or(|deadline| clock::now() < deadline));
-        in_time.for_each(|pid| drop(self.origin(pid, MAX_DEPTH)));
-        Ok(())
-    }
-
-    /// The processes that were found to be foreign since the last call.
-    pub(crate) fn take_foreign(&mut self) -> Vec<i32> {
-        std::mem::take(&mut self.new_foreign)
-    }
-
-    /// The escaped processes that are alive.
-    pub(crate) fn escaped(&self) -> Vec<(Name, ProcessId)> {
-        let escaped = self.origins.values().filter_map(|origin| match origin {
-            Origin::Escaped(name, process) => Some((name.clone(), *process)),
-            _ => None,
-        });
-        escaped.filter(|(_, process)| process.open().is_some()).collect()
-    }
-
-    /// Records that a process was moved into its resource's cgroup.
-    pub(crate) fn set_confined(&mut self, pid: i32, name: Name) {
-        self.origins.insert(pid, Origin::Confined(name));
-    }
-
-    /// The cgroup of a process.
-    pub(crate) fn cgroup_of(&self, pid: i32) -> Option<PathBuf> {
-        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-        Some(self.mount.join(groups.lines().find_map(|line| line.strip_prefix("0::/"))?))
-    }
-
-    fn origin(&mut self, pid: i32, depth: u32) -> Origin {
-        if let Some(known) = self.origins.get(&pid) {
-            return known.clone();
-        }
-        let Some(origin) = self.look_up(pid, depth) else { return Origin::Other };
-        self.new_foreign.extend((origin == Origin::Foreign).then_some(pid));
-        self.origins.insert(pid, origin.clone());
-        origin
-    }
-
-    /// `None` if the process has ended.
-    fn look_up(&mut self, pid: i32, depth: u32) -> Option<Origin> {
-        let (Kind::Cgroup(root), cgroup) = (&self.confinement.kind, self.cgroup_of(pid)?) else {
-            return None;
-        };
-        if pid == self.guard {
-            return Some(Origin::Tasuki);
-        }
-        if let Some(name) = root.name_at(&cgroup) {
-            let cell = self.confinement.cell_named(name).filter(|cell| cell.part == Part::Main);
-            return Some(cell.map_or(Origin::Other, |cell| Origin::Confined(cell.name())));
-        }
-        let stat = process::stat(pid)?;
-        let is_root = stat.parent == 0 || depth == 0;
-        Some(match if is_root { Origin::Foreign } else { self.origin(stat.parent, depth - 1) } {
-            Origin::Confined(name) | Origin::Escaped(name, _) => Origin::Escaped(name, stat.id),
-            Origin::Tasuki => self.tagged(pid).map_or(Origin::Tasuki, |name| Origin::Escaped(name, stat.id)),
-            Origin::Foreign if !cgroup.iter().any(|part| part == "tasuki") => Origin::Foreign,
-            Origin::Foreign | Origin::Other => Origin::Other,
-        })
-    }
-
-    fn tagged(&mut self, pid: i32) -> Option<Name> {
-        let tag = fs::read_to_string(format!("/proc/{pid}/timerslack_ns")).ok()?.trim().parse().ok();
-        let tag = tag.filter(|tag| TAGS.contains(tag))?;
-        let tags = self.tags.get_or_insert_with(|| {
-            let mut tags = BTreeMap::new();
-            for cell in self.confinement.cells().into_iter().flatten().filter(|cell| cell.part == Part::Main)
-            {
-                // A tag that two resources share names neither.
-                if let Some(tag) = cell.cgroup().and_then(tag_of) {
-                    tags.entry(tag).and_modify(|name| *name = None).or_insert_with(|| Some(cell.name()));
-                }
+    /// Its descendants in other cgroups, parents first, without shared daemons and their children.
+    pub(crate) fn escaped(&self) -> Vec<EscapedProcess> {
+        let Some(own) = self.cgroup() else { return Vec::new() };
+        let (subreapers, mut members) = (live_processes(own, SUBREAPERS), self.members().unwrap_or_default());
+        members.sort_by_key(|member| member.start_time);
+        let (mut seen, mut descendants) = (BTreeSet::new(), Vec::new());
+        for root in subreapers.iter().chain(&members) {
+            if !seen.contains(&root.pid) {
+                descendants.extend(root.tree().into_iter().filter(|process| seen.insert(process.pid)));
             }
-            tags
-        });
-        tags.get(&tag).cloned().flatten()
+        }
+        descendants.retain(|process| !members.contains(process) && !subreapers.contains(process));
+        let (mut shared, mut escaped) = (BTreeSet::new(), Vec::new());
+        for id in descendants {
+            let (Some(cgroup), Some(stat)) = (id.cgroup(), process::stat(id.pid)) else { continue };
+            let declared: Vec<String> = read(own, SHARED_DAEMONS).unwrap_or_default();
+            if shared.contains(&stat.parent) || is_shared_daemon(&id.name(), &declared) {
+                shared.insert(id.pid);
+            } else if CgroupKind::of(&cgroup) != CgroupKind::Resource {
+                let is_detached = subreapers.iter().any(|subreaper| subreaper.pid == stat.parent);
+                escaped.push(EscapedProcess { id, cgroup, is_detached });
+            }
+        }
+        escaped
+    }
+
+    /// Moves a descendant back.
+    pub(crate) fn recapture(&self, process: &EscapedProcess) -> io::Result<()> {
+        self.admit(process.id)?;
+        let may_be_shared = process.is_detached && CgroupKind::of(&process.cgroup) == CgroupKind::Scope;
+        if let Some(cgroup) = self.cgroup().filter(|_| may_be_shared) {
+            let _only_a_warning_is_lost = add_process(cgroup, SCOPED_DAEMONS, process.id);
+        }
+        Ok(())
     }
 }

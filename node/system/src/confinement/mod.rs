@@ -22,7 +22,7 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-pub(crate) use self::lineage::{Lineage, tag_descendants};
+pub(crate) use self::lineage::{EscapedProcess, add_subreaper};
 pub use self::unit::{HeldUnit, UnitGroup};
 use crate::{clock, layout::Layout, process::ProcessId, records};
 
@@ -44,12 +44,10 @@ pub fn machine_cannot_limit() -> Vec<&'static str> {
     cgroup::missing_controllers(&["memory", "cpu"])
 }
 
-/// The processes of a cgroup and its descendants.
-///
-/// # Errors
-/// If the cgroup cannot be read.
-pub(crate) fn members_of(cgroup: &Path) -> io::Result<Vec<ProcessId>> {
-    cgroup::members(cgroup)
+/// The processes of a cgroup, as `/proc/PID/cgroup` names it, and of its descendants.
+pub(crate) fn members_of(cgroup: &str) -> Vec<ProcessId> {
+    let path = cgroup::mounted().map(|mount| mount.join(cgroup.trim_start_matches('/')));
+    path.and_then(|path| cgroup::members(&path).ok()).unwrap_or_default()
 }
 
 /// Which of a resource's processes.

@@ -1,26 +1,27 @@
 //! The node's search for processes that act for a resource outside its cgroup (R47).
 //!
-//! | found | response |
-//! |---|---|
-//! | a descendant | it is moved back |
-//! | an instance that was started by hand | it is adopted, which moves it too |
-//! | a descendant in a container, or one that cannot be moved | it keeps its cgroup and limits, and the guard kills it |
-//! | an instance that systemd runs | the same, but systemd may start it again |
-//! | the client of a container engine or service manager | the guard runs the `stop` command |
+//! | found | response | at lease expiry, the guard |
+//! |---|---|---|
+//! | a descendant | it is moved back | freezes it |
+//! | a descendant in a container, or one that cannot be moved | it keeps its cgroup | kills it, and runs `stop` |
+//! | the daemon's successor in its pid file | it is moved in | kills it, and runs `stop` |
+//! | a lookalike of a daemon that has ended | it is reported | runs `stop` |
+//! | the client of a container engine or service manager | none | runs `stop` |
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
-use rustix::process::Signal;
 use tasuki_core::{
     config::GroupConfig,
     group::{
         cleanup::Name,
-        containment::{Fingerprint, GroupFootprint, pid_files_in},
+        containment::{GroupFootprint, search_interval, waits_for_container},
+        succession::{ProcessDescription, Succession},
     },
     ids::{Epoch, GroupName},
     time::Timestamp,
@@ -31,25 +32,20 @@ use tokio::{
     time::{Interval, sleep, timeout},
 };
 
-use super::{Launcher, holdings};
+use super::{ExecError, Launcher, daemon::Daemon, spawn::Run};
 use crate::{
     clock,
-    confinement::{Cell, Confinement, ConfinementError, Lineage, Part, members_of},
+    confinement::{Cell, Confinement, EscapedProcess, Part},
     containment::{ContainmentRecords, Escape},
-    guard::guard_pid,
-    process::{self, ProcessId},
+    process::{self, ProcessId, Stat},
 };
 
-/// The delay of the pass after a start, by which most daemons have opened their listeners.
+/// The delay of the pass after a start, by which most daemons have written their pid files.
 const AFTER_START: Duration = Duration::from_secs(1);
-/// How long a stop or a restart waits for a pass.
-const QUICK_PASS_TIMEOUT: Duration = Duration::from_millis(200);
-/// The interval at which known processes are looked at again. New ones are looked at in every pass.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// What a resource holds is read again when its age has doubled, and at least this often.
-const MAX_LEARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// How long a stop or a restart waits for the search.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of a resource's processes that are read, oldest first.
-const MAX_LEARNED_PROCESSES: usize = 8;
+const MAX_DESCRIBED_PROCESSES: usize = 8;
 
 /// Whether a command line hands a program to a container engine or a service manager.
 type IsClient = fn(&[String]) -> bool;
@@ -58,23 +54,22 @@ type IsClient = fn(&[String]) -> bool;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Findings {
-    /// The guard could not end these resources.
+    /// The guard may be unable to end these resources.
     pub uncontained: BTreeSet<Name>,
-    /// A sentence for each process that was moved since the last call, and that came first for its resource.
+    /// Sentences about the processes that were moved or reported since the last call.
     pub recaptured: Vec<(Name, String)>,
+    /// The name of a daemon that ends with each of these resources, although others may use it.
+    pub undeclared_daemons: BTreeMap<Name, String>,
 }
 
 #[derive(Debug)]
 pub(super) struct EscapeSearch {
     confinement: Confinement,
     records: ContainmentRecords,
-    /// `None` without cgroups. Stops use it too, so nothing that may wait for a disk is done under this lock.
-    lineage: Option<Mutex<Lineage>>,
-    instances: Mutex<Instances>,
-    /// The resources whose cgroups were removed since the last pass.
-    ended: Mutex<BTreeSet<Name>>,
-    /// The main process of each resource's latest adopted instance.
-    adopted: Mutex<BTreeMap<Name, ProcessId>>,
+    /// A pass skips a watch that is locked, so a pid file on a hung disk holds up only its own resource.
+    watches: Mutex<BTreeMap<Name, Arc<Mutex<Watch>>>>,
+    /// They outlast the restart of their resource.
+    lookalikes: Mutex<BTreeMap<Name, Vec<ProcessId>>>,
     footprints: Mutex<BTreeMap<GroupName, Arc<GroupFootprint>>>,
     is_client: OnceLock<IsClient>,
     findings: Mutex<Findings>,
@@ -86,24 +81,14 @@ pub(super) struct EscapeSearch {
 /// The callers that wait for a pass. With any, it reads everything again.
 pub(super) struct Request(Vec<oneshot::Sender<()>>);
 
+/// The state of one resource, from its start to the removal of its cgroup.
 #[derive(Debug, Default)]
-struct Instances {
-    resources: BTreeMap<Name, Resource>,
-    /// Foreign processes that are new, or have the executable of a resource.
-    suspects: Vec<ProcessId>,
-    next_recheck: Timestamp,
-}
-
-#[derive(Debug, Default)]
-struct Resource {
+struct Watch {
     first_seen: Timestamp,
-    next_learning: Timestamp,
-    fingerprint: Fingerprint,
-    client: Option<ProcessId>,
-    /// Foreign instances that could not be adopted.
-    rivals: Vec<ProcessId>,
-    has_reported: bool,
-    recorded: Option<Escape>,
+    next_search: Timestamp,
+    daemon: Option<Daemon>,
+    has_reported_move: bool,
+    recorded: Escape,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -111,7 +96,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Launcher {
-    /// Tells the search what a group's resources may hold. Call it before they start; `None` after their stop.
+    /// Tells the search what a group's resources declare. Call it before they start; `None` after their stop.
     pub fn describe(&self, group: &GroupName, config: Option<&GroupConfig>) {
         let mut footprints = lock(&self.search.footprints);
         match config {
@@ -132,11 +117,15 @@ impl Launcher {
         let _the_pass_drops_the_sender = is_done.await;
     }
 
-    /// Adopts the instances that were started since the last pass.
-    pub(super) async fn adopt_new_instances(&self) {
-        let search = self.search.clone();
-        let pass = spawn_blocking(move || search.pass(Request(Vec::new())));
-        let _a_disk_may_hang = timeout(QUICK_PASS_TIMEOUT, pass).await;
+    /// Looks for a replacement of the resource's daemon, if that has ended.
+    pub(super) async fn search_now(&self, (group, resource): &Name) {
+        let (search, cell) = (self.search.clone(), self.confinement.cell(group, resource, Part::Main));
+        let examine = spawn_blocking(move || {
+            if let Some(shared) = search.watch_of(&cell) {
+                search.examine(&cell, &shared, &mut lock(&shared), &OnceCell::new());
+            }
+        });
+        let _a_disk_may_hang = timeout(SEARCH_TIMEOUT, examine).await;
     }
 
     #[must_use]
@@ -145,20 +134,44 @@ impl Launcher {
         Findings {
             uncontained: findings.uncontained.clone(),
             recaptured: std::mem::take(&mut findings.recaptured),
+            undeclared_daemons: findings.undeclared_daemons.clone(),
         }
     }
 }
 
+/// Moves back the descendants that a finished command has left elsewhere, with a warning for each. Fails if one cannot
+/// be moved.
+pub(super) async fn recapture_after(run: &Run<'_>, cell: &Cell) -> Result<Vec<String>, ExecError> {
+    let (cell, what) = (cell.clone(), run.masked_command_line());
+    let moved = spawn_blocking(move || {
+        let remark = |process: &EscapedProcess| match (describe_escape(process), cell.recapture(process)) {
+            (text, Ok(())) => Some(Ok(format!("{text}; it was brought back"))),
+            (text, Err(error)) => {
+                process.id.is_alive().then(|| Err(format!("{text}, and could not be brought back ({error})")))
+            }
+        };
+        cell.escaped().iter().filter_map(remark).collect()
+    });
+    moved
+        .await
+        .unwrap_or_else(|error| Err(error.to_string()))
+        .map_err(|why| ExecError::Elsewhere { what, why })
+}
+
+fn describe_escape(EscapedProcess { id, cgroup, .. }: &EscapedProcess) -> String {
+    format!("{} (process {}) had moved to cgroup {cgroup}", id.name(), id.pid)
+}
+
 impl EscapeSearch {
     pub(super) fn new(confinement: &Confinement, records: &ContainmentRecords) -> Self {
-        let guard = guard_pid().unwrap_or_else(|| std::process::id().cast_signed());
+        let recorded = records.escapes.all().into_iter().flatten();
         Self {
             confinement: confinement.clone(),
             records: records.clone(),
-            lineage: Lineage::new(confinement, guard).map(Mutex::new),
-            instances: Mutex::default(),
-            ended: Mutex::default(),
-            adopted: Mutex::default(),
+            watches: Mutex::default(),
+            lookalikes: Mutex::new(
+                recorded.map(|it| ((it.group, it.resource), it.content.lookalikes)).collect(),
+            ),
             footprints: Mutex::default(),
             is_client: OnceLock::new(),
             findings: Mutex::default(),
@@ -172,13 +185,22 @@ impl EscapeSearch {
         lock(&self.footprints).get(group).cloned().unwrap_or_default()
     }
 
-    /// The running process that has replaced a resource's main process.
+    /// The running process that has replaced a resource's daemon.
     pub(super) fn successor(&self, name: &Name) -> Option<ProcessId> {
-        lock(&self.adopted).get(name).copied().filter(|process| process.open().is_some())
+        self.records.escape_of(name)?.successor.filter(ProcessId::is_alive)
     }
 
-    pub(super) fn on_start(&self) {
+    /// The processes of the start command are not the daemon, so the watch begins again.
+    pub(super) fn on_start(&self, name: &Name) {
+        self.forget(name);
         self.started.notify_one();
+    }
+
+    pub(super) fn forget(&self, name: &Name) {
+        lock(&self.watches).remove(name);
+        let mut findings = lock(&self.findings);
+        findings.uncontained.remove(name);
+        findings.undeclared_daemons.remove(name);
     }
 
     pub(super) async fn next_request(&self, ticks: &mut Interval) -> Request {
@@ -194,237 +216,135 @@ impl EscapeSearch {
         Request(std::mem::take(&mut lock(&self.waiting)))
     }
 
-    /// Moves a resource's descendants back before its stop, so that they get its signals.
-    pub(super) fn recapture(&self, cell: &Cell) {
-        for process in
-            self.escaped_from(cell).into_iter().filter(|it| holdings::shares_namespace(it.pid, "pid"))
-        {
-            let _killed_later_otherwise = cell.admit(process);
-        }
-    }
-
-    /// Kills a resource's processes outside its cgroup, which must still exist: it identifies them.
-    pub(super) fn kill_escaped(&self, cell: &Cell, deadline: Timestamp) -> Result<(), ConfinementError> {
-        if cell.part != Part::Main || !cell.cgroup().is_some_and(|cgroup| cgroup.exists()) {
-            return Ok(());
-        }
-        let recorded = self.records.escape_of(&cell.name()).unwrap_or_default().processes;
-        loop {
-            let mut left = self.escaped_from(cell);
-            left.extend(recorded.iter().filter(|process| process.open().is_some()));
-            if left.is_empty() {
-                lock(&self.ended).insert(cell.name());
-                lock(&self.adopted).remove(&cell.name());
-                lock(&self.findings).uncontained.remove(&cell.name());
-                return Ok(());
-            }
-            if clock::now() >= deadline {
-                return Err(ConfinementError::StillThere { pids: left.iter().map(|it| it.pid).collect() });
-            }
-            left.iter().for_each(|process| process.signal(Signal::KILL));
-            process::wait_for_an_end(&left.iter().filter_map(ProcessId::open).collect::<Vec<_>>(), 10);
-        }
-    }
-
-    fn escaped_from(&self, cell: &Cell) -> Vec<ProcessId> {
-        let name = cell.name();
-        let exists = cell.cgroup().is_some_and(|cgroup| cgroup.exists());
-        let escaped = if exists { self.escaped(|of| *of == name) } else { Vec::new() };
-        escaped.into_iter().filter(|(of, _)| *of == name).map(|(_, process)| process).collect()
-    }
-
-    /// The escaped descendants of all resources, after a new look at the processes of the `doubted` ones.
-    fn escaped(&self, doubted: impl Fn(&Name) -> bool) -> Vec<(Name, ProcessId)> {
-        let Some(mut lineage) = self.lineage.as_ref().map(lock) else { return Vec::new() };
-        lineage.doubt(doubted);
-        if let Err(error) = lineage.update(None) {
-            tracing::warn!(%error, "cannot list the processes");
-        }
-        lineage.escaped()
-    }
-
     /// May block on a disk.
     pub(super) fn pass(&self, Request(waiting): Request) {
-        let Some(lineage) = &self.lineage else { return };
-        let Ok(cells) = self.confinement.cells() else { return };
-        let cells: BTreeMap<Name, Cell> = cells
-            .into_iter()
-            .filter(|cell| cell.part == Part::Main)
-            .map(|cell| (cell.name(), cell))
-            .collect();
-        let (mut instances, now, is_asked) = (lock(&self.instances), clock::now(), !waiting.is_empty());
-        let ended = std::mem::take(&mut *lock(&self.ended));
-        instances.resources.retain(|name, resource| {
-            let is_there = cells.contains_key(name) && !ended.contains(name);
-            if !is_there {
-                self.record(name, resource, None);
+        let Some(Ok(mut cells)) = (!self.confinement.is_marked()).then(|| self.confinement.cells()) else {
+            return;
+        };
+        cells.retain(|cell| cell.part == Part::Main);
+        let watched: BTreeSet<Name> = lock(&self.watches).keys().cloned().collect();
+        (&watched - &cells.iter().map(Cell::name).collect()).iter().for_each(|name| self.forget(name));
+        let watches: Vec<_> = cells.iter().filter_map(|cell| Some((cell, self.watch_of(cell)?))).collect();
+        let processes = OnceCell::new();
+        for (cell, shared) in watches {
+            let Ok(mut watch) = shared.try_lock() else { continue };
+            if !waiting.is_empty() {
+                watch.next_search = Timestamp::default();
             }
-            is_there
-        });
-        let rechecks = is_asked || now >= instances.next_recheck;
-        if rechecks {
-            instances.next_recheck = now + RECHECK_INTERVAL;
+            self.examine(cell, &shared, &mut watch, &processes);
         }
-        let mut usual_pid_files = None;
-        for (name, cell) in &cells {
+    }
+
+    fn watch_of(&self, cell: &Cell) -> Option<Arc<Mutex<Watch>>> {
+        let (mut watches, name) = (lock(&self.watches), cell.name());
+        if !watches.contains_key(&name) && cell.cgroup().is_some_and(Path::exists) {
             // An earlier node may have left a record.
-            let new = || Resource {
-                first_seen: now,
-                recorded: self.records.escape_of(name),
-                ..Resource::default()
-            };
-            let resource = instances.resources.entry(name.clone()).or_insert_with(new);
-            if is_asked || now >= resource.next_learning {
-                let usual = usual_pid_files.get_or_insert_with(|| {
-                    holdings::read_pid_files(holdings::usual_pid_files().iter().map(PathBuf::as_path))
-                });
-                self.learn(cell, resource, usual.clone());
-                resource.next_learning = now + now.since(resource.first_seen).min(MAX_LEARNING_INTERVAL);
-            }
+            let recorded = self.records.escape_of(&name).unwrap_or_default();
+            let watch = Watch { first_seen: clock::now(), recorded, ..Watch::default() };
+            watches.insert(name.clone(), Arc::new(Mutex::new(watch)));
         }
-        let mut outside: BTreeMap<Name, Vec<ProcessId>> = BTreeMap::new();
-        for (name, process) in if cells.is_empty() { Vec::new() } else { self.escaped(|_| rechecks) } {
-            let (Some(cell), Some(resource)) = (cells.get(&name), instances.resources.get_mut(&name)) else {
-                continue;
-            };
-            let is_in_container = !holdings::shares_namespace(process.pid, "pid");
-            if is_in_container || !self.admit(cell, resource, process, "descends from the resource") {
-                outside.entry(name).or_default().push(process);
-            }
-        }
-        let new_suspects = lock(lineage).take_foreign();
-        instances.suspects.extend(new_suspects.into_iter().filter_map(ProcessId::of));
-        self.adopt_instances(&cells, &mut instances, rechecks);
-        let mut uncontained = BTreeSet::new();
-        for (name, resource) in &mut instances.resources {
-            let mut processes = outside.remove(name).unwrap_or_default();
-            resource.rivals.retain(|rival| rival.open().is_some());
-            // A client that runs the container as its own descendant needs no engine to end it.
-            let has_client =
-                processes.is_empty() && resource.client.is_some_and(|client| client.open().is_some());
-            if !resource.rivals.is_empty() || has_client && self.records.stop_of(name).is_none() {
-                uncontained.insert(name.clone());
-            }
-            processes.extend(&resource.rivals);
-            self.record(
-                name,
-                resource,
-                (has_client || !processes.is_empty()).then_some(Escape { processes }),
-            );
-        }
-        lock(&self.findings).uncontained = uncontained;
+        watches.get(&name).cloned()
     }
 
-    fn learn(&self, cell: &Cell, resource: &mut Resource, mut pid_files: BTreeMap<PathBuf, i32>) {
-        let (footprint, mut members) = (self.footprint(&cell.group), cell.members().unwrap_or_default());
-        members.sort_by_key(|member| member.start_time);
-        pid_files.extend(holdings::read_pid_files(footprint.pid_files()));
-        resource.client = None;
-        for member in members.into_iter().take(MAX_LEARNED_PROCESSES) {
-            let Some(executable) = holdings::executable(member.pid) else { continue };
-            let arguments = holdings::arguments(member.pid);
-            let named: Vec<PathBuf> = arguments.iter().flat_map(|argument| pid_files_in(argument)).collect();
-            pid_files.extend(holdings::read_pid_files(named.iter().map(PathBuf::as_path)));
-            resource.fingerprint.learn(&executable, holdings::of(member, &footprint, &pid_files));
-            // A shell's script may mention a client that it has not run, or that has ended.
-            let is_script = arguments.iter().any(|argument| argument == "-c")
-                && executable.to_string_lossy().ends_with("sh");
-            if !is_script && self.is_client.get().is_some_and(|is_client| is_client(&arguments)) {
-                resource.client = Some(member);
-            }
-        }
-    }
-
-    fn adopt_instances(&self, cells: &BTreeMap<Name, Cell>, instances: &mut Instances, rechecks: bool) {
-        let Instances { resources, suspects, .. } = instances;
-        let now = clock::now();
-        suspects.retain(|suspect| {
-            let is_young = now.since(suspect.began()) < RECHECK_INTERVAL;
-            if !is_young && !rechecks {
-                return true;
-            }
-            let Some(executable) = holdings::executable(suspect.pid).filter(|_| suspect.open().is_some())
-            else {
-                return false;
-            };
-            let mut known =
-                resources.iter_mut().filter(|(_, it)| it.fingerprint.knows(&executable)).peekable();
-            if known.peek().is_none() {
-                return is_young; // it may still execute another program
-            }
-            if !["net", "pid"].iter().all(|kind| holdings::shares_namespace(suspect.pid, kind)) {
-                return false;
-            }
-            for (name, resource) in known {
-                let pid_files = holdings::read_pid_files(resource.fingerprint.pid_files());
-                let held = holdings::of(*suspect, &self.footprint(&name.0), &pid_files);
-                if let (Some(holding), Some(cell)) =
-                    (resource.fingerprint.recognises(&executable, held), cells.get(name))
-                {
-                    self.adopt(cell, resource, *suspect, &holding.to_string());
-                    return false;
-                }
-            }
-            true
-        });
-    }
-
-    /// Adopts a foreign instance with its master process and their descendants.
-    fn adopt(&self, cell: &Cell, resource: &mut Resource, found: ProcessId, why: &str) {
-        let parent = |pid: &i32| Some(process::stat(*pid)?.parent);
-        let is_same = |pid: &i32| holdings::executable(*pid) == holdings::executable(found.pid);
-        let root =
-            std::iter::successors(Some(found.pid), parent).take_while(is_same).last().unwrap_or(found.pid);
-        let cgroup = self.lineage.as_ref().and_then(|lineage| lock(lineage).cgroup_of(root));
-        let tree = process::tree(root).unwrap_or_default();
-        let members = cell.members().unwrap_or_default();
-        let is_service = cgroup.is_some_and(|cgroup| {
-            let is_alone = members_of(&cgroup).is_ok_and(|all| all.iter().all(|one| tree.contains(one)));
-            is_alone && cgroup.extension().is_some_and(|extension| extension == "service")
-        });
-        for process in tree.into_iter().filter(|process| !members.contains(process)) {
-            if (is_service || !self.admit(cell, resource, process, why))
-                && !resource.rivals.contains(&process)
-            {
-                resource.rivals.push(process);
-            }
-        }
-        if let Some(root) = ProcessId::of(root).filter(|root| !resource.rivals.contains(root)) {
-            lock(&self.adopted).insert(cell.name(), root);
-        }
-    }
-
-    /// Moves a process into the cgroup. Returns whether it is there now, or has ended.
-    fn admit(&self, cell: &Cell, resource: &mut Resource, process: ProcessId, why: &str) -> bool {
-        let Some(lineage) = &self.lineage else { return false };
-        let from = lock(lineage).cgroup_of(process.pid).unwrap_or_default();
-        let program = holdings::executable(process.pid).unwrap_or_default();
-        if cell.admit(process).is_err() {
-            return process.open().is_none();
-        }
-        lock(lineage).set_confined(process.pid, cell.name());
-        resource.next_learning = Timestamp::default();
-        if !std::mem::replace(&mut resource.has_reported, true) {
-            let (program, pid, from) = (program.display(), process.pid, from.display());
-            let text = format!(
-                "{program} (process {pid}) {why}, but ran in {from}; it was moved into the resource's cgroup"
-            );
-            tracing::warn!(group = %cell.group, resource = %cell.resource, "{text}");
-            lock(&self.findings).recaptured.push((cell.name(), text));
-        }
-        true
-    }
-
-    fn record(&self, (group, name): &Name, resource: &mut Resource, escape: Option<Escape>) {
-        if resource.recorded == escape {
+    /// `watch` is the content of `shared`.
+    fn examine(&self, cell: &Cell, shared: &Arc<Mutex<Watch>>, watch: &mut Watch, all: &OnceCell<Vec<Stat>>) {
+        let (name, now, mut escape) = (cell.name(), clock::now(), watch.recorded.clone());
+        let has_ended = watch.daemon.as_mut().is_some_and(|daemon| !daemon.poll());
+        if !has_ended && now < watch.next_search && escape == Escape::default() {
             return;
         }
+        let ended = watch.daemon.as_ref().filter(|_| has_ended);
+        let found =
+            ended.map(|daemon| daemon.replacements(all.get_or_init(|| process::all().unwrap_or_default())));
+        // The resource may have stopped while a read was blocked.
+        let if_current = || {
+            Some(lock(&self.watches)).filter(|all| all.get(&name).is_some_and(|it| Arc::ptr_eq(it, shared)))
+        };
+        let Some(resources) = if_current().map(|all| all.len()) else { return };
+        watch.next_search = now + search_interval(now.since(watch.first_seen), resources);
+        self.on_replacements(cell, &found.unwrap_or_default(), &mut escape);
+        escape.processes = self.recapture(cell, watch);
+
+        let mut members = cell.members().unwrap_or_default();
+        members.sort_by_key(|member| (member.start_time, member.pid));
+        let members = members.into_iter().filter_map(|id| Some((id, id.describe()?)));
+        let members: Vec<_> = members.take(MAX_DESCRIBED_PROCESSES).collect();
+        let (footprint, has_stop) = (self.footprint(&cell.group), self.records.stop_of(&name).is_some());
+        watch.daemon = Daemon::among(&members, footprint.pid_files_of(&cell.resource), watch.daemon.take());
+        // A client that runs the container as its own descendant needs no engine to end it.
+        escape.has_client =
+            escape.processes.is_empty() && members.iter().any(|(_, it)| self.is_client(it, has_stop));
+        let undeclared = cell.undeclared_daemons().pop();
+
+        let Some(_not_stopped_meanwhile) = if_current() else { return };
+        let mut findings = lock(&self.findings);
+        match !escape.lookalikes.is_empty() || escape.has_client && !has_stop {
+            true => findings.uncontained.insert(name.clone()),
+            false => findings.uncontained.remove(&name),
+        };
+        match undeclared.filter(|_| resources > 1 && footprint.has_environment(&cell.resource)) {
+            Some(daemon) => findings.undeclared_daemons.insert(name.clone(), daemon.name()),
+            None => findings.undeclared_daemons.remove(&name),
+        };
+        self.record(&name, watch, escape);
+    }
+
+    fn on_replacements(&self, cell: &Cell, found: &[(ProcessId, Succession)], escape: &mut Escape) {
+        let successor = found.iter().find(|(id, it)| *it == Succession::Successor && cell.admit(*id).is_ok());
+        let mut all = lock(&self.lookalikes);
+        let known = all.entry(cell.name()).or_default();
+        known.retain(ProcessId::is_alive);
+        let report =
+            |id: &ProcessId, text| self.report(cell, format!("{} (process {}) {text}", id.name(), id.pid));
+        if let Some((id, _)) = successor {
+            report(id, "has taken over the pid file, and was moved into the resource's cgroup");
+            escape.successor = Some(*id);
+            let adopted = id.tree();
+            known.retain(|lookalike| !adopted.contains(lookalike));
+        } else if let Some((id, _)) = found.first().filter(|_| known.is_empty()) {
+            report(
+                id,
+                "looks like this resource, but Tasuki did not start it and will not kill it: stop it by hand",
+            );
+            known.extend(found.iter().map(|(id, _)| *id));
+        }
+        escape.lookalikes.clone_from(known);
+    }
+
+    /// Moves descendants back, and returns those that stay outside.
+    fn recapture(&self, cell: &Cell, watch: &mut Watch) -> Vec<ProcessId> {
+        let mut outside = Vec::new();
+        for process in cell.escaped() {
+            if process.is_in_container() || cell.recapture(&process).is_err() {
+                outside.extend(Some(process.id).filter(ProcessId::is_alive));
+            } else if !std::mem::replace(&mut watch.has_reported_move, true) {
+                self.report(cell, format!("{}; it was brought back", describe_escape(&process)));
+            }
+        }
+        outside
+    }
+
+    fn is_client(&self, process: &ProcessDescription, has_stop: bool) -> bool {
+        let arguments = &process.arguments;
+        // A shell's script may mention a client that it has not run, or that has ended.
+        let is_script = process.program.ends_with("sh") && arguments.iter().any(|argument| argument == "-c");
+        let hands_over = self.is_client.get().is_some_and(|is_client| is_client(arguments));
+        !is_script && hands_over || waits_for_container(arguments, has_stop)
+    }
+
+    fn report(&self, cell: &Cell, text: String) {
+        tracing::warn!(group = %cell.group, resource = %cell.resource, "{text}");
+        lock(&self.findings).recaptured.push((cell.name(), text));
+    }
+
+    fn record(&self, (group, name): &Name, watch: &mut Watch, escape: Escape) {
         let written = match &escape {
-            Some(escape) => self.records.escapes.write(group, name, Epoch::default(), escape.clone()),
-            None => self.records.escapes.remove(group, name),
+            none if *none == Escape::default() => self.records.escapes.remove(group, name),
+            same if *same == watch.recorded => return,
+            _ => self.records.escapes.write(group, name, Epoch::default(), escape.clone()),
         };
         match written {
-            Ok(()) => resource.recorded = escape,
+            Ok(()) => watch.recorded = escape,
             Err(error) => {
                 tracing::error!(%error, %group, %name, "cannot record an escaped process for the guard")
             }

@@ -1,25 +1,28 @@
-//! Watches the main process of a program with `wait = false`. An instance that replaces it, as `haproxy -sf` does,
+//! Watches the main process of a program with `wait = false`. A successor in its pid file, as after `haproxy -sf`,
 //! becomes the main process (R47).
 
 use std::{io, os::fd::OwnedFd};
 
 use tasuki_core::group::cleanup::Name;
-use tokio::{process::Child, sync::oneshot};
+use tokio::sync::oneshot;
 
-use super::{ExitReceiver, Launcher, Output, Program, describe};
+use super::{ExitReceiver, Launcher, Output, Program, describe, spawn::RunningChild};
 use crate::{process::ProcessId, readable::readable};
 
 impl Launcher {
     pub(super) fn watch_child(
         &self,
         program: &Program<'_>,
-        mut child: Child,
+        child: RunningChild,
         output: Output,
     ) -> ExitReceiver {
         self.report_exit(program, async move |launcher, name| {
-            let status = match child.wait().await {
-                Ok(status) => status,
-                Err(error) => return format!("it could not be waited for: {error}{}", output.last_output()),
+            let status = match (child.command, child.wait().await) {
+                (_, Ok(status)) => status,
+                (Some(command), Err(_)) => return launcher.follow(&name, command).await,
+                (None, Err(error)) => {
+                    return format!("it could not be waited for: {error}{}", output.last_output());
+                }
             };
             // A crash is reported without the delay of a search.
             match if status.success() { launcher.find_successor(&name).await } else { None } {
@@ -70,7 +73,7 @@ impl Launcher {
     }
 
     async fn find_successor(&self, name: &Name) -> Option<ProcessId> {
-        self.adopt_new_instances().await;
+        self.search_now(name).await;
         self.search.successor(name)
     }
 

@@ -4,11 +4,11 @@
 //! enters its confinement before it runs, and its output does not depend on the node.
 
 mod check;
+mod daemon;
 mod environment_file;
 mod error;
 mod escapes;
 mod exit_watch;
-mod holdings;
 mod output;
 mod output_log;
 mod secrets;
@@ -27,6 +27,7 @@ use std::{
 
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig, ProgramLimits, without_secrets},
+    group::containment::shared_daemons,
     ids::{BootId, Epoch, GroupName, ResourceName},
     time::WallTime,
 };
@@ -41,10 +42,9 @@ pub use self::{
     trampoline::{TRAMPOLINE_COMMAND, trampoline},
 };
 use self::{
-    escapes::EscapeSearch,
+    escapes::{EscapeSearch, recapture_after},
     output::{Output, Outputs, reason},
     spawn::{Run, RunScope, SpawnedChild, describe},
-    stop::KILL_EXIT_TIMEOUT,
 };
 use crate::{
     confinement::{Cell, Confinement, Part},
@@ -188,17 +188,12 @@ impl Launcher {
         let (output, file) = self.output(&program, &run).await?;
         let begun = self.spawn_unless_isolated(&run, file).await?;
         let waited = ThawedDeadline::after(limit).bound(async {
-            let mut executed = begun.wait_for_exec().await?;
-            let status = executed.child.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
+            let executed = begun.wait_for_exec().await?;
+            let status = executed.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
             if !status.success() {
                 return Err(exit_error(&run, status, &output));
             }
-            let left =
-                executed.read_escape_report().await.map_err(ExecError::io(run.masked_command_line()))?;
-            match left.failure {
-                Some(why) => Err(ExecError::Elsewhere { what: run.masked_command_line(), why }),
-                None => Ok(()),
-            }
+            recapture_after(&run, &cell).await.map(drop)
         });
         let too_long = || ExecError::Timeout {
             what: describe_timeout(&run.masked_command_line(), &cell, &output),
@@ -228,6 +223,10 @@ impl Launcher {
         let not_isolated = self.isolation.permit().await;
         let unlimited =
             apply_limits(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
+        if let Some(names) = shared_daemons(config) {
+            cell.declare_shared_daemons(&names).map_err(ExecError::io("list of its shared daemons"))?;
+        }
+        self.containment.remove(&cell.name()).map_err(ExecError::io("record of what runs"))?;
         self.write_record(program, Phase::Starting, None, None)?;
         self.record_stop(program, stop.as_ref(), None)?;
         let begun = run.spawn_program(&path, file)?;
@@ -245,33 +244,31 @@ impl Launcher {
         };
 
         let mut executed = deadline.bound(begun.wait_for_exec()).await.ok_or_else(too_long)??;
+        let process = executed.command.or(process);
         if !config.wait {
-            if let Ok(Some(status)) = executed.child.try_wait() {
+            if let (None, Ok(Some(status))) = (executed.command, executed.child.try_wait()) {
                 return Err(exit_error(&run, status, &output));
             }
             self.write_record(program, Phase::Up, process, None)?;
             self.record_stop(program, stop.as_ref(), Some(true))?;
-            self.search.on_start();
-            let ended = Some(self.watch_child(program, executed.child, output));
+            self.search.on_start(&cell.name());
+            let ended = Some(self.watch_child(program, executed, output));
             return Ok(StartedProgram { ended, remarks: unlimited.into_iter().collect() });
         }
-        let ended = deadline.bound(executed.child.wait()).await.ok_or_else(too_long)?;
+        let ended = deadline.bound(executed.wait()).await.ok_or_else(too_long)?;
         let status = ended.map_err(ExecError::io(run.masked_command_line()))?;
         if !status.success() {
             return Err(exit_error(&run, status, &output));
         }
-        let left = executed.read_escape_report().await.map_err(ExecError::io(run.masked_command_line()))?;
-        if let Some(why) = left.failure {
-            return Err(ExecError::Elsewhere { what: run.masked_command_line(), why });
-        }
+        let remarks = recapture_after(&run, cell).await?;
         let runs = !cell.members().map_err(ExecError::io(run.masked_command_line()))?.is_empty();
         if !runs && !program.may_live_elsewhere {
             self.reject_unconfined_service(program, &run).await?;
         }
         self.write_record(program, Phase::Up, process, Some(runs))?;
         self.record_stop(program, stop.as_ref(), Some(runs))?;
-        self.search.on_start();
-        Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
+        self.search.on_start(&cell.name());
+        Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(remarks).collect() })
     }
 
     /// If a start left no process but its check succeeds, another service manager runs the service, and would
@@ -371,7 +368,11 @@ impl Launcher {
         let recorded = self.records.all().map_err(failed())?;
         let confined = self.confinement.running().map_err(failed())?;
         let recorded = recorded.into_iter().map(|record| (record.group, record.resource));
-        Ok(recorded.chain(confined.into_keys()).chain(self.settings()?).collect())
+        Ok(recorded
+            .chain(confined.into_keys())
+            .chain(self.settings()?)
+            .chain(self.pending_stops()?)
+            .collect())
     }
 
     /// The programs that were left frozen or running at lease expiry, with their epochs. A new node must call
@@ -383,37 +384,6 @@ impl Launcher {
         let records = self.records.all().map_err(ExecError::io("listing programs left at lease expiry"))?;
         let left = records.into_iter().filter(|record| record.content.at_lease_end != AtLeaseEnd::Stop);
         Ok(left.map(|record| (record.group, record.resource, record.epoch)).collect())
-    }
-
-    /// Kills a program that was left at lease expiry, if it has this epoch.
-    ///
-    /// # Errors
-    /// If a killed process does not exit.
-    pub async fn end_left(
-        &self,
-        group: &GroupName,
-        resource: &ResourceName,
-        epoch: Epoch,
-    ) -> Result<(), ExecError> {
-        let record = self.records.read(group, resource).map_err(ExecError::io("record"))?;
-        if record.is_none_or(|record| record.epoch != epoch) {
-            return Ok(());
-        }
-        self.kill(&self.confinement.cell(group, resource, Part::Main)).await?;
-        self.undo(group, resource).await?;
-        self.forget(group, resource)
-    }
-
-    /// Stops all processes of a resource that is no longer configured.
-    ///
-    /// # Errors
-    /// If a killed process does not exit.
-    pub async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
-        let cell = self.confinement.cell(group, resource, Part::Main);
-        let limit = if self.is_frozen(group, resource) { Duration::ZERO } else { KILL_EXIT_TIMEOUT };
-        self.terminate(&cell, Duration::ZERO, ThawedDeadline::after(limit)).await?;
-        self.kill(&self.confinement.cell(group, resource, Part::Stop)).await?;
-        self.forget(group, resource)
     }
 
     /// At most `most` of the last lines that a resource printed on this server since `since`, oldest first.
@@ -448,11 +418,9 @@ impl Launcher {
                 }
                 let request = launcher.search.next_request(&mut ticks).await;
                 let (logs, search) = (launcher.layout.logs(), launcher.search.clone());
-                let tend = move || {
-                    search.pass(request);
-                    output::rotate_oversized(&logs)
-                };
-                result = blocking(tend).await;
+                let pass = spawn_blocking(move || search.pass(request));
+                let _a_disk_may_hang = tokio::time::timeout(TEND_INTERVAL, pass).await;
+                result = blocking(move || output::rotate_oversized(&logs)).await;
             }
         }
     }
@@ -580,10 +548,6 @@ fn describe_timeout(what: &str, cell: &Cell, output: &Output) -> String {
         .iter()
         .filter_map(|member| {
             let line = fs::read(format!("/proc/{}/cmdline", member.pid)).ok()?;
-            let ours = format!("tasuki\0{TRAMPOLINE_COMMAND}\0");
-            if line.starts_with(ours.as_bytes()) {
-                return None; // waits for the command
-            }
             let args: Vec<_> = line.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
             let command = harmless(&without_secrets(args.iter().map(|arg| &**arg)), false);
             Some(format!("{} {}", member.pid, command.trim()))

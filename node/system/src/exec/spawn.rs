@@ -20,11 +20,12 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{
-    ExecError, TRAMPOLINE_COMMAND,
-    subreaper::{EXECUTED, FAILURE},
+use super::{ExecError, TRAMPOLINE_COMMAND, subreaper::EXECUTED};
+use crate::{
+    confinement::{Cell, Part},
+    guard::subreaper_executable,
+    process::ProcessId,
 };
-use crate::{confinement::Cell, process::ProcessId};
 
 /// The search path if `PATH` is not set.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -58,15 +59,9 @@ pub(super) enum RunScope<'a> {
 #[derive(Debug)]
 pub(super) struct RunningChild {
     pub(super) child: Child,
+    /// The command's process, if `child` is its subreaper.
+    pub(super) command: Option<ProcessId>,
     report: pipe::Receiver,
-}
-
-/// The report on the processes that a command left.
-#[derive(Debug, Default)]
-pub(super) struct EscapeReport {
-    pub(super) remarks: Vec<String>,
-    /// Why the start failed although the command succeeded.
-    pub(super) failure: Option<String>,
 }
 
 /// A spawned process that may still be the trampoline.
@@ -101,6 +96,9 @@ impl Run<'_> {
             RunScope::Cell(cell) => {
                 if let Some(cgroup) = cell.cgroup() {
                     command.arg("--cgroup").arg(cgroup);
+                    if cell.part == Part::Main {
+                        command.arg("--subreaper").arg(subreaper_executable());
+                    }
                 }
                 if self.leaves_processes {
                     command.arg("--left").arg("kept");
@@ -168,8 +166,14 @@ impl SpawnedChild {
     pub(super) async fn wait_for_exec(mut self) -> Result<RunningChild, ExecError> {
         let mut first = [0];
         let read = self.report.read(&mut first).await.map_err(ExecError::io(self.what.clone()))?;
-        if read == 0 || first == [EXECUTED] {
-            return Ok(RunningChild { child: self.child, report: self.report });
+        if read == 0 {
+            return Ok(RunningChild { child: self.child, command: None, report: self.report });
+        }
+        if first == [EXECUTED] {
+            let pid = self.report.read_i32().await.map_err(ExecError::io(self.what.clone()))?;
+            let start_time = self.report.read_u64().await.map_err(ExecError::io(self.what))?;
+            let command = Some(ProcessId { pid, start_time });
+            return Ok(RunningChild { child: self.child, command, report: self.report });
         }
         let mut why = first.to_vec();
         self.report.read_to_end(&mut why).await.map_err(ExecError::io(self.what.clone()))?;
@@ -180,18 +184,15 @@ impl SpawnedChild {
 }
 
 impl RunningChild {
-    /// Reads the report, after the command has exited.
-    pub(super) async fn read_escape_report(mut self) -> io::Result<EscapeReport> {
-        let mut text = String::new();
-        self.report.read_to_string(&mut text).await?;
-        let mut left = EscapeReport::default();
-        for line in text.lines() {
-            match line.strip_prefix(FAILURE) {
-                Some(why) => left.failure = Some(why.to_owned()),
-                None => left.remarks.push(line.to_owned()),
-            }
+    /// Waits for the command's exit. After an error it may still run.
+    pub(super) async fn wait(self) -> io::Result<ExitStatus> {
+        let Self { mut child, command, mut report } = self;
+        if command.is_none() {
+            return child.wait().await;
         }
-        Ok(left)
+        tokio::spawn(async move { child.wait().await });
+        let status = report.read_i32().await.map_err(|_| io::Error::other("its subreaper was killed"))?;
+        Ok(ExitStatus::from_raw(status))
     }
 }
 

@@ -22,7 +22,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimi
 use tasuki_core::config::ENVIRONMENT_FILE;
 
 use super::{environment_file, subreaper};
-use crate::confinement::tag_descendants;
+use crate::confinement::add_subreaper;
 
 /// The hidden command of the binary that calls [`trampoline`] with the arguments after it.
 pub const TRAMPOLINE_COMMAND: &str = "__run";
@@ -44,8 +44,12 @@ struct TrampolineArgs {
     dies_with_node: bool,
     /// The guard runs it, as the leader of a process group.
     for_guard: bool,
-    /// It exits by itself, and the processes that it leaves are tracked.
+    /// It exits by itself, and shares the session of its subreaper.
     leaves_processes: bool,
+    /// It runs under a subreaper with this executable.
+    subreaper: Option<PathBuf>,
+    /// This process is the subreaper of the command with this pid.
+    reaps: Option<i32>,
     command: Vec<OsString>,
 }
 
@@ -94,6 +98,10 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs
             Some("--end") => args.dies_with_node = text()? == "with-node",
             Some("--for") => args.for_guard = text()? == "guard",
             Some("--left") => args.leaves_processes = text()? == "kept",
+            Some("--subreaper") => args.subreaper = Some(value.into()),
+            Some(subreaper::REAP_OPTION) => {
+                return Ok(TrampolineArgs { reaps: text()?.parse().ok(), ..args });
+            }
             _ => return Err(format!("unknown argument {}", name.display())),
         }
     }
@@ -102,25 +110,32 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs
 
 fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, String> {
     let failed = |step: &str, error: &dyn std::fmt::Display| format!("{step}: {error}");
-    // The guard cannot find this process until it is in its cgroup, so it must not outlive the node. The node
-    // may have died before the signal was set, hence the check of the parent.
-    set_pdeathsig(Signal::SIGKILL).map_err(|error| failed("parent death signal", &error))?;
-    if getppid().as_raw() != args.parent {
-        return Err("the node has ended".to_owned());
+    if let Some(command) = args.reaps {
+        subreaper::reap(command, report);
     }
+    // The guard cannot find this process until it is in its cgroup, so it must not outlive the node. The parent
+    // may have died before the signal was set, hence the check.
+    let die_with = |parent: i32| {
+        set_pdeathsig(Signal::SIGKILL).map_err(|error| failed("parent death signal", &error))?;
+        if getppid().as_raw() == parent { Ok(()) } else { Err("the node has ended".to_owned()) }
+    };
+    die_with(args.parent)?;
+    let forked = args.subreaper.as_ref().map(|program| subreaper::fork_under_subreaper(program, report));
+    let subreaper = forked.transpose().map_err(|error| failed("cannot fork the command", &error))?;
+    subreaper.map_or(Ok(()), |subreaper| die_with(subreaper.pid))?;
     if let Some(cgroup) = &args.cgroup {
         fs::write(cgroup.join("cgroup.procs"), "0")
             .map_err(|error| failed(&format!("entering {}", cgroup.display()), &error))?;
-        tag_descendants(cgroup);
+        // Only now, or this process would look like one that has escaped.
+        if let Some(Err(error)) = subreaper.map(|subreaper| add_subreaper(cgroup, subreaper)) {
+            eprintln!("tasuki: an orphan that leaves {} will not be found: {error}", cgroup.display());
+        }
     }
-    if !args.for_guard {
+    let shares_session = args.for_guard || args.leaves_processes && subreaper.is_some();
+    if !shares_session {
         setsid().map_err(|error| failed("new session", &error))?;
     }
     SigSet::empty().thread_set_mask().map_err(|error| failed("signal mask", &error))?;
-
-    if let Some(cgroup) = args.cgroup.as_deref().filter(|_| args.leaves_processes) {
-        subreaper::fork_under_subreaper(cgroup, report)?;
-    }
 
     crate::scheduling::expose_to_oom_killer(None);
     // The guard needs real-time priority, and resources must not outrank it.

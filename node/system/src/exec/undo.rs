@@ -1,16 +1,21 @@
 //! Hands the programs' stop commands to the guard, and runs those that it has left (R47).
 
+use std::{cmp::Reverse, time::Duration};
+
 use tasuki_core::{
     config::AtLeaseEnd,
     group::{cleanup::Name, containment::UndoWhen},
     ids::{GroupName, ResourceName},
 };
 
-use super::{CheckProgram, ExecError, Launcher, Program};
+use super::{CheckOutput, CheckProgram, ExecError, Launcher, Program};
 use crate::{
     confinement::Part,
     containment::{StopCommand, check_reports_stop},
 };
+
+/// The limit of a stop command for which no work is known. It may wait forever for a daemon that was killed.
+const PRECAUTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Launcher {
     /// May block on a disk, because the guard must not have to search for the programs.
@@ -78,24 +83,33 @@ impl Launcher {
         Ok(settings.map(|stop| (stop.group, stop.resource)).filter(|name| !runs_on(name)).collect())
     }
 
-    /// Runs the recorded stop command of a program that is known to act outside its cgroup.
+    /// The programs that the guard has killed without running their stop commands, dependents first.
     ///
     /// # Errors
-    /// If the command fails, and no check shows that the program has stopped.
+    /// If the records cannot be read.
+    pub fn pending_stops(&self) -> Result<Vec<Name>, ExecError> {
+        let mut stops = self.containment.stops.all().map_err(ExecError::io("listing stop commands"))?;
+        stops.retain(|stop| matches!(self.records.read(&stop.group, &stop.resource), Ok(None)));
+        stops.sort_by_key(|stop| Reverse(stop.content.needs.len()));
+        Ok(stops.into_iter().map(|stop| (stop.group, stop.resource)).collect())
+    }
+
+    /// Runs the recorded stop command of a program whose group is lost: its cgroup may not have held all of it.
+    ///
+    /// # Errors
+    /// If the program is known to act outside its cgroup, the command fails, and no check shows that it has stopped.
+    /// Without that knowledge the search for strays judges the check, which may be reaching the new owner.
     pub async fn undo(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let name = (group.clone(), resource.clone());
-        let has_escaped = self.containment.escape_of(&name).is_some();
-        let Some(stop) = self.containment.stop_of(&name).filter(|stop| stop.when.applies(true, has_escaped))
-        else {
-            return Ok(());
-        };
-        let run = async |command: &[String]| {
-            let (user, directory) = (stop.user.as_deref(), stop.directory.as_deref());
-            let (limit, environment) = (stop.timeout, &stop.environment);
-            self.run_check_program(CheckProgram { command, user, directory, nice: 0, limit, environment })
-                .await
-        };
-        let error = match run(&stop.command).await {
+        let Some(mut stop) = self.containment.stop_of(&name) else { return Ok(()) };
+        let escape = self.containment.escape_of(&name);
+        if !stop.is_needed(escape.as_ref()) {
+            stop.timeout = stop.timeout.min(PRECAUTION_TIMEOUT);
+        }
+        if self.is_frozen(group, resource) {
+            self.kill(&self.confinement.cell(group, resource, Part::Main)).await?;
+        }
+        let error = match self.run_recorded(&stop, &stop.command).await {
             Ok(seen) if seen.code == 0 => return Ok(()),
             Ok(seen) => ExecError::Failed {
                 what: format!("the stop command of {resource}"),
@@ -109,9 +123,24 @@ impl Launcher {
             },
             Err(error) => error,
         };
-        match &stop.check {
-            Some(check) if run(check).await.is_ok_and(|seen| check_reports_stop(seen.code)) => Ok(()),
-            _ => Err(error),
+        if stop.is_needed(escape.as_ref())
+            && !self.recorded_check(&name).await.is_some_and(check_reports_stop)
+        {
+            return Err(error);
         }
+        tracing::info!(%group, %resource, %error, "the stop command failed, but nothing is known to be left");
+        Ok(())
+    }
+
+    /// The exit code of the check that was recorded with the stop command.
+    pub(super) async fn recorded_check(&self, name: &Name) -> Option<i32> {
+        let stop = self.containment.stop_of(name)?;
+        Some(self.run_recorded(&stop, stop.check.as_ref()?).await.ok()?.code)
+    }
+
+    async fn run_recorded(&self, stop: &StopCommand, command: &[String]) -> Result<CheckOutput, ExecError> {
+        let (user, directory) = (stop.user.as_deref(), stop.directory.as_deref());
+        let (limit, environment) = (stop.timeout, &stop.environment);
+        self.run_check_program(CheckProgram { command, user, directory, nice: 0, limit, environment }).await
     }
 }

@@ -317,7 +317,9 @@ impl Cleaner {
                         removed = removed.and(self.agents.remove(group, resource));
                     }
                     if !target.outside.has_stop() {
-                        removed = removed.and(self.containment.remove(&name));
+                        removed = removed
+                            .and(self.containment.defer_stop(&name))
+                            .and(self.containment.escapes.remove(group, resource));
                     }
                     removed
                 }

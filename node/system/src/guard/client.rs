@@ -76,6 +76,12 @@ pub(crate) fn guard_pid() -> Option<i32> {
     std::env::var(GUARD_PID_VARIABLE).ok()?.parse().ok()
 }
 
+/// The executable for subreapers. The guard's needs a fraction of the memory of the node's.
+pub(crate) fn subreaper_executable() -> String {
+    let guard = guard_pid().filter(|_| std::env::var_os(super::protocol::REAPS_VARIABLE).is_some());
+    guard.map_or_else(|| "/proc/self/exe".to_owned(), |pid| format!("/proc/{pid}/exe"))
+}
+
 /// Whether the guard, if there is one, stops the cluster's systemd units. After an upgrade, the node may
 /// still run under an older guard that does not.
 #[must_use]

@@ -23,8 +23,8 @@ use super::{
     lease_file::LeaseFile,
     mirror_process::MirrorProcess,
     protocol::{
-        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, SOCKET_VARIABLE,
-        STARTS_VARIABLE, ToNode,
+        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, REAPS_VARIABLE,
+        SOCKET_VARIABLE, STARTS_VARIABLE, ToNode,
     },
     record_cache::RecordCache,
 };
@@ -203,7 +203,7 @@ impl GuardEffects {
         command.args(arguments).stdin(theirs);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
-        command.env(MIRRORS_VARIABLE, "1");
+        command.env(MIRRORS_VARIABLE, "1").env(REAPS_VARIABLE, "1");
         if self.confinement.can_freeze() {
             command.env(ISOLATES_VARIABLE, "1");
         }

@@ -1,5 +1,5 @@
-//! Finds the file locks that a frozen process must not keep: those on shared storage, and those that another process
-//! waits for. It reads only `/proc`, so a file server that does not answer cannot block it.
+//! Finds the file locks that a frozen process must not keep: those on shared storage. It reads only `/proc`, so a file
+//! server that does not answer cannot block it.
 
 use std::{collections::BTreeSet, fs};
 
@@ -14,23 +14,16 @@ const SHARED: [&str; 13] = [
 /// A file as the kernel's lists of locks write it: `MAJOR:MINOR:INODE`, with the device in hexadecimal.
 pub(super) type LockedFile = String;
 
-/// The locked files that another owner may need. A waiter that `is_frozen` itself needs nothing.
-pub(super) fn needed_elsewhere(is_frozen: impl Fn(i32) -> bool) -> BTreeSet<LockedFile> {
+pub(super) fn on_shared_storage() -> BTreeSet<LockedFile> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let locks = read("/proc/locks");
-    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo"), is_frozen) }
+    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo")) }
 }
 
-fn select(locks: &str, mountinfo: &str, is_frozen: impl Fn(i32) -> bool) -> BTreeSet<LockedFile> {
+fn select(locks: &str, mountinfo: &str) -> BTreeSet<LockedFile> {
     let shared: Vec<String> = mountinfo.lines().filter_map(shared_device).collect();
-    let needed = locks.lines().filter_map(|line| {
-        let file = file_of(line)?;
-        let pid =
-            line.split_whitespace().take_while(|word| *word != file).last().and_then(|it| it.parse().ok());
-        let is_waiter = line.contains("->") && !pid.is_some_and(&is_frozen);
-        (is_waiter || shared.iter().any(|device| file.starts_with(device))).then(|| file.to_owned())
-    });
-    needed.collect()
+    let files = locks.lines().filter_map(file_of);
+    files.filter(|file| shared.iter().any(|device| file.starts_with(device))).map(str::to_owned).collect()
 }
 
 /// The beginning of a [`LockedFile`] on this mount, if it is shared.
@@ -60,21 +53,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_needed_elsewhere_if_it_is_on_shared_storage_or_has_a_waiter() {
+    fn r48_a_lock_on_shared_storage_counts_and_a_local_one_with_a_waiter_does_not() {
         let mounts =
             "25 1 254:0 / / rw - ext4 /dev/vda rw\n90 25 0:53 / /srv rw shared:7 - nfs4 nas:/srv rw\n";
         let locks = "1: POSIX  ADVISORY  WRITE 700 fe:00:11 0 EOF\n\
                      2: FLOCK  ADVISORY  WRITE 701 fe:00:12 0 EOF\n\
                      2: -> FLOCK  ADVISORY  WRITE 702 fe:00:12 0 EOF\n\
                      3: OFDLCK ADVISORY  READ -1 00:35:13 0 EOF\n";
-        assert_eq!(
-            select(locks, mounts, |pid| pid == 701),
-            ["fe:00:12", "00:35:13"].map(str::to_owned).into()
-        );
-        assert_eq!(
-            select(locks, mounts, |pid| pid == 702),
-            ["00:35:13".to_owned()].into(),
-            "a frozen waiter"
-        );
+        assert_eq!(select(locks, mounts), ["00:35:13".to_owned()].into());
     }
 }

@@ -48,7 +48,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use tasuki_core::{registry::state::AfterStop, time::Timestamp};
 
-pub(crate) use self::client::guard_pid;
+pub(crate) use self::client::{guard_pid, subreaper_executable};
 pub use self::{
     client::{GuardClient, die_with_parent, ends_units, guarded, starts_mirror_process},
     decide::watchdog_cost,

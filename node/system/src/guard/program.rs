@@ -24,7 +24,10 @@ use nix::{
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::{GuardOptions, run};
-use crate::log;
+use crate::{
+    exec::{TRAMPOLINE_COMMAND, trampoline},
+    log,
+};
 
 /// The executable's file name.
 const EXECUTABLE_NAME: &str = "tasuki-guard";
@@ -44,12 +47,16 @@ pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
     run_guard(options)
 }
 
-/// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed.
+/// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed, or a resource's subreaper.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
-    if args.next().is_some_and(|arg| arg == "--version") {
+    let command = args.next();
+    if command.as_ref().is_some_and(|arg| arg == TRAMPOLINE_COMMAND) {
+        trampoline(args);
+    }
+    if command.is_some_and(|arg| arg == "--version") {
         println!("{}", build_version());
         return ExitCode::SUCCESS;
     }

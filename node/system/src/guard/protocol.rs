@@ -29,6 +29,8 @@ pub const ENDS_UNITS_VARIABLE: &str = "TASUKI_GUARD_ENDS_UNITS";
 pub const ISOLATES_VARIABLE: &str = "TASUKI_GUARD_ISOLATES";
 /// Set by a guard that starts the mirror process, which older ones do not.
 pub const MIRRORS_VARIABLE: &str = "TASUKI_GUARD_MIRRORS";
+/// Set by a guard whose executable can be a resource's subreaper, which older ones cannot.
+pub(super) const REAPS_VARIABLE: &str = "TASUKI_GUARD_REAPS";
 /// Maximum size of a packet.
 const PACKET_LIMIT: usize = 4096;
 

@@ -5,7 +5,7 @@ use std::{fs, io};
 use super::{ProcessId, Stat, all, descendants, stat};
 
 /// `root` and its descendants that have not ended.
-pub(crate) fn tree(root: i32) -> io::Result<Vec<ProcessId>> {
+pub(super) fn tree(root: i32) -> io::Result<Vec<ProcessId>> {
     tree_or(root, all)
 }
 

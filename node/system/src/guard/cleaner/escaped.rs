@@ -1,22 +1,19 @@
 //! Ends what a resource does outside its cgroup: kills its escaped processes, and runs its stop command (R47).
 
-use std::{ffi::OsStr, process::Command};
+use std::{collections::VecDeque, ffi::OsStr, process::Command};
 
 use nix::unistd::Pid;
 use rustix::process::Signal;
 use tasuki_core::{
-    group::{
-        cleanup::{AgentCall, AgentStop, Event, Name, Work},
-        containment::UndoWhen,
-    },
+    group::cleanup::{AgentCall, AgentStop, Event, Name, Work},
     time::Timestamp,
 };
 
 use super::{Cleaner, logged, read};
 use crate::{
     clock,
-    confinement::{ConfinementError, Lineage, Part},
-    containment::{StopCommand, check_reports_stop},
+    confinement::{ConfinementError, Part},
+    containment::{Escape, StopCommand, check_reports_stop},
     exec::TRAMPOLINE_COMMAND,
     guard::agent_call,
     process::ProcessId,
@@ -31,8 +28,8 @@ pub(super) struct Outside {
     processes: Vec<ProcessId>,
     /// Set if the guard has to run it.
     stop: Option<StopCommand>,
-    /// More than an empty cgroup suggests that there is something to stop.
-    is_certain: bool,
+    /// The node's last record.
+    escape: Option<Escape>,
 }
 
 /// Translates the exit code of a program's check to that of an agent's `monitor`.
@@ -55,10 +52,11 @@ impl Outside {
     /// Starts the stop command or the check. The error is the exit code of a call that needs no process.
     pub(super) fn call(&self, call: AgentCall, trampoline: &OsStr) -> Result<Pid, Option<i32>> {
         let stop = self.stop.as_ref().ok_or(None)?;
+        let is_certain = stop.is_needed(self.escape.as_ref());
         let words = match call {
             AgentCall::Stop => &stop.command,
             // Many stop commands fail for a daemon that has died.
-            AgentCall::Monitor => stop.check.as_ref().ok_or((!self.is_certain).then_some(NOT_RUNNING))?,
+            AgentCall::Monitor => stop.check.as_ref().ok_or((!is_certain).then_some(NOT_RUNNING))?,
         };
         let mut command = Command::new(trampoline);
         command.args([TRAMPOLINE_COMMAND, "--for", "guard", "--parent", &std::process::id().to_string()]);
@@ -80,17 +78,14 @@ impl Cleaner {
         let mut work = Vec::new();
         for (name, escape) in escapes {
             let outside = &mut self.targets.entry(name.clone()).or_default().outside;
-            let new: Vec<_> =
-                escape.processes.into_iter().filter(|it| !outside.processes.contains(it)).collect();
+            let new: Vec<_> = escape.processes.iter().filter(|it| !outside.processes.contains(it)).collect();
             outside.processes.extend(new);
-            outside.is_certain = true;
+            outside.escape = Some(escape);
             work.push((name, Work::Processes));
         }
         for (name, stop) in stops {
             let target = self.targets.entry(name.clone()).or_default();
-            target.outside.is_certain |= stop.when == UndoWhen::Always;
-            if !stop.when.applies(target.had_processes, target.outside.is_certain) {
-                work.push((name, Work::Processes));
+            if !stop.when.applies(target.had_processes, target.outside.escape.is_some()) {
                 continue;
             }
             let (needs, timeout) = (stop.needs.clone(), stop.timeout);
@@ -103,22 +98,30 @@ impl Cleaner {
     /// Finds the descendants that have escaped since the node's last search, until `deadline`. They are killed with
     /// their resource, or else moved into its cgroup, which freezes them if it is frozen.
     pub(in crate::guard) fn sweep(&mut self, deadline: Timestamp) {
-        let has_cells = self.confinement.cells().is_ok_and(|cells| !cells.is_empty());
-        let lineage = Lineage::new(&self.confinement, std::process::id().cast_signed()).filter(|_| has_cells);
-        let Some(mut lineage) = lineage else { return };
-        logged("list the processes", lineage.update(Some(deadline)));
-        let mut work = Vec::new();
-        for (name, process) in lineage.escaped() {
-            let cell = self.confinement.cell(&name.0, &name.1, Part::Main);
-            let is_killed =
-                |target: &&mut super::Target| target.cells.iter().any(|cell| cell.part == Part::Main);
-            if let Some(target) = self.targets.get_mut(&name).filter(is_killed) {
-                process.signal(Signal::KILL);
-                target.outside.processes.push(process);
-                work.push((name, Work::Processes));
-            } else if cell.is_frozen().unwrap_or(true) && cell.admit(process).is_err() {
-                process.signal(Signal::KILL);
+        let cells = if self.confinement.is_marked() { Ok(Vec::new()) } else { self.confinement.cells() };
+        let mut cells: VecDeque<_> =
+            cells.into_iter().flatten().filter(|cell| cell.part == Part::Main).collect();
+        let (mut work, mut seen) = (Vec::new(), Vec::new());
+        while let Some(cell) = cells.pop_front().filter(|_| clock::now() < deadline) {
+            let target = self.targets.get_mut(&cell.name());
+            let mut killed = target.filter(|target| target.cells.iter().any(|cell| cell.part == Part::Main));
+            if killed.is_none() && !cell.is_frozen().unwrap_or(true) {
+                continue;
             }
+            let mut escaped = cell.escaped();
+            escaped.retain(|process| !seen.contains(&process.id));
+            for process in &escaped {
+                seen.push(process.id);
+                if killed.is_some() || cell.recapture(process).is_err() {
+                    process.id.signal(Signal::KILL);
+                }
+                if let Some(target) = &mut killed {
+                    target.outside.processes.push(process.id);
+                    work.push((cell.name(), Work::Processes));
+                }
+            }
+            // They may have forked meanwhile.
+            cells.extend((!escaped.is_empty()).then_some(cell));
         }
         self.on_event(Event::Found { work, deadline: deadline.max(clock::now()) });
     }

@@ -94,16 +94,8 @@ impl Frozen {
     /// a takeover, so this does not wait for one. They start again if their groups resume.
     pub(in crate::guard) fn kill_lock_holders(&mut self) {
         let has_frozen = !self.cells.is_empty() || !self.units.is_empty();
-        let is_frozen = |pid| {
-            let members =
-                self.cells.iter().map(Cell::members).chain(self.units.iter().map(|(_, it)| it.members()));
-            members.flatten().flatten().any(|member| member.pid == pid)
-        };
-        let files = if has_frozen {
-            &file_locks::needed_elsewhere(is_frozen) - &self.examined
-        } else {
-            BTreeSet::new()
-        };
+        let files =
+            if has_frozen { &file_locks::on_shared_storage() - &self.examined } else { BTreeSet::new() };
         if files.is_empty() {
             return;
         }
@@ -208,10 +200,7 @@ impl Cleaner {
             let name = cell.name();
             if !resumes(&name) {
                 cell.kill()?;
-                // The empty cgroup must not look like a restart by hand.
-                if !self.containment.may_act_outside(&name, || true) {
-                    self.containment.remove(&name)?;
-                }
+                self.containment.defer_stop(&name)?;
             } else if !(cell.part == Part::Main && order.waits(&name, is_stopped) && self.has_daemon(&name)) {
                 cell.thaw()?;
                 continue;
@@ -304,7 +293,8 @@ impl Cleaner {
             if is_spared { &mut spared } else { &mut names }.insert(name);
         }
         names.extend(named(&self.addresses)?.into_iter().map(|(name, _)| name));
-        names.extend(named(&self.containment.stops)?.into_iter().map(|(name, _)| name));
+        let stops = named(&self.containment.stops)?.into_iter();
+        names.extend(stops.filter(|(_, stop)| stop.when.applies(false, false)).map(|(name, _)| name));
         names.extend(named(&self.agents)?.into_iter().map(|(name, _)| name));
         for (name, unit) in named(&self.units)? {
             names.extend((!unit.group.members()?.is_empty()).then_some(name));

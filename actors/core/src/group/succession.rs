@@ -1,0 +1,97 @@
+//! Decides whether a foreign process has taken the place of a resource's daemon (R47).
+//!
+//! Only a declared pid file makes it the resource's own. Resemblance can rule that out or cause a report, and no more.
+
+use std::time::Duration;
+
+use crate::time::Timestamp;
+
+/// The kernel rounds start times down to this.
+const START_TIME_RESOLUTION: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProcessDescription {
+    pub pid: i32,
+    pub began: Timestamp,
+    pub user: u32,
+    /// The file name of its executable.
+    pub program: String,
+    pub arguments: Vec<String>,
+}
+
+/// A foreign process's relation to a daemon that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Succession {
+    Unrelated,
+    /// It is reported and left alone.
+    Lookalike,
+    /// It belongs to the resource, with its descendants.
+    Successor,
+}
+
+impl ProcessDescription {
+    #[must_use]
+    pub fn new(pid: i32, began: Timestamp, user: u32, program: String, arguments: Vec<String>) -> Self {
+        Self { pid, began, user, program, arguments }
+    }
+
+    /// A daemon may have rewritten its arguments as one title.
+    fn words(&self) -> Vec<&str> {
+        self.arguments.iter().flat_map(|argument| argument.split_whitespace()).skip(1).collect()
+    }
+
+    /// `original` was alive at `last_seen`, and has ended. Its pid file now has `in_pid_file`.
+    #[must_use]
+    pub fn succession(&self, original: &Self, last_seen: Timestamp, in_pid_file: Option<i32>) -> Succession {
+        let (words, original_words) = (self.words(), original.words());
+        // An instance that ran beside the original is another service, unless it was told to replace it (`haproxy -sf`).
+        let follows = self.began + START_TIME_RESOLUTION > last_seen
+            || self.began >= original.began && words.contains(&original.pid.to_string().as_str());
+        // The same pid is a stale file and a reused number.
+        let has_pid_file = in_pid_file == Some(self.pid) && self.pid != original.pid;
+        let has_arguments = words.is_empty() == original_words.is_empty()
+            && original_words.iter().all(|word| words.contains(word));
+        if self.program != original.program || !follows {
+            Succession::Unrelated
+        } else if has_pid_file && self.user == original.user {
+            Succession::Successor
+        } else if has_pid_file || has_arguments {
+            Succession::Lookalike
+        } else {
+            Succession::Unrelated
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Succession::*, *};
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::default() + Duration::from_secs(seconds)
+    }
+
+    fn process(pid: i32, began: u64, user: u32, line: &str) -> ProcessDescription {
+        let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        ProcessDescription::new(pid, at(began), user, arguments[0].clone(), arguments)
+    }
+
+    #[test]
+    fn r47_only_the_next_holder_of_the_pid_file_is_a_successor() {
+        let original = process(70, 10, 99, "proxy -f a.cfg");
+        for (case, found, in_pid_file, expected) in [
+            ("a restart", process(80, 21, 99, "proxy -f a.cfg"), Some(80), Successor),
+            ("a reload", process(80, 15, 99, "proxy -f a.cfg -sf 70"), Some(80), Successor),
+            ("no pid file", process(80, 21, 99, "proxy -d -f a.cfg"), None, Lookalike),
+            ("another user", process(80, 21, 0, "proxy -f b.cfg"), Some(80), Lookalike),
+            ("another service", process(80, 21, 99, "proxy -f b.cfg"), Some(81), Unrelated),
+            ("an overwritten pid file", process(80, 15, 99, "proxy -f a.cfg"), Some(80), Unrelated),
+            ("a reused pid", process(70, 21, 99, "proxy -f b.cfg"), Some(70), Unrelated),
+            ("a forged pid file", process(80, 21, 99, "sshd -f a.cfg"), Some(80), Unrelated),
+        ] {
+            assert_eq!(found.succession(&original, at(20), in_pid_file), expected, "{case}");
+        }
+    }
+}
