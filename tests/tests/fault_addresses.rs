@@ -93,6 +93,23 @@ fn r36_a_failover_takes_no_address_from_a_foreign_host_while_no_server_is_lost()
     }
 }
 
+#[test]
+fn r43_the_guard_removes_an_address_from_an_interface_whose_name_another_has_taken() {
+    if !possible() {
+        return;
+    }
+    let cluster = Cluster::prepare(default()).unwrap().form().unwrap();
+    cluster.await_whole().unwrap();
+    let (owner, _) = cluster.active_and_leader().unwrap();
+    let rename =
+        "link set public down\nlink set public name lan0\nlink set lan0 up\nlink add public type bridge\n";
+    cluster.lab().with_machine(owner, |machine| machine.ip(rename)).unwrap().unwrap();
+    cluster.lab().black_hole(owner, &Network::ALL).unwrap();
+    cluster.await_declared_dead(owner).unwrap();
+    let shown = String::from_utf8(cluster.lab().run(owner, &["ip", "-o", "addr"]).unwrap().stdout).unwrap();
+    assert!(shown.contains("lan0") && !shown.contains(&format!("{}/", cluster.address())), "{shown}");
+}
+
 /// Gives the address to the client's machine, which then uses it in an ARP request.
 fn claim_by_a_foreign_host(cluster: &Cluster) {
     let (machine, address) = (cluster.lab().client(), cluster.address());

@@ -4,6 +4,7 @@
 
 mod address_conflicts;
 mod address_hosts;
+mod address_interfaces;
 mod agent_metadata;
 mod echo_hosts;
 mod netns;

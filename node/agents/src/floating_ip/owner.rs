@@ -1,6 +1,9 @@
 //! Connects the defence of an address to the node's lease, feature level and alerts.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::{
+    io,
+    sync::{Arc, OnceLock, Weak},
+};
 
 use tasuki_actors::{context::Context, ports::ResourceRequest};
 use tasuki_core::{
@@ -57,6 +60,11 @@ impl AddressOwner for Owner {
     fn is_recorded(&self) -> bool {
         let record = self.records.read(&self.group, &self.resource).ok().flatten();
         record.is_some_and(|record| record.content.address == self.held.address)
+    }
+
+    fn update_record(&self, renamed: &HeldAddress) -> io::Result<()> {
+        let Some(record) = self.records.read(&self.group, &self.resource)? else { return Ok(()) };
+        self.records.write(&self.group, &self.resource, record.epoch, renamed.clone())
     }
 
     fn report(&self, event: ConflictEvent) {

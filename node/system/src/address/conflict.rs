@@ -81,6 +81,13 @@ pub trait AddressOwner: Send + Sync {
     fn is_recorded(&self) -> bool {
         true
     }
+    /// Replaces the record, if there is one, after a rename of the interface.
+    ///
+    /// # Errors
+    /// If it cannot be written. The watch then tries again.
+    fn update_record(&self, _renamed: &super::HeldAddress) -> std::io::Result<()> {
+        Ok(())
+    }
     fn report(&self, event: ConflictEvent);
 }
 

@@ -68,7 +68,12 @@ pub(super) fn query(mac: Mac, address: IpAddr) -> Vec<u8> {
 
 /// Gratuitous ARP, or a neighbour advertisement. ARP is sent as both request and reply, because some
 /// neighbours update their cache on only one of them. The stamp goes into the padding, or into an option.
-pub(super) fn announcements(mac: Mac, address: IpAddr, stamp: Option<Stamp>) -> Vec<Vec<u8>> {
+pub(super) fn announcements(
+    mac: Mac,
+    address: IpAddr,
+    stamp: Option<Stamp>,
+    is_router: bool,
+) -> Vec<Vec<u8>> {
     let stamp = stamp.map(|stamp| [&stamp.group[..], &stamp.epoch.0.to_be_bytes()[..]].concat());
     let stamp = stamp.unwrap_or_default();
     match address {
@@ -76,7 +81,7 @@ pub(super) fn announcements(mac: Mac, address: IpAddr, stamp: Option<Stamp>) -> 
             [arp(ARP_REQUEST, mac, address, ZERO_MAC, address), stamp.clone()].concat(),
             [arp(ARP_REPLY, mac, address, BROADCAST_MAC, address), stamp].concat(),
         ],
-        IpAddr::V6(address) => vec![advertisement(mac, address, &stamp)],
+        IpAddr::V6(address) => vec![advertisement(mac, address, &stamp, is_router)],
     }
 }
 
@@ -103,9 +108,12 @@ fn solicitation(mac: Mac, source: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     ipv6(mac, Mac([0x33, 0x33, 0xff, a, b, c]), source, group, body)
 }
 
-fn advertisement(mac: Mac, address: Ipv6Addr, stamp: &[u8]) -> Vec<u8> {
+/// Without the router flag, neighbours delete their default routes over the address (RFC 4861, 7.2.5).
+fn advertisement(mac: Mac, address: Ipv6Addr, stamp: &[u8], is_router: bool) -> Vec<u8> {
     const OVERRIDE_FLAG: u8 = 0x20;
-    let mut body = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, OVERRIDE_FLAG, 0, 0, 0];
+    const ROUTER_FLAG: u8 = 0x80;
+    let flags = if is_router { OVERRIDE_FLAG | ROUTER_FLAG } else { OVERRIDE_FLAG };
+    let mut body = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0];
     body.extend_from_slice(&address.octets());
     body.extend_from_slice(&[OPTION_TARGET, 1]);
     body.extend_from_slice(&mac.0);
@@ -260,7 +268,7 @@ mod tests {
     #[test]
     fn announcements_claim_and_probes_do_not() {
         for address in [ip("10.1.0.88"), ip("fd00::1:58")] {
-            for frame in announcements(ME, address, None) {
+            for frame in announcements(ME, address, None, false) {
                 assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
             }
             assert_eq!(sighting(&probe(ME, address), address), Some(Sighting::Probed(ME)));
@@ -272,7 +280,7 @@ mod tests {
         let own = Stamp::new(&"cluster".into(), &"web".into(), Epoch(u64::MAX - 1));
         for address in [ip("10.1.0.88"), ip("fd00::1:58")] {
             for sent in [Some(own), None] {
-                for frame in announcements(ME, address, sent) {
+                for frame in announcements(ME, address, sent, true) {
                     assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
                     assert_eq!(stamp(&frame, address), sent);
                 }
@@ -283,7 +291,7 @@ mod tests {
     #[test]
     fn frames_about_other_addresses_are_ignored() {
         for (one, other) in [(ip("10.1.0.88"), ip("10.1.0.89")), (ip("fd00::1"), ip("fd00::2"))] {
-            for frame in announcements(ME, one, None) {
+            for frame in announcements(ME, one, None, false) {
                 assert_eq!(sighting(&frame, other), None);
             }
             assert_eq!(sighting(&probe(ME, one), other), None);
@@ -293,7 +301,7 @@ mod tests {
     #[test]
     fn truncated_frames_are_ignored() {
         for address in [ip("10.1.0.88"), ip("fd00::1")] {
-            let frame = announcements(ME, address, None).remove(0);
+            let frame = announcements(ME, address, None, false).remove(0);
             let needed = if address.is_ipv4() { frame.len() } else { ND_OPTIONS_OFFSET };
             for length in 0..needed {
                 assert_eq!(sighting(&frame[..length], address), None, "{length} bytes");
@@ -304,7 +312,7 @@ mod tests {
     #[test]
     fn an_option_of_length_zero_ends_the_search() {
         let address = ip("fd00::1");
-        let mut frame = announcements(ME, address, None).remove(0);
+        let mut frame = announcements(ME, address, None, false).remove(0);
         frame[ND_OPTIONS_OFFSET] = 14;
         frame[ND_OPTIONS_OFFSET + 1] = 0;
         assert_eq!(sighting(&frame, address), Some(Sighting::Claimed(ME)));
@@ -313,14 +321,14 @@ mod tests {
     #[test]
     fn multicast_senders_are_ignored() {
         let address = ip("10.1.0.88");
-        let frame = announcements(Mac([0x33, 0x33, 0, 0, 0, 1]), address, None).remove(0);
+        let frame = announcements(Mac([0x33, 0x33, 0, 0, 0, 1]), address, None, false).remove(0);
         assert_eq!(sighting(&frame, address), None);
     }
 
     #[test]
     fn checksum_verifies_to_zero() {
         let IpAddr::V6(address) = ip("fd00::1:58") else { unreachable!() };
-        let frame = advertisement(ME, address, &[]);
+        let frame = advertisement(ME, address, &[], true);
         let to = Ipv6Addr::from(array_at::<16>(&frame, 38).unwrap());
         assert_eq!(checksum(address, to, &frame[ND_BODY_OFFSET..]), 0);
     }

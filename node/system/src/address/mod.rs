@@ -20,6 +20,7 @@
 //! All functions but the probe and the watch are synchronous and take well under a millisecond, unless
 //! another program holds the kernel's network configuration lock.
 
+mod bridge;
 mod clones;
 mod conflict;
 mod error;
@@ -28,13 +29,14 @@ mod netlink;
 mod network;
 mod packet;
 mod plan;
+mod primary;
 mod probe;
 mod restore;
 mod route;
 mod subnet;
 mod watch;
 
-use std::{fs, io, net::IpAddr};
+use std::{io, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -155,7 +157,7 @@ pub fn is_present(held: &HeldAddress) -> Result<bool, AddressError> {
     let mut netlink = Netlink::open()?;
     let links = netlink.links()?;
     let addresses = netlink.addresses()?;
-    Ok(find_held(held, &links, &addresses).is_some())
+    Ok(find_held(held, &links, &addresses).or(primary::find_placeholder(held, &addresses)).is_some())
 }
 
 /// Removes an address. Succeeds if it is absent.
@@ -180,15 +182,24 @@ pub(crate) fn withdraw(held: &[HeldAddress]) -> Result<Vec<HeldAddress>, Address
     if held.iter().all(|one| one.loopback) {
         return Ok(Vec::new());
     }
+    let _one_at_a_time = primary::lock();
     let mut netlink = Netlink::open()?;
     let links = netlink.links()?;
     let addresses = netlink.addresses()?;
-    let (mut outcome, mut removed) = (Ok(()), Vec::new());
+    let (mut ours, mut removed) = (Vec::new(), Vec::new());
     for one in held.iter().filter(|one| !one.loopback) {
-        if let Some(found) = find_held(one, &links, &addresses) {
-            outcome = outcome.and(remove_one(&mut netlink, &one.device, found, &addresses));
+        let found = [find_held(one, &links, &addresses), primary::find_placeholder(one, &addresses)];
+        if found != [None; 2] {
+            ours.extend(found.into_iter().flatten());
             removed.push(one.clone());
         }
+    }
+    // Secondary ones first, so that none of them is promoted.
+    ours.sort_by_key(|found| !found.secondary);
+    let kept: Vec<_> = addresses.iter().filter(|other| !ours.contains(other)).collect();
+    let mut outcome = Ok(());
+    for found in ours {
+        outcome = outcome.and(primary::remove(&mut netlink, &links, found, &kept));
     }
     outcome.map(|()| removed)
 }
@@ -228,69 +239,6 @@ pub fn interface_of(address: IpAddr) -> Result<Option<String>, AddressError> {
     Ok(named.map(|link| link.name))
 }
 
-fn remove_one(
-    netlink: &mut Netlink,
-    device: &str,
-    found: &InterfaceAddress,
-    before: &[InterfaceAddress],
-) -> Result<(), AddressError> {
-    // Removing the primary address of an IPv4 subnet also removes the secondary ones. They are not ours, so
-    // they are promoted or added again.
-    let dependent: Vec<&InterfaceAddress> = before
-        .iter()
-        .filter(|other| {
-            !found.secondary
-                && other.secondary
-                && other.index == found.index
-                && other.prefix == found.prefix
-                && subnet::same_subnet(other.address, found.address, found.prefix)
-        })
-        .collect();
-    let _until_it_is_gone = (!dependent.is_empty()).then(|| PromoteSecondaries::enable(device));
-    match netlink.delete(found.index, found.address, found.prefix) {
-        Ok(()) => {}
-        Err(error) if matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::NotFound) => {}
-        Err(error) if error.raw_os_error() == Some(nix::libc::ENODEV) => {}
-        Err(error) => return Err(AddressError::kernel("remove the address", error)),
-    }
-    for other in dependent {
-        match netlink.add(other.index, other.address, other.prefix, other.label.as_deref()) {
-            Ok(()) => {
-                tracing::info!(address = %other.address, "restored an address that was removed with the floating IP address")
-            }
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(AddressError::kernel("restore the server's own address", error)),
-        }
-    }
-    Ok(())
-}
-
-/// Enables `promote_secondaries` until dropped. Without it, the interface briefly loses its last address, and
-/// its routes with it.
-struct PromoteSecondaries {
-    setting: String,
-    previous: Option<String>,
-}
-
-impl PromoteSecondaries {
-    fn enable(device: &str) -> Self {
-        let setting = format!("/proc/sys/net/ipv4/conf/{device}/promote_secondaries");
-        let before = fs::read_to_string(&setting).ok().filter(|value| value.trim() == "0");
-        if before.is_some() {
-            let _what_left_comes_back_all_the_same = fs::write(&setting, "1");
-        }
-        Self { setting, previous: before }
-    }
-}
-
-impl Drop for PromoteSecondaries {
-    fn drop(&mut self) {
-        if let Some(before) = &self.previous {
-            let _as_it_was = fs::write(&self.setting, before);
-        }
-    }
-}
-
 fn find_link(netlink: &mut Netlink, device: &str) -> Result<Link, AddressError> {
     netlink.links()?.into_iter().find(|link| link.name == device).ok_or_else(|| {
         AddressError::DeviceUnusable { device: device.to_owned(), state: DeviceState::Missing }
@@ -302,10 +250,20 @@ fn find_held<'a>(
     links: &[Link],
     addresses: &'a [InterfaceAddress],
 ) -> Option<&'a InterfaceAddress> {
-    let index = links.iter().find(|link| link.name == held.device)?.index;
-    addresses
-        .iter()
-        .find(|one| one.index == index && one.address == held.address && one.prefix == held.prefix)
+    let index = link_of(held, links, addresses)?.index;
+    addresses.iter().find(|one| is_held_on(held, index, one))
+}
+
+/// The interface with the recorded name, which the watch keeps current. If none has it, the interface was renamed while
+/// no node watched, and is the one that has the address: [`plan`] made sure that the server had it nowhere before.
+fn link_of<'a>(held: &HeldAddress, links: &'a [Link], addresses: &[InterfaceAddress]) -> Option<&'a Link> {
+    let has_it =
+        |link: &&Link| !link.loopback && addresses.iter().any(|one| is_held_on(held, link.index, one));
+    links.iter().find(|link| link.name == held.device).or_else(|| links.iter().find(has_it))
+}
+
+fn is_held_on(held: &HeldAddress, index: u32, found: &InterfaceAddress) -> bool {
+    (found.index, found.address, found.prefix) == (index, held.address, held.prefix)
 }
 
 fn add_error(held: &HeldAddress, error: io::Error) -> AddressError {

@@ -20,7 +20,13 @@ use nix::{
     },
 };
 
-use super::{error::AddressError, frame::Mac, route::Route, subnet};
+use super::{
+    bridge::{self, Topology},
+    error::AddressError,
+    frame::Mac,
+    route::Route,
+    subnet,
+};
 
 const HEADER_LEN: usize = 16;
 const ADDRESS_HEADER_LEN: usize = 8; // of ifaddrmsg
@@ -30,6 +36,11 @@ const DUMP_INTERRUPTED: u16 = 0x10;
 // Attributes (linux/if_link.h, linux/if_addr.h).
 const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
+const IFLA_LINK: u16 = 5;
+const IFLA_MASTER: u16 = 10;
+const IFLA_LINKINFO: u16 = 18;
+const IFLA_LINK_NETNSID: u16 = 37;
+const IFLA_INFO_KIND: u16 = 1;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 const IFA_LABEL: u16 = 3;
@@ -54,10 +65,12 @@ pub(super) struct Link {
     pub(super) index: u32,
     pub(super) name: String,
     pub(super) up: bool,
+    /// For a bridge, that of its uplinks.
     pub(super) carrier: bool,
     pub(super) loopback: bool,
     /// Set when neighbours on this link are found by ARP or neighbour discovery.
     pub(super) mac: Option<Mac>,
+    pub(super) topology: Topology,
 }
 
 /// One address on one interface.
@@ -103,7 +116,9 @@ impl Netlink {
     pub(super) fn links(&mut self) -> Result<Vec<Link>, AddressError> {
         let messages = self.dump(libc::RTM_GETLINK, "list network interfaces")?;
         let links = messages.iter().filter(|(kind, _)| *kind == libc::RTM_NEWLINK);
-        Ok(links.filter_map(|(_, body)| read_link(body)).collect())
+        let mut links: Vec<_> = links.filter_map(|(_, body)| read_link(body)).collect();
+        bridge::apply_uplinks(&mut links);
+        Ok(links)
     }
 
     /// All addresses of all interfaces.
@@ -420,11 +435,18 @@ fn read_link(body: &[u8]) -> Option<Link> {
     let hardware = u16::from_ne_bytes(bytes_at(body, 2)?);
     let index = u32::from_ne_bytes(bytes_at(body, 4)?);
     let flags = i32::from_ne_bytes(bytes_at(body, 8)?);
-    let (mut name, mut mac) = (None, None);
+    let (mut name, mut mac, mut topology, mut is_lower_here) = (None, None, Topology::default(), true);
     for (kind, value) in split_attributes(body.get(LINK_HEADER_LEN..)?) {
         match kind {
             IFLA_IFNAME => name = Some(read_text(value)),
             IFLA_ADDRESS => mac = value.try_into().ok().map(Mac),
+            IFLA_MASTER => topology.master = bytes_at(value, 0).map(u32::from_ne_bytes),
+            IFLA_LINK => topology.lower = bytes_at(value, 0).map(u32::from_ne_bytes),
+            IFLA_LINK_NETNSID => is_lower_here = false,
+            IFLA_LINKINFO => {
+                let found = split_attributes(value).find(|(kind, _)| *kind == IFLA_INFO_KIND);
+                topology.kind = found.map(|(_, text)| read_text(text)).unwrap_or_default();
+            }
             _ => {}
         }
     }
@@ -436,6 +458,7 @@ fn read_link(body: &[u8]) -> Option<Link> {
         carrier: is(libc::IFF_LOWER_UP),
         loopback: is(libc::IFF_LOOPBACK),
         mac: mac.filter(|_| hardware == ARPHRD_ETHER && !is(libc::IFF_NOARP)),
+        topology: Topology { lower: topology.lower.filter(|_| is_lower_here), ..topology },
     })
 }
 

@@ -2,9 +2,11 @@
 //! hundred cost no more netlink requests than one.
 
 use std::{
+    collections::BTreeMap,
+    net::IpAddr,
     os::fd::{AsFd, OwnedFd},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -48,7 +50,7 @@ pub(super) struct NetworkSnapshot {
 }
 
 impl NetworkSnapshot {
-    fn capture() -> Result<Self, AddressError> {
+    pub(super) fn capture() -> Result<Self, AddressError> {
         let mut netlink = Netlink::open()?;
         Ok(Self { links: netlink.links()?, addresses: netlink.addresses()? })
     }
@@ -94,6 +96,8 @@ pub struct Network {
     snapshot_rx: watch::Receiver<Option<Arc<NetworkSnapshot>>>,
     /// The number of link subscribers.
     link_subscribers: Arc<AtomicUsize>,
+    /// The addresses that have a watch.
+    floating: Arc<Mutex<BTreeMap<IpAddr, Weak<()>>>>,
     _task: Arc<NetworkTask>,
 }
 
@@ -171,7 +175,26 @@ impl Network {
                 sleep(MIN_SNAPSHOT_INTERVAL).await;
             }
         });
-        Self { snapshot_rx: snapshots, link_subscribers, _task: Arc::new(NetworkTask(follower)) }
+        Self {
+            snapshot_rx: snapshots,
+            link_subscribers,
+            floating: Arc::default(),
+            _task: Arc::new(NetworkTask(follower)),
+        }
+    }
+
+    /// The address counts as floating until the result is dropped.
+    pub(super) fn mark_floating(&self, address: IpAddr) -> Arc<()> {
+        let mark = Arc::new(());
+        let mut floating = self.floating.lock().unwrap_or_else(PoisonError::into_inner);
+        floating.retain(|_, mark| mark.strong_count() > 0);
+        floating.insert(address, Arc::downgrade(&mark));
+        mark
+    }
+
+    pub(super) fn is_floating(&self, address: IpAddr) -> bool {
+        let floating = self.floating.lock().unwrap_or_else(PoisonError::into_inner);
+        floating.get(&address).is_some_and(|mark| mark.strong_count() > 0)
     }
 
     /// The latest snapshot, if any.

@@ -2,6 +2,7 @@
 //! kernel.
 
 use std::{
+    fs,
     io::{self, Read, Write},
     net::IpAddr,
     os::fd::{AsFd, AsRawFd, OwnedFd},
@@ -27,6 +28,7 @@ pub(super) struct PacketSocket {
     socket: Socket,
     address: IpAddr,
     mac: Mac,
+    device: String,
 }
 
 impl PacketSocket {
@@ -42,7 +44,7 @@ impl PacketSocket {
             Ok(socket)
         };
         let socket = open().map_err(|error| AddressError::kernel("open a packet socket", error))?;
-        Ok(Some(Self { socket, address, mac }))
+        Ok(Some(Self { socket, address, mac, device: link.name.clone() }))
     }
 
     /// Sends a duplicate address probe.
@@ -62,7 +64,16 @@ impl PacketSocket {
 
     /// Announces that this machine has the address.
     pub(super) fn announce(&self, stamp: Option<Stamp>) -> io::Result<()> {
-        frame::announcements(self.mac, self.address, stamp).iter().try_for_each(|frame| self.send(frame))
+        let is_router = self.address.is_ipv6() && self.forwards_ipv6();
+        frame::announcements(self.mac, self.address, stamp, is_router)
+            .iter()
+            .try_for_each(|frame| self.send(frame))
+    }
+
+    /// The setting that the kernel's own advertisements follow. `all` stands in just after a rename.
+    fn forwards_ipv6(&self) -> bool {
+        let read = |device: &str| fs::read(format!("/proc/sys/net/ipv6/conf/{device}/forwarding"));
+        read(&self.device).or_else(|_| read("all")).is_ok_and(|value| value != b"0\n")
     }
 
     /// The next probe or claim of the address, including our own; `WouldBlock` if there is none.

@@ -82,7 +82,7 @@ fn link_in_subnet<'a>(
         .min_by_key(|link| (!link.up, !link.carrier, link.index))
 }
 
-fn name_of(index: u32, links: &[Link]) -> String {
+pub(super) fn name_of(index: u32, links: &[Link]) -> String {
     links
         .iter()
         .find(|link| link.index == index)
@@ -108,7 +108,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::address::frame::Mac;
+    use crate::address::{bridge::Topology, frame::Mac};
 
     fn link(index: u32, name: &str) -> Link {
         Link {
@@ -118,6 +118,7 @@ mod tests {
             carrier: true,
             loopback: name == "lo",
             mac: Some(Mac([2, 0, 0, 0, 0, 1])),
+            topology: Topology::default(),
         }
     }
 

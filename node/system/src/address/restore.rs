@@ -43,6 +43,8 @@ pub(super) struct RestoreState {
     /// Since when the link has been down.
     pub(super) link_down_since: Option<Instant>,
     absent_since: Option<Instant>,
+    /// A network service adds the own address only after that.
+    link_returned: Option<Instant>,
     had_others: bool,
 }
 
@@ -61,6 +63,9 @@ impl RestoreState {
     pub(super) fn next(&mut self, seen: AddressState, now: Instant) -> Step {
         let down_since = self.link_down_since;
         self.link_down_since = seen.link_fault.is_some().then(|| down_since.unwrap_or(now));
+        if down_since.is_some() && seen.link_fault.is_none() {
+            self.link_returned = Some(now);
+        }
         if seen.present {
             self.absent_since = None;
             self.had_others = seen.has_others;
@@ -74,7 +79,8 @@ impl RestoreState {
         let since = self.absent_since.or(down_since).unwrap_or(now);
         self.absent_since = Some(since);
         let away = now - since;
-        if seen.link_fault.is_some() || (self.had_others && !seen.has_others && away < OWN_ADDRESS_WAIT) {
+        let waited = now - self.link_returned.map_or(since, |returned| returned.max(since));
+        if seen.link_fault.is_some() || (self.had_others && !seen.has_others && waited < OWN_ADDRESS_WAIT) {
             return Step::Rest;
         }
         Step::PutBack { ask: away >= PROBE_AFTER_ABSENCE }
@@ -114,6 +120,8 @@ mod tests {
         assert_eq!(steps(&snapshots), [Step::Rest, Step::Rest, Step::PutBack { ask: false }]);
         let snapshots = [(0, UP), (10, ALL_GONE), (1010, ALL_GONE)];
         assert_eq!(steps(&snapshots)[2], Step::PutBack { ask: true });
+        let snapshots = [(0, UP), (10, NO_DEVICE), (3000, ALL_GONE), (4000, ALL_GONE)];
+        assert_eq!(steps(&snapshots)[2..], [Step::Rest, Step::PutBack { ask: true }]);
         // An interface that never had another address does not wait for one.
         let alone = AddressState { has_others: false, ..UP };
         assert_eq!(steps(&[(0, alone), (10, ALL_GONE)])[1], Step::PutBack { ask: false });

@@ -7,6 +7,7 @@
 //! address, and the old one drops it at once (R39). [`conflict`](super::conflict) tells them from a foreign host.
 
 mod claims;
+mod interface;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -19,15 +20,15 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use self::claims::next_claim;
+use self::{claims::next_claim, interface::AddressOrder};
 use super::{
     HeldAddress, add,
     conflict::Defence,
     error::{AddressError, Loss},
-    find_link,
     frame::Mac,
-    netlink::{Link, Netlink},
-    network::Network,
+    link_of,
+    netlink::Link,
+    network::{Network, NetworkSnapshot},
     packet::{Listener, PacketSocket, close_in_background},
     probe::{own_macs, probe_duplicate},
     restore::{RestoreState, Step},
@@ -136,6 +137,10 @@ pub fn watch_defended(
     }
     let mut watcher = Watcher {
         held: held.clone(),
+        original_device: held.device.clone(),
+        is_record_stale: false,
+        order: AddressOrder::Right,
+        _floating: network.mark_floating(held.address),
         options,
         defence,
         isolation,
@@ -150,9 +155,8 @@ pub fn watch_defended(
         last_announced: None,
     };
     // Listen before spawning, so that no frame is missed.
-    let link = || find_link(&mut Netlink::open()?, &held.device);
-    if let Ok(link) = link() {
-        watcher.listen_on(Some(&link));
+    if let Ok(now) = NetworkSnapshot::capture() {
+        watcher.listen_on(link_of(held, &now.links, &now.addresses));
     }
     let network = network.clone();
     let run = async move {
@@ -164,6 +168,12 @@ pub fn watch_defended(
 
 struct Watcher {
     held: HeldAddress,
+    /// The name of the interface when the watch began.
+    original_device: String,
+    /// The record has a former name of the interface.
+    is_record_stale: bool,
+    order: AddressOrder,
+    _floating: Arc<()>,
     options: WatchOptions,
     defence: Option<Arc<Defence>>,
     isolation: Option<IsolationLock>,
@@ -207,6 +217,10 @@ impl Watcher {
             let next_announcement =
                 Instant::now() + until_next_announcement(self.last_announced, self.burst_start, settle);
             let in_place = self.restore_state.is_in_place();
+            let has_work = !in_place
+                || self.link.is_none()
+                || self.is_record_stale
+                || matches!(self.order, AddressOrder::WrongSince(_));
             let next_query = self.defence.as_ref().and_then(|defence| defence.conflict().next_query());
             step = tokio::select! {
                 biased;
@@ -220,7 +234,7 @@ impl Watcher {
                     }
                 },
                 () = network.changed() => self.check(&mut network).await,
-                () = sleep(RETRY_INTERVAL), if !in_place || self.link.is_none() => self.check(&mut network).await,
+                () = sleep(RETRY_INTERVAL), if has_work => self.check(&mut network).await,
                 () = sleep_until(next_announcement), if in_place => {
                     self.announce();
                     Ok(())
@@ -262,6 +276,8 @@ impl Watcher {
         }
         let Some(snapshot) = network.snapshot() else { return Ok(()) };
         self.own_macs = own_macs(&snapshot.links);
+        self.follow_rename(&snapshot);
+        self.keep_secondary(&snapshot, network).await;
         let mac_before = self.link.as_ref().map(|link| link.mac);
         self.listen_on(snapshot.link(&self.held.device));
         let has_new_mac = mac_before.zip(self.link.as_ref()).is_some_and(|(mac, link)| mac != link.mac);
@@ -286,10 +302,10 @@ impl Watcher {
         async move { Some(lock?.permit().await) }
     }
 
-    /// Listens on the interface that has the name now. It may have been recreated or, like a bond, have
+    /// Listens on the interface that has the name now. It may have been recreated, renamed or, like a bond, have
     /// changed its hardware address.
     fn listen_on(&mut self, link: Option<&Link>) {
-        let which = |link: &Link| (link.index, link.mac);
+        let which = |link: &Link| (link.index, link.mac, link.name.clone());
         if self.link.as_ref().map(which) == link.map(which) {
             return;
         }
