@@ -21,6 +21,7 @@ use tasuki_tests::{
 };
 
 use crate::{
+    bystanders,
     disk::{Disk, Medium},
     history::{Event, Recorder},
     layout::{DiskUse, Layout},
@@ -214,11 +215,19 @@ fn machine(host: Host, layout: &Layout, shared: &Arc<Medium>) -> io::Result<Mach
         Some(DiskUse::Instance { .. }) => &[8 * DATA_MEBIBYTES],
         Some(DiskUse::Store) => &[DATA_MEBIBYTES],
         None if layout.shared_mount().is_some() => {
-            return Ok(Machine::new(host, vec![Disk::of(Medium::path_to(shared.clone()))?]));
+            return Ok(Machine::new(
+                host,
+                vec![Disk::of(Medium::path_to(shared.clone()))?],
+                bystanders::drive()?,
+            ));
         }
         None => &[],
     };
-    Ok(Machine::new(host, sizes.iter().copied().map(Disk::new).collect::<io::Result<_>>()?))
+    Ok(Machine::new(
+        host,
+        sizes.iter().copied().map(Disk::new).collect::<io::Result<_>>()?,
+        bystanders::drive()?,
+    ))
 }
 
 /// A machine's programs and devices. It runs `installed`, or else the program of this build.
@@ -233,6 +242,7 @@ fn files(machine: &Machine, installed: Option<&Path>) -> io::Result<Vec<Provided
     files.extend(
         ["/dev/sdb2", "/dev/sdb1"].into_iter().zip(machine.disks.iter().map(|disk| disk.device.clone())),
     );
+    files.push(("/dev/sdc", machine.foreign_drive.device.clone()));
     if !machine.disks.is_empty() {
         files.extend(["/dev/fuse", "/dev/loop-control"].map(|device| (device, device.into())));
     }

@@ -20,6 +20,8 @@ pub type Millis = u64;
 
 /// The machine of an [`Event::Output`] that records a failure of the harness itself.
 pub(crate) const HARNESS: &str = "harness";
+/// The machine of an [`Event::Output`] that records harm to the bystander which its source names.
+pub(crate) const BYSTANDERS: &str = "bystanders";
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct History {

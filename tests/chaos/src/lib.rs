@@ -5,6 +5,7 @@
 //! clients and samplers write a [`history`]. The [`checkers`] read that afterwards, and give a [`verdict`].
 
 pub mod actions;
+mod bystanders;
 pub mod checkers;
 mod clients;
 pub mod cluster;

@@ -25,6 +25,8 @@ pub struct Machine {
     pub host: Host,
     /// `/dev/sdb2`, and then `/dev/sdb1`, as far as the workload has them.
     pub disks: Vec<Disk>,
+    /// `/dev/sdc`, which no configuration names.
+    pub(crate) foreign_drive: Disk,
     /// The host pid of its systemd; 0 while it is off.
     init: AtomicI32,
     /// The number of steps that pause it now.
@@ -42,6 +44,8 @@ pub struct Process {
     pub started: u64,
     /// Its directory in the machine's `/proc`.
     pub directory: PathBuf,
+    /// A signal has stopped it.
+    pub(crate) is_stopped: bool,
 }
 
 /// The result of a shell script.
@@ -62,8 +66,8 @@ impl Outcome {
 
 impl Machine {
     #[must_use]
-    pub fn new(host: Host, disks: Vec<Disk>) -> Self {
-        Self { host, disks, init: AtomicI32::new(0), pauses: AtomicU32::new(0) }
+    pub fn new(host: Host, disks: Vec<Disk>, foreign_drive: Disk) -> Self {
+        Self { host, disks, foreign_drive, init: AtomicI32::new(0), pauses: AtomicU32::new(0) }
     }
 
     #[must_use]
@@ -173,7 +177,7 @@ impl Machine {
     }
 
     /// The cgroup that holds the whole machine.
-    fn cgroup(&self) -> Option<PathBuf> {
+    pub(crate) fn cgroup(&self) -> Option<PathBuf> {
         Some(cgroup_of(&self.proc_file("cgroup"))?.parent()?.to_owned())
     }
 }
@@ -200,7 +204,7 @@ impl Drop for Pause<'_> {
 }
 
 impl Process {
-    fn read(directory: PathBuf) -> Option<Self> {
+    pub(crate) fn read(directory: PathBuf) -> Option<Self> {
         let pid = directory.file_name()?.to_str()?.parse().ok()?;
         let stat = fs::read_to_string(directory.join("stat")).ok()?;
         // proc(5) numbers the fields from 1, and the third follows the name.
@@ -211,17 +215,25 @@ impl Process {
         }
         let command_line =
             String::from_utf8_lossy(&fs::read(directory.join("cmdline")).ok()?).replace('\0', " ");
-        Some(Self { pid, command_line, started: field(22)?, directory })
+        Some(Self { pid, command_line, started: field(22)?, directory, is_stopped: fields[0] == "T" })
     }
 
     /// Whether its cgroup, or one above it, is frozen. A process that is blocked in the kernel counts at once, because
     /// it freezes before it returns (R43).
     #[must_use]
     pub fn is_frozen(&self) -> bool {
-        let cgroup = fs::read_to_string(self.directory.join("cgroup")).ok().and_then(|text| cgroup_of(&text));
+        self.freezer().is_some()
+    }
+
+    /// The innermost frozen cgroup that contains it.
+    pub(crate) fn freezer(&self) -> Option<PathBuf> {
         let frozen =
-            |cgroup: &Path| fs::read(cgroup.join("cgroup.freeze")).is_ok_and(|state| state == b"1\n");
-        cgroup.is_some_and(|cgroup| cgroup.ancestors().any(frozen))
+            |cgroup: &&Path| fs::read(cgroup.join("cgroup.freeze")).is_ok_and(|state| state == b"1\n");
+        self.cgroup()?.ancestors().find(frozen).map(Path::to_owned)
+    }
+
+    pub(crate) fn cgroup(&self) -> Option<PathBuf> {
+        cgroup_of(&fs::read_to_string(self.directory.join("cgroup")).ok()?)
     }
 }
 

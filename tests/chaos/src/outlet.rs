@@ -10,6 +10,7 @@ case $1 in
 off) rm -f "/run/off-$2"; touch "/run/fence-$2"; until [ -e "/run/off-$2" ]; do sleep 0.1; done ;;
 status) ! rm "/run/off-$2" 2>/dev/null || exit 2 ;;
 esac"#;
+/// The switch and the script poll, because a watch on a file would end with its machine.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const OFF_PERIOD: Duration = Duration::from_secs(3);
 
@@ -23,6 +24,8 @@ pub(crate) fn run(cluster: &Cluster, stop: &Stop) {
                 let was_on = cluster.power_off(target);
                 let _the_caller_may_be_off = fs::write(file("off"), "");
                 if was_on {
+                    // Part of the fault: a real server is away for its self-test, and returns whether or not the
+                    // takeover is complete.
                     thread::sleep(OFF_PERIOD);
                     cluster.power_on(target);
                 }

@@ -10,7 +10,7 @@ use std::{
 use tasuki_tests::failure;
 
 use crate::{
-    actions,
+    actions, bystanders,
     checkers::{self, recovers},
     clients,
     cluster::Cluster,
@@ -26,6 +26,7 @@ use crate::{
 const RECOVERY_LIMIT: Duration = Duration::from_secs(75);
 /// After this time, an operator starts a group with `failover = "manual"` that is still down.
 const OPERATOR_DELAY: Duration = Duration::from_secs(12);
+/// Neither the history nor a drive signals a change, so waits poll them.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A run that has ended, whatever its history shows.
@@ -109,7 +110,7 @@ fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Er
                 if finish_round(cluster) {
                     rounds(cluster);
                 }
-                Ok(())
+                bystanders::await_all(cluster).map_err(io::Error::other)
             });
             driven.inspect_err(|_| read_all_rows(cluster))
         });
@@ -148,13 +149,14 @@ fn observe<'scope>(
         outlet::run(cluster, stop);
         Ok(())
     });
+    let bystanders = scope.spawn(|| bystanders::run(cluster, stop));
     let reports = cluster.servers().map(|server| scope.spawn(move || reports::run(cluster, server, stop)));
     let clients = cluster
         .layout
         .services
         .iter()
         .map(|service| scope.spawn(move || clients::run(cluster, service, stop)));
-    reports.chain(clients).chain([presence, outlet]).collect()
+    reports.chain(clients).chain([presence, outlet, bystanders]).collect()
 }
 
 fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &dyn Fn(&str)) {
@@ -179,6 +181,7 @@ fn compare_replicas(cluster: &Cluster) {
     let [one, other] = [0, 1].map(|index| &cluster.machine(&service.servers[index]).disks[0].medium);
     let (began, mut different) = (Instant::now(), one.differences(other));
     while !different.is_empty() && began.elapsed() < OPERATOR_DELAY {
+        // Lets the writes in flight reach both drives.
         thread::sleep(POLL_INTERVAL);
         different = &different & &one.differences(other);
     }
@@ -192,6 +195,7 @@ fn perform(cluster: &Cluster, steps: &[Step]) {
     thread::scope(|scope| {
         for (index, step) in steps.iter().enumerate() {
             scope.spawn(move || {
+                // The plan fixes when a step begins, whatever the cluster is doing then.
                 thread::sleep(Duration::from_secs_f64(step.at));
                 actions::perform(cluster, index, step);
             });

@@ -75,6 +75,11 @@ fn a_mirrored_database_survives_each_single_failure() {
     scenario("mirror-failures");
 }
 
+#[test]
+fn bystanders_survive_a_restart_by_hand_and_a_move() {
+    scenario("bystanders");
+}
+
 /// Plants violations behind Tasuki's back. Redis is the workload with the widest exceptions.
 mod canaries {
     use std::{thread, time::Duration};
@@ -119,6 +124,30 @@ mod canaries {
                 }))
             });
             panic!("planted: {sampled:?}");
+        });
+    }
+
+    #[test]
+    fn each_harm_to_a_bystander_is_caught() {
+        let expected = [
+            "instance on kiki was killed",
+            "job-of-shell on kiki was moved",
+            "the shell on kiki was frozen",
+            "container on kiki was frozen",
+            "address on kiki was removed",
+            "drive on kiki was written to",
+            "mounts on kiki were unmounted",
+            "mounts on lala were written to",
+        ];
+        is_caught(&expected.map(|text| ["HARM", text]), |cluster| {
+            let harm = "cd /run/bystanders
+                read pid cgroup <instance; kill -KILL $pid
+                read pid cgroup <job-of-shell; echo $pid >/sys/fs/cgroup/session/cgroup.procs
+                read pid cgroup <shell; kill -STOP $pid
+                read pid cgroup <container; echo 1 >/sys/fs/cgroup/$cgroup/cgroup.freeze
+                ip address delete 10.1.0.185/24 dev public; echo >/dev/sdc; umount --lazy /mnt/archive";
+            cluster.prepare(cluster.machine("kiki"), harm).unwrap();
+            cluster.prepare(cluster.machine("lala"), "echo >>/mnt/archive/data").unwrap();
         });
     }
 

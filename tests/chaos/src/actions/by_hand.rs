@@ -2,6 +2,7 @@
 
 use super::{Action, Context, Kind::Operation};
 use crate::{
+    bystanders::in_lasting_shell,
     history::Impact,
     layout::{Layout, Protocol, Service},
 };
@@ -40,7 +41,7 @@ fn restart(step: &Context<'_>) {
     // An administrator restarts only what runs there.
     let running = step.service.process().and_then(|text| step.machine.process(text));
     if running.is_some_and(|process| !process.is_frozen()) {
-        step.here(restart);
+        step.here(&in_lasting_shell(restart));
     }
     if step.how == "in-maintenance" {
         step.hold();

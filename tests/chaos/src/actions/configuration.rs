@@ -4,6 +4,7 @@ use super::{Action, Context, Kind::Operation};
 
 pub const ACTIONS: &[Action] = &[
     Action::new("push", Operation, push).variants(&["comment", "group", "detect", "rollback"]),
+    Action::new("push-used-address", Operation, push_used_address),
     Action::new("edit", Operation, edit).variants(&["resource", "type", "pool", "server"]),
     Action::new("registry-restore", Operation, registry_restore).at_once(),
     Action::new("keys", Operation, keys).variants(&["rotate", "certificate", "web-password"]).at_once(),
@@ -42,6 +43,20 @@ fn push(step: &Context<'_>) {
     step.admin(&change);
     step.hold();
     step.insist(&undo);
+}
+
+/// Adds another host's address to a running group. The push must be refused, unless a fault hides that host.
+fn push_used_address(step: &Context<'_>) {
+    let (name, address) = (format!("used-{}", step.index), format!("10.1.0.{}", 170 + step.index));
+    let header = r"\[\[group.resource\]\]";
+    let keys = format!(r#"\nname = "{name}"\ntype = "floating_ip"\naddress = "{address}"\n"#);
+    let add = format!(r#"sed '/^name *= "{}"/,/^{header}/s/^{header}/&{keys}&/'"#, step.group);
+    step.cluster.on_switch(&format!("ip address add {address}/24 dev public"));
+    step.admin(&push_through(&add));
+    step.hold();
+    let remove = push_through(&format!(r"sed -z 's/{header}{keys}//'"));
+    step.insist(&remove);
+    step.cluster.on_switch(&format!("ip address delete {address}/24 dev public"));
 }
 
 fn edit(step: &Context<'_>) {

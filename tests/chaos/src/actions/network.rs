@@ -19,6 +19,7 @@ pub const ACTIONS: &[Action] = &[
     ]),
     Action::new("firewall-reload", Kind::Operation, firewall_reload).variants(&["complete", "without-calls"]),
     Action::new("receiver-down", Kind::Failure, receiver_down),
+    Action::new("rename-interface", Kind::Operation, rename_interface).variants(&["alone", "and-move"]),
 ];
 
 /// With `switch`, the links keep their carrier.
@@ -96,6 +97,25 @@ fn receiver_down(step: &Context<'_>) {
     step.cluster.on_switch(&format!("ip address delete {WEBHOOK_ADDRESS}/24 dev public"));
     step.hold();
     step.cluster.on_switch(&format!("ip address add {WEBHOOK_ADDRESS}/24 dev public"));
+}
+
+/// The old name remains as an alternative one, for the workload's scripts. Tasuki does not read those.
+fn rename_interface(step: &Context<'_>) {
+    let rename = |from: &str, to: &str, [before, after]: [&str; 2]| {
+        step.here(&format!(
+            "[ -e /sys/class/net/{from} ] && echo '{before}
+             link set {from} down\nlink set {from} name {to}\nlink set {to} up
+             {after}' | ip -force -batch -"
+        ))
+    };
+    // Its virtual IPs lose their link for a moment.
+    step.on_machine(Impact::Lost);
+    rename("public", "lan0", ["", "link property add dev lan0 altname public"]);
+    if step.how == "and-move" {
+        step.admin(&format!("tasuki group move {}", step.group));
+    }
+    step.hold();
+    rename("lan0", "public", ["link property del dev lan0 altname public", ""]);
 }
 
 /// Applies rules to the input of machines for as long as the step lasts.

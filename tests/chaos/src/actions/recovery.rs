@@ -1,6 +1,8 @@
 //! The procedures of `docs/recovery.md`, `docs/fencing.md` and `docs/two-nodes.md` for machines that are lost.
 
-use super::{ANY_SERVER, Action, Context, Kind, servers::rejoin};
+use tasuki_tests::tutorial::HEALTHY;
+
+use super::{ANY_SERVER, Action, Context, Kind, resolve, servers::rejoin};
 use crate::{history::Impact, plan::Role};
 
 pub const ACTIONS: &[Action] = &[
@@ -8,6 +10,9 @@ pub const ACTIONS: &[Action] = &[
     Action::new("witness-replace", Kind::LossOfData, replace_witness)
         .on(&[Role::Third])
         .at_once()
+        .only(|layout, _| layout.witness.is_some()),
+    Action::new("witness-reinstall", Kind::LossOfData, reinstall_witness)
+        .on(&[Role::Third])
         .only(|layout, _| layout.witness.is_some()),
     // With data on the lost servers, a forced recovery may lose acknowledged writes, and says so.
     Action::new("cluster-recover", Kind::LossOfData, recover)
@@ -30,6 +35,23 @@ fn replace_witness(step: &Context<'_>) {
     step.on_machine(Impact::Weakened);
     step.here("tasuki witness leave $(ls /var/lib/tasuki-witness | grep -v '[.]') --yes");
     rejoin(step, &format!("tasuki cluster token --server {}", step.machine.name()));
+}
+
+/// The witness loses its data without having left. Only a failover shows that the new one works, so the owner then loses
+/// power, and returns only after a takeover.
+fn reinstall_witness(step: &Context<'_>) {
+    step.on_machine(Impact::Weakened);
+    step.here("systemctl disable --now tasuki-witness; find /var/lib/tasuki-witness/ -mindepth 1 -delete");
+    step.hold();
+    rejoin(step, &format!("tasuki cluster token --server {}", step.machine.name()));
+    step.here("systemctl enable --now tasuki-witness");
+    step.insist(HEALTHY);
+    let owner = step.cluster.machine(&resolve(Role::Owner, step.service, &step.cluster.history.read()));
+    step.impact(Impact::Lost(owner.name().to_owned()));
+    step.cluster.power_off(owner);
+    if step.admin(&format!("until ip address | grep -qw {}; do sleep 0.5; done", step.service.address)) {
+        step.cluster.power_on(owner);
+    }
 }
 
 /// The step's machine is the only survivor, and the others return as new servers.

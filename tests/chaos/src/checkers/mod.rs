@@ -8,6 +8,7 @@ mod durable;
 #[cfg(test)]
 mod example;
 mod exclusive;
+mod harmless;
 mod paging;
 pub mod recovers;
 mod truthful;
@@ -21,10 +22,12 @@ use crate::history::{History, Millis};
 
 const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
+const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 9] = [
+static ALL: [Checker; 10] = [
     exclusive::CHECKER,
     durable::CHECKER,
+    harmless::CHECKER,
     complete::CHECKER,
     undisturbed::CHECKER,
     recovers::CHECKER,
@@ -77,6 +80,7 @@ pub(crate) fn safety_label(kind: &str) -> Option<&'static str> {
     match kind {
         TWO_OWNERS => Some(failure::TWO_OWNERS),
         LOST_WRITES => Some(failure::LOST_WRITES),
+        BYSTANDER_HARMED => Some("HARM"),
         _ => None,
     }
 }
@@ -88,7 +92,7 @@ pub(crate) fn violates_safety(history: &History) -> bool {
 }
 
 /// The findings of all checkers in the order of time, with the first of each kind for a round and a group. Two
-/// owners are reported for each part.
+/// owners are reported for each part, and so is each harm.
 #[must_use]
 pub fn check(history: &History) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
@@ -98,7 +102,8 @@ pub fn check(history: &History) -> Vec<Finding> {
             finding.checker = checker.name;
             finding.round = history.round_at(finding.at).map_or(0, |round| round.number);
             let key = |it: &Finding| {
-                let subject = if it.kind == TWO_OWNERS { &it.text } else { &it.group };
+                let subject =
+                    if matches!(it.kind, TWO_OWNERS | BYSTANDER_HARMED) { &it.text } else { &it.group };
                 (it.kind, it.round, subject.clone(), it.allowed_by)
             };
             if !findings.iter().any(|earlier| key(earlier) == key(&finding)) {

@@ -34,6 +34,11 @@ pub const WORKLOAD: Workload = Workload {
         "health-ports",
         "store-disk",
     ],
+    second_instance: concat!(
+        "cat >service.py <<'END'\n",
+        include_str!("service.py"),
+        "END\nregister instance; exec /usr/bin/python3 -IS service.py second 8199"
+    ),
     describe,
     install,
 };

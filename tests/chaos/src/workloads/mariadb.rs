@@ -17,6 +17,10 @@ pub const WORKLOAD: Workload = Workload {
     programs: &["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
     copied: &["/etc/mysql"],
     features: &[],
+    second_instance: "rm -rf /var/lib/second/*; chown mysql .; register instance
+        exec mariadbd --no-defaults --user=mysql --datadir=$PWD --socket=$PWD/socket --skip-networking \
+        --skip-grant-tables --skip-innodb --default-storage-engine=MyISAM --key-buffer-size=1M \
+        --aria-pagecache-buffer-size=1M",
     describe,
     install,
 };

@@ -12,6 +12,7 @@ use std::{net::Ipv4Addr, path::Path};
 use tasuki_tests::tutorial::{Host, Page};
 
 use crate::{
+    bystanders,
     cluster::Cluster,
     layout::Layout,
     receiver::{PORT, WEBHOOK_ADDRESS},
@@ -38,6 +39,12 @@ const CONFIG: &str = "/etc/tasuki/cluster.toml";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 88);
 const PAIR: [&str; 2] = ["kiki", "lala"];
 const TRIO: [&str; 3] = ["kiki", "lala", "momo"];
+const SECOND_POSTGRES: &str = "export PGDATA=$PWD PATH=/usr/lib/postgresql/15/bin:$PATH
+as_postgres='setpriv --reuid postgres --regid postgres --clear-groups'
+chown postgres .; rm -f postmaster.pid .s.PGSQL.*
+[ -e PG_VERSION ] || $as_postgres initdb --no-sync --no-locale --wal-segsize 1
+register instance
+exec $as_postgres postgres -F -p 5433 -k $PWD -B 16 -N 5 -c autovacuum=off";
 
 #[derive(Debug)]
 pub struct Workload {
@@ -50,6 +57,9 @@ pub struct Workload {
     pub copied: &'static [&'static str],
     /// Optional parts, of which each seed enables a subset.
     features: &'static [&'static str],
+    /// Shell lines that call `register instance`, and execute an unmanaged instance of the service in the current
+    /// directory, before `install`. Its command line must match no `Part`.
+    second_instance: &'static str,
     /// Adds the services, disks and secrets for these features.
     describe: fn(&mut Layout, &Features<'_>),
     /// Takes fresh machines to a cluster whose services start.
@@ -90,6 +100,7 @@ impl Workload {
         // The journal then survives a power loss.
         let journal = "mkdir -p /var/log/journal && systemctl kill --signal=USR1 systemd-journald";
         cluster.machines.iter().try_for_each(|machine| cluster.prepare(machine, journal))?;
+        bystanders::install(cluster, self.second_instance)?;
         (self.install)(cluster, &Features(features))
     }
 }
@@ -133,7 +144,7 @@ fn form_cluster(cluster: &Cluster, features: &Features<'_>, groups: &str) -> Res
 }
 
 /// A script that appends lines to a file.
-fn append(path: &str, lines: &str) -> String {
+pub(crate) fn append(path: &str, lines: &str) -> String {
     format!("cat >>{path} <<'END OF FILE'\n\n{lines}\nEND OF FILE\n")
 }
 

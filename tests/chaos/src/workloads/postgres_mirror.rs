@@ -2,7 +2,9 @@
 
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 
-use super::{ADDRESS, CONFIG, Features, PAIR, Workload, create_postgres_ledger, start_cluster};
+use super::{
+    ADDRESS, CONFIG, Features, PAIR, SECOND_POSTGRES, Workload, create_postgres_ledger, start_cluster,
+};
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, Service},
@@ -16,6 +18,7 @@ pub const WORKLOAD: Workload = Workload {
     programs: &["/usr/lib/postgresql/15/bin/initdb"],
     copied: &["/etc/postgresql-common"],
     features: &[],
+    second_instance: SECOND_POSTGRES,
     describe,
     install,
 };

@@ -2,7 +2,9 @@
 
 use tasuki_tests::tutorial::{Page, THREE_SERVERS};
 
-use super::{ADDRESS, Features, TRIO, Workload, create_postgres_ledger, mount_own_disk, start_cluster};
+use super::{
+    ADDRESS, Features, SECOND_POSTGRES, TRIO, Workload, create_postgres_ledger, mount_own_disk, start_cluster,
+};
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, Service},
@@ -17,6 +19,7 @@ pub const WORKLOAD: Workload = Workload {
     programs: &["/usr/lib/postgresql/15/bin/initdb"],
     copied: &["/etc/postgresql-common"],
     features: &[],
+    second_instance: SECOND_POSTGRES,
     describe,
     install,
 };

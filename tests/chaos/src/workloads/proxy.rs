@@ -14,6 +14,8 @@ pub const WORKLOAD: Workload = Workload {
     programs: &["/usr/sbin/haproxy"],
     copied: &["/etc/haproxy", "/var/lib/haproxy"],
     features: &[],
+    second_instance: r"printf 'global\nnbthread 1\nfrontend second\nbind 127.0.0.1:8199\n' >haproxy.cfg
+        register instance; exec haproxy -db -n 10 -f haproxy.cfg",
     describe,
     install,
 };

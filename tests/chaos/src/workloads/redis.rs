@@ -16,6 +16,7 @@ pub const WORKLOAD: Workload = Workload {
     programs: &["/usr/bin/redis-server", "/usr/lib/ocf/resource.d/heartbeat/redis"],
     copied: &["/etc/redis"],
     features: &[],
+    second_instance: "register instance; exec redis-server --bind 127.0.0.1 --port 6380 --hz 1",
     describe,
     install,
 };

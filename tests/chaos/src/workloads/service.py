@@ -14,6 +14,14 @@ def main(name: str, port: str, delay: str = "0") -> None:
     if os.path.exists(f"/run/chaos/{name}.broken"):
         sys.exit(f"cannot connect to postgres://app:{os.environ.get('DB_PASSWORD', '')}@db/app")
     time.sleep(float(delay))
+    # Every instance binds the same name in a directory of its own, as the monitors of podman's containers do.
+    os.makedirs(f"/run/service/{name}", exist_ok=True)
+    os.chdir(f"/run/service/{name}")
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink("control")
+    control = socket.socket(socket.AF_UNIX)
+    control.bind("control")
+    control.listen()
     listener = socket.create_server(("", int(port)))
     while True:
         connection, _ = listener.accept()
