@@ -9,6 +9,8 @@ use std::{
 use tasuki_app::{App, Caller, Node, Role};
 use tasuki_core::{
     config::ClusterConfig,
+    ids::Revision,
+    reason::Reason,
     registry::{Author, Command},
 };
 
@@ -181,4 +183,71 @@ async fn nested_mount_points_are_refused_unless_they_are_stored_already() {
     assert!(beside.code == Some(0) && beside.out.contains("warning[TSK-1080]"), "{beside:?}");
     let below = served.push(&served.file("below.toml", &(stored + &group("mail", "/srv/shop/mail")))).await;
     assert!(below.code != Some(0) && below.err.contains("/srv/shop/mail of group mail"), "{below:?}");
+}
+
+const SPARE: &str = "[[group]]\nname = \"spare\"\nservers = [\"kiki\"]\n[[group.resource]]\nname = \"idle\"\n\
+                     type = \"exec\"\nstart = \"/bin/true\"\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_disk_without_a_fence_blocks_only_changes_that_spread_it() {
+    let text = |servers: &[&str], uuid: &str| {
+        format!(
+            "{}[[group]]\nname = \"db\"\nservers = {servers:?}\n[[group.resource]]\nname = \"fs\"\n\
+             type = \"ocf:heartbeat:Filesystem\"\n\
+             parameters = {{ device = \"UUID={uuid}\", directory = \"/srv/db\", fstype = \"xfs\" }}\n",
+            own()
+        )
+    };
+    let mut config = tasuki_config::parse(&text(&["kiki"], "1"), "").unwrap().config;
+    config.groups.get_mut(&"db".into()).unwrap().servers.push("lala".into());
+    let mut registry = Registry::running().at_newest_level();
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    let served = Served::of(registry).await;
+    for worse in [text(&["kiki", "lala", "mimi"], "1"), text(&["kiki", "lala"], "2")] {
+        let refused = served.push(&served.file("worse.toml", &worse)).await;
+        assert!(refused.code == Some(1) && refused.err.contains("error[TSK-1080]"), "{refused:?}");
+    }
+
+    let other = text(&["lala", "kiki"], "1") + SPARE;
+    let admin = Caller { name: "mei".into(), role: Role::Admin };
+    assert!(served.app.config_check_here(&admin, &other, Revision(0)).await.unwrap().problems.is_empty());
+    let file = served.file("other.toml", &other);
+    let file = file.to_str().unwrap();
+    for (command, warnings) in [
+        (&["plan", "--apply", file][..], 0),
+        (&["config", "push", "--no-stop", file], 1),
+        (&["resource", "add", "cron", "--type", "exec", "--attr", "start=/bin/true"], 1),
+        (&["group", "rename", "db", "data"], 0),
+        (&["server", "remove", "mimi", "--yes"], 1),
+    ] {
+        let done = served.run(command).await;
+        let shown = format!("{}{}", done.out, done.err).matches("warning[TSK-1080]").count();
+        assert_eq!((done.code, shown), (Some(0), warnings), "{command:?}: {done:?}");
+    }
+    assert!(served.show().await.contains("# Ours."));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_script_refuses_only_a_push_that_brings_its_resource_to_that_server() {
+    let text = |servers: &[&str], start: &str| {
+        let group = SPARE.replace("[\"kiki\"]", &format!("{servers:?}")).replace("/bin/true", start);
+        own() + &group
+    };
+    // The group runs on lala, and kiki checks the push.
+    let both = ["lala", "kiki"];
+    for (stored, pushed, code, label) in [
+        (&both[..], text(&both, "/gone").replace("/bin/true", "/bin/sync"), 0, "warning"),
+        (&both, text(&both, "/gone --again"), 4, "error"),
+        (&both, text(&["kiki"], "/gone"), 4, "error"),
+        (&["lala"], text(&both, "/gone"), 4, "error"),
+    ] {
+        let mut registry = Registry::running().at_newest_level();
+        let config = tasuki_config::parse(&text(stored, "/gone"), "").unwrap().config;
+        registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+        registry.own("spare", "lala", Reason::ClusterStarted);
+        let served = Served::of(registry).await;
+        let done = served.push(&served.file("new.toml", &pushed)).await;
+        let wanted = format!("{label}[TSK-1651]: kiki: `start` of resource idle");
+        assert!(done.code == Some(code) && format!("{}{}", done.out, done.err).contains(&wanted), "{done:?}");
+    }
 }

@@ -31,6 +31,7 @@ mod fault_partitions;
 mod fault_paused;
 mod fault_postgresql;
 mod fault_recover;
+mod fault_refusals;
 mod fault_roles;
 mod fault_shared_disk;
 mod fault_strays;

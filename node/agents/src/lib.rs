@@ -41,11 +41,11 @@ use tasuki_actors::{
     ports::{AgentError, ContainmentReport, Reload, ResourceAgent, ResourceRequest, RunStatus},
 };
 use tasuki_app::{
-    ports::{NewRequirements, ResourceCheck},
+    ports::{NewRequirements, ResourceCheck, ResourceFinding},
     types::AttributeView,
 };
 use tasuki_core::{
-    config::{GroupConfig, ResourceKind, TypedConfig},
+    config::{FloatingIpConfig, GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
     registry::leftovers::Leftovers,
     time::WallTime,
@@ -403,6 +403,10 @@ impl ResourceAgent for SystemAgent {
 #[async_trait]
 impl ResourceCheck for SystemAgent {
     async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
+        self.findings(groups).await.into_iter().map(|found| found.message).collect()
+    }
+
+    async fn findings(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
         let mut found = self.ocf.problems(groups).await;
         for (group, unit) in groups {
             for (name, resource) in &unit.resources {
@@ -415,10 +419,18 @@ impl ResourceCheck for SystemAgent {
                     None => Vec::new(),
                 };
                 unfit.extend(end_points::check_template(name, resource).await);
-                found.extend(unfit.into_iter().map(|why| format!("resource {name} (group {group}): {why}")));
+                found.extend(unfit.into_iter().map(|why| ResourceFinding {
+                    resource: Some(name.clone()),
+                    message: format!("resource {name} (group {group}): {why}"),
+                    presumes_dependencies: false,
+                }));
             }
         }
         found
+    }
+
+    async fn address_conflict(&self, address: &FloatingIpConfig) -> Option<String> {
+        preflight::address_conflict(address).await
     }
 
     async fn lacks(&self, brought: NewRequirements) -> Vec<String> {

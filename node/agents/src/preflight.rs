@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
 use nix::unistd::User;
 use tasuki_app::ports::NewRequirements;
-use tasuki_core::config::ResourceKind;
+use tasuki_core::config::{FloatingIpConfig, ResourceKind};
 use tasuki_system::address::{self, AddressError, DeviceState};
 
 use super::floating_ip::spec;
@@ -34,6 +34,13 @@ pub(super) fn missing_requirements(brought: &NewRequirements, ours: &[IpAddr]) -
         }
     }
     found
+}
+
+/// Sends the probe that a start would send. Only an answer counts, not a probe that cannot be sent.
+pub(super) async fn address_conflict(config: &FloatingIpConfig) -> Option<String> {
+    let planned = address::plan(&spec(config)).ok()?;
+    let error = address::probe_duplicate(&planned).await.err()?;
+    matches!(error, AddressError::Duplicate { .. }).then(|| error.with_remedy())
 }
 
 /// Whether the error is permanent on this server as it is configured.
@@ -76,7 +83,7 @@ fn user_exists(user: &str) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use tasuki_core::config::{ExecConfig, FloatingIpConfig, GroupConfig, ResourceConfig};
+    use tasuki_core::config::{ExecConfig, GroupConfig, ResourceConfig};
 
     use super::*;
 

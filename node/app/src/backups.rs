@@ -6,7 +6,7 @@ use tasuki_core::registry::{Key, Level, desired_state::DesiredState};
 
 use super::{
     App, AppError, Caller, Role,
-    config::{parse, text::ConfigSource},
+    config::{parse_change, text::ConfigSource},
     plan::PlanScenario,
     versions::{Rollback, current_config, diff_configs},
     votes, wall_now,
@@ -47,8 +47,8 @@ impl App {
         let desired_state = desired_state.ok_or_else(|| {
             AppError::Invalid("`wishes` is missing: it specifies which groups are online".to_owned())
         })?;
-        let (config, warnings) = parse(text, file)?;
         let mut state = self.node.read().await?;
+        let (config, warnings) = parse_change(text, file, state.config().as_ref())?;
         if state.is_soon_at(Level::ACCESS) {
             let mut states = self.node.watch();
             let level_reached = states.wait_for(|state| state.level() >= Level::ACCESS);

@@ -2,34 +2,32 @@
 //! applied.
 
 pub mod differences;
+mod local;
 pub(super) mod text;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures::future::join;
 use serde::{Deserialize, Serialize};
 use tasuki_config::MOST_SHOWN;
 use tasuki_core::{
-    config::{
-        ClusterConfig, HeartbeatPath,
-        instances::{resource_of, units},
-    },
+    config::ClusterConfig,
     ids::{Revision, ServerName},
     registry::{Author, Command, Key, Level, Proposal, Reply, State, apply, level},
 };
 
 use super::{
     App, AppError, Caller, Role,
-    agent_check::{fence_problems, ocf_warnings},
     consequences::{Consequence, consequences},
     error::Problem,
     idempotent,
     joins::addresses_of,
     mount_points,
-    ports::{LocalCheck, NewRequirements},
+    ports::LocalCheck,
     secrets, wall_now,
 };
 
+/// The code of a warning about a fault on one server that does not block the push.
+pub const LOCAL_FAULT: &str = "TSK-1651";
 /// How long a server has to apply a configuration before it is shown as behind, and to report its feature
 /// level.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,13 +88,19 @@ pub enum PushResult {
 }
 
 impl App {
+    /// The configuration that this server has applied, redacted for the caller's role.
+    #[must_use]
+    pub fn stored_config(&self, by: &Caller) -> Option<ClusterConfig> {
+        self.applied().config().map(|config| secrets::shown_to(by, &config))
+    }
+
     /// Validates a configuration, also against the current one.
     ///
     /// # Errors
     /// Not allowed. Validation errors are part of the result.
     pub fn config_check(&self, by: &Caller, text: &str, file: &str) -> Result<Vec<Problem>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(match parse(text, file) {
+        Ok(match parse_change(text, file, self.stored_config(by).as_ref()) {
             Ok((config, mut problems)) => {
                 let state = self.applied();
                 let config = config.at_level(state.level());
@@ -125,8 +129,8 @@ impl App {
         dry_run: bool,
     ) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
-        let (config, warnings) = parse(text, file)?;
         let state = self.node.read().await?;
+        let (config, warnings) = parse_change(text, file, state.config().as_ref())?;
         super::votes::ensure_same_files(&state, &config)?;
         let read = text::check_no_lost_update(&state, text, &config)?;
         self.adopt_from(by, &state, config, warnings, dry_run, read, text::ConfigSource::File(text)).await
@@ -253,46 +257,17 @@ impl App {
         if !by.is_server() && !text.is_empty() {
             by.must_be(Role::Admin)?;
         }
-        let (problems, warnings) =
-            if text.is_empty() { Default::default() } else { self.local_problems(&parse(text, "")?.0).await };
+        let (problems, warnings) = if text.is_empty() {
+            Default::default()
+        } else {
+            let (config, _) = parse_change(text, "", self.applied().config().as_ref())?;
+            self.local_problems(&config).await
+        };
         let mut states = self.node.watch();
         // A timeout is not an error: the reply carries this server's revision.
         let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
         Ok(LocalCheck { revision, problems, warnings })
-    }
-
-    /// The requirements of this server's groups, resources and fencing devices that it does not meet, and warnings.
-    async fn local_problems(&self, config: &ClusterConfig) -> (Vec<String>, Vec<Problem>) {
-        let here = self.node.status().server;
-        let mut mine = config.clone();
-        mine.groups = units(config);
-        mine.groups.retain(|_, unit| unit.servers.contains(&here));
-        // Instances of a resource are identical, so check only one.
-        let mut seen = BTreeSet::new();
-        mine.groups.retain(|unit, _| resource_of(unit).is_none_or(|resource| seen.insert(resource)));
-        mine.resources.clear();
-        for resource in mine.groups.values_mut().flat_map(|unit| unit.resources.values_mut()) {
-            resource.kind = resource.kind.on(&here);
-        }
-        let mut problems = missing_scripts(&mine, &self.scripts);
-        let stored = self.applied().config();
-        let resources = async {
-            let Some(check) = &self.resources else { return (Vec::new(), Vec::new()) };
-            let new = new_requirements(&self.applied(), mine.clone(), &here);
-            let (mut unfit, mismatches) =
-                join(check.unfit(&mine.groups), ocf_warnings(&**check, &new.groups)).await;
-            unfit.extend(check.lacks(new).await);
-            (unfit, mismatches)
-        };
-        let (fences, (unfit, mismatches)) = join(fence_problems(config, stored.as_ref()), resources).await;
-        let (mut warnings, refused): (Vec<_>, Vec<_>) = fences.into_iter().partition(|found| found.warning);
-        problems.extend(
-            refused.iter().map(|found| format!("{} ({}); {}", found.message, found.code, found.remedy)),
-        );
-        problems.extend(unfit);
-        warnings.extend(mismatches);
-        (problems, warnings)
     }
 
     /// Adds the servers' warnings to `warnings`, each once.
@@ -342,30 +317,6 @@ impl App {
         let revision = states.borrow().revision;
         Ok(LocalCheck { revision, problems, warnings })
     }
-}
-
-/// The parts of a configuration that are new to this server. Existing ones are not checked again, so that a
-/// link that is down does not block unrelated changes.
-fn new_requirements(state: &State, mine: ClusterConfig, here: &ServerName) -> NewRequirements {
-    let mut groups = mine.groups;
-    for (name, unit) in &mut groups {
-        let known = state.groups.get(name).and_then(|entry| Some(&entry.config.as_ref()?.value));
-        unit.resources.retain(|name, resource| {
-            let known = known.and_then(|known| known.resources.get(name));
-            known.is_none_or(|known| known.kind.on(here) != resource.kind)
-        });
-    }
-    let known = state.servers.get(here).map(|known| &known.config.value.addresses);
-    let addresses = mine.servers.get(here).into_iter().flat_map(|own| own.addresses.values().copied());
-    let addresses =
-        addresses.filter(|own| known.is_none_or(|known| !known.values().any(|existing| existing == own)));
-    let known = state.settings.as_ref().map(|settings| &settings.value.heartbeats[..]).unwrap_or_default();
-    let lines = mine.settings.heartbeats.iter().filter(|path| !known.contains(path));
-    let lines = lines.filter_map(|path| match path {
-        HeartbeatPath::Com { device } | HeartbeatPath::Disk { device } => Some(device.clone()),
-        HeartbeatPath::Lan { .. } => None,
-    });
-    NewRequirements { groups, addresses: addresses.collect(), lines: lines.collect() }
 }
 
 /// The first few problems, and the number of the rest.
@@ -453,7 +404,16 @@ fn refused_problem(refused: &AppError, file: &str) -> Problem {
 /// # Errors
 /// Every error in it.
 pub fn parse(text: &str, file: &str) -> Result<(ClusterConfig, Vec<Problem>), AppError> {
-    match tasuki_config::parse(text, file) {
+    parse_change(text, file, None)
+}
+
+/// Like [`parse`], for a text that replaces `stored`, whose faults are only warnings.
+pub(crate) fn parse_change(
+    text: &str,
+    file: &str,
+    stored: Option<&ClusterConfig>,
+) -> Result<(ClusterConfig, Vec<Problem>), AppError> {
+    match tasuki_config::parse_change(text, file, stored) {
         Ok(loaded) => Ok((loaded.config, loaded.warnings.iter().map(problem).collect())),
         Err(errors) => Err(AppError::Config(errors.problems().iter().map(problem).collect())),
     }
@@ -470,22 +430,9 @@ pub fn problem(from: &tasuki_config::Problem) -> Problem {
         column: position(from.column),
         message: from.message.clone(),
         remedy: from.remedy.clone(),
-        warning: from.code.is_warning(),
+        warning: from.is_warning(),
         rendered: from.render(false),
     }
-}
-
-fn missing_scripts(config: &ClusterConfig, base: &std::path::Path) -> Vec<String> {
-    match tasuki_config::check_scripts(config, base) {
-        Ok(()) => Vec::new(),
-        Err(errors) => errors.problems().iter().map(format_problem).collect(),
-    }
-}
-
-/// Formats a problem on this server, with the value found and the remedy.
-fn format_problem(problem: &tasuki_config::Problem) -> String {
-    let found = problem.found.as_ref().map(|found| format!(": {found}")).unwrap_or_default();
-    format!("{}{found} ({}); {}", problem.message, problem.code, problem.remedy)
 }
 
 // Former names.

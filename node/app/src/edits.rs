@@ -223,7 +223,8 @@ impl App {
         let config = change(&present)
             .map_err(|errors| AppError::Config(errors.problems().iter().map(problem).collect()))?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
-        self.adopt(by, &state, config, Vec::new(), dry_run, read).await
+        let warnings = tasuki_config::stored_fault_warnings(&config).iter().map(problem).collect();
+        self.adopt(by, &state, config, warnings, dry_run, read).await
     }
 }
 

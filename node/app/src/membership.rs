@@ -17,7 +17,7 @@ use tasuki_core::{
 use super::{
     App, AppError, Caller, Role,
     clusters::IssuedToken,
-    config::{Push, parse, problem, text},
+    config::{Push, parse_change, problem, text},
     error::{Exit, Kind},
     fences::confirmation_required,
 };
@@ -163,7 +163,7 @@ impl App {
         }
         let config = tasuki_config::edit_server_remove(&present, server)
             .map_err(|errors| AppError::Config(errors.problems().iter().map(problem).collect()))?;
-        let (_, warnings) = parse(&tasuki_config::to_toml(&config), "server remove")?;
+        let (_, warnings) = parse_change(&tasuki_config::to_toml(&config), "server remove", Some(&present))?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
         let wanted = text::ConfigSource::Without(server);
         let push = self.adopt_from(by, &state, config, warnings, false, read, wanted).await?;

@@ -25,7 +25,7 @@ use tasuki_core::{
 pub use self::restart::restart;
 use super::{
     App, AppError, Caller, Role,
-    config::parse,
+    config::parse_change,
     error::Exit,
     mirrors::differing_disks,
     status::{self, ServerState},
@@ -355,7 +355,7 @@ impl App {
     ) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
         if !config.is_empty() {
-            scenario.config = Some(parse(config, file)?.0);
+            scenario.config = Some(parse_change(config, file, self.stored_config(by).as_ref())?.0);
         }
         self.plan_forecast(by, &scenario).await
     }

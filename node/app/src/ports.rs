@@ -21,7 +21,7 @@ use tasuki_actors::{
     supervise::TreeNode,
 };
 use tasuki_core::{
-    config::{GroupConfig, NotifyChannel},
+    config::{FloatingIpConfig, GroupConfig, NotifyChannel},
     ids::{
         FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
@@ -265,11 +265,31 @@ pub struct NewRequirements {
     pub lines: Vec<PathBuf>,
 }
 
+/// One reason why a resource could not run on a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResourceFinding {
+    /// `None` if the check does not tell.
+    pub resource: Option<ResourceName>,
+    /// One sentence that names the resource, with a remedy.
+    pub message: String,
+    /// The check presumes that the resource's dependencies run on this server.
+    pub presumes_dependencies: bool,
+}
+
 /// Checks and queries this server's resource agents.
 #[async_trait]
 pub trait ResourceCheck: Send + Sync + 'static {
     /// Why resources of these groups could not run on this server: one sentence each, with a remedy.
     async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String>;
+    /// Like [`ResourceCheck::unfit`], by resource.
+    async fn findings(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
+        let finding = |message| ResourceFinding { resource: None, message, presumes_dependencies: false };
+        self.unfit(groups).await.into_iter().map(finding).collect()
+    }
+    /// Probes an address. If another host answers: one sentence, with a remedy.
+    async fn address_conflict(&self, _address: &FloatingIpConfig) -> Option<String> {
+        None
+    }
     /// The new requirements that this server does not meet: one sentence each, with a remedy.
     async fn lacks(&self, brought: NewRequirements) -> Vec<String>;
     /// The description and parameters of a type's agent, or why there is no agent.

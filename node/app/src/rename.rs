@@ -8,7 +8,7 @@ use tasuki_core::{
     registry::{Command, Key, Refusal, State},
 };
 
-use super::{App, AppError, Caller, Role, config::parse, idempotent};
+use super::{App, AppError, Caller, Role, config::parse_change, idempotent};
 
 impl App {
     /// Gives a group another name. Nothing is started or stopped.
@@ -58,11 +58,12 @@ fn renamed(state: &State, old: &GroupName, new: &GroupName) -> Result<(ClusterCo
         }
     }
     let written = to_toml(&config);
-    let (config, _) = parse(&written, "group rename")?;
+    let (config, _) = parse_change(&written, "group rename", state.config().as_ref())?;
     let stored = state.versions.back().and_then(|version| version.text.as_deref()).unwrap_or_default();
     let text =
         FormDocument::read(stored).and_then(|file| file.with_group_renamed(old.as_str(), new.as_str()));
-    let is_same = |text: &String| parse(text, "").is_ok_and(|(parsed, _)| parsed == config);
+    let is_same =
+        |text: &String| parse_change(text, "", Some(&config)).is_ok_and(|(parsed, _)| parsed == config);
     let text = text.filter(is_same).unwrap_or(written);
     Ok((config, if text.len() <= MOST_KEPT { text } else { String::new() }))
 }

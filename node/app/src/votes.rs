@@ -19,7 +19,7 @@ use tasuki_core::{
 
 use super::{
     App, AppError, Caller, Role,
-    config::{Push, parse},
+    config::{Push, parse_change},
     error::Exit,
     joins::addresses_of,
 };
@@ -283,7 +283,7 @@ impl App {
         let old = config.settings.votes.files.clone();
         let new = files_after(&old, &change)?;
         apply_to(&mut config, new.clone(), change.acknowledged)?;
-        let (config, warnings) = parse(&tasuki_config::to_toml(&config), "")?;
+        let (config, warnings) = parse_change(&tasuki_config::to_toml(&config), "", state.config().as_ref())?;
         for path in &change.add {
             let found = votes.look(path).await;
             if !found.blank && !change.force {

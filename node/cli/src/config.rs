@@ -9,7 +9,7 @@ use serde_json::json;
 use tasuki_app::{
     AppError,
     agent_check::{fence_problems, fence_problems_without_agents, is_about_agent},
-    config::{Push, PushResult, problem},
+    config::{LOCAL_FAULT, Push, PushResult, problem},
     consequences::Consequence,
     error::Problem,
     impact, mount_points,
@@ -18,6 +18,7 @@ use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
 use tasuki_rpc::client::Client;
 
 use self::push::Stops;
+pub(super) use self::push::load_for_node;
 use super::{
     Context,
     output::{Cell, NOTHING_TO_DO, Style, problems_text, table, with_changed},
@@ -114,6 +115,16 @@ pub(super) fn load_single(
     tasuki_config::load_alone(file, server).map_err(|errors| config_error(context, &errors))
 }
 
+/// Like [`load`] or [`load_single`], for a file that replaces `stored`.
+pub(super) fn load_change(
+    context: &Context,
+    file: &Path,
+    alone: Option<&str>,
+    stored: Option<&ClusterConfig>,
+) -> Result<tasuki_config::Loaded, AppError> {
+    tasuki_config::load_change(file, alone, stored).map_err(|errors| config_error(context, &errors))
+}
+
 fn config_error(context: &Context, errors: &tasuki_config::ConfigErrors) -> AppError {
     AppError::Config(errors.problems().iter().map(|one| rendered_problem(context, one)).collect())
 }
@@ -181,8 +192,14 @@ pub(super) async fn push_file(
     dry_run: bool,
     yes: bool,
 ) -> Result<Push, AppError> {
-    push::send(context, &load(context, file)?, file, dry_run, if yes { Stops::Allow } else { Stops::Ask })
-        .await
+    push::send(
+        context,
+        &load_for_node(context, file).await?,
+        file,
+        dry_run,
+        if yes { Stops::Allow } else { Stops::Ask },
+    )
+    .await
 }
 
 /// The current configuration, and its text.
@@ -226,7 +243,9 @@ pub(super) fn render_push(push: &Push, color: bool) -> String {
     let warnings: Vec<Problem> = push
         .warnings
         .iter()
-        .filter(|one| is_about_agent(one) || [impact::CODE, mount_points::CODE].contains(&&*one.code))
+        .filter(|one| {
+            is_about_agent(one) || [impact::CODE, mount_points::CODE, LOCAL_FAULT].contains(&&*one.code)
+        })
         .cloned()
         .collect();
     let mut text = problems_text(&warnings);

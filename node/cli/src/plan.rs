@@ -23,7 +23,7 @@ use tasuki_render::{forecast::time, stored_text};
 
 use super::{
     Context,
-    config::load,
+    config::{load_change, load_for_node},
     output::{Cell, Style, table},
 };
 /// `tasuki plan`
@@ -129,7 +129,7 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
         };
         return context.out.show(&rows, |rows| matrix(rows, context.out.color));
     }
-    let scenario = build_scenario(context, &arguments)?;
+    let scenario = build_scenario(context, &arguments, snapshot.as_ref()).await?;
     let plan = match &snapshot {
         Some(snapshot) => plan::forecast(snapshot, &scenario, OFFLINE_AUTHOR)?,
         None => {
@@ -140,8 +140,16 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
     context.out.show(&plan, |plan| steps(plan, context.out.color))
 }
 
-fn build_scenario(context: &Context, arguments: &PlanArgs) -> Result<PlanScenario, AppError> {
-    let config = arguments.apply.as_deref().map(|file| load(context, file)).transpose()?;
+async fn build_scenario(
+    context: &Context,
+    arguments: &PlanArgs,
+    saved: Option<&ClusterSnapshot>,
+) -> Result<PlanScenario, AppError> {
+    let config = match (arguments.apply.as_deref(), saved) {
+        (Some(file), Some(saved)) => Some(load_change(context, file, None, saved.state.config().as_ref())?),
+        (Some(file), None) => Some(load_for_node(context, file).await?),
+        (None, _) => None,
+    };
     let servers = |names: &[String]| names.iter().map(|name| name.as_str().into()).collect();
     let placements = |placements: &[PlacementArg]| {
         let placement = |placement: &PlacementArg| {

@@ -47,12 +47,12 @@ mod units;
 mod warn;
 mod write;
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{fs, path::Path};
 
 use tasuki_core::config::ClusterConfig;
 use toml::de::DeTable;
 
-pub use check::MOST_SERVERS;
+pub use check::{MOST_SERVERS, typed::stored_fault_warnings};
 pub use edit::{
     Kind, NewServer, edit_add, edit_define, edit_delete, edit_member_add, edit_modify, edit_server_add,
     edit_server_remove, is_defined_as,
@@ -88,7 +88,7 @@ impl Loaded {
     #[must_use]
     pub fn to_push(&self) -> String {
         let text = self.source.text();
-        let own = || rewrite(text, &parse(text, "").ok()?.config, &self.config);
+        let own = || rewrite(text, &parse_change(text, "", Some(&self.config)).ok()?.config, &self.config);
         own().unwrap_or_else(|| {
             let written = to_toml(&self.config);
             match Origin::of(text) {
@@ -109,7 +109,7 @@ const MAX_FILE_BYTES: u64 = 4 * 1024 * 1024;
 /// # Errors
 /// Every problem in the file.
 pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
-    load_with(path.as_ref(), |text| text)
+    load_change(path.as_ref(), None, None)
 }
 
 /// As [`load`], for a single server: adds the sections that only a cluster needs, if they are absent.
@@ -117,10 +117,18 @@ pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
 /// # Errors
 /// Every problem in the file.
 pub fn load_alone(path: impl AsRef<Path>, server: &str) -> Result<Loaded, ConfigErrors> {
-    load_with(path.as_ref(), |text| single_server::complete(&text, server))
+    load_change(path.as_ref(), Some(server), None)
 }
 
-fn load_with(path: &Path, preprocess: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
+/// As [`load`], or [`load_alone`] for the server `alone`, and judged like [`parse_change`].
+///
+/// # Errors
+/// Every problem in the file that is not a stored fault.
+pub fn load_change(
+    path: &Path,
+    alone: Option<&str>,
+    stored: Option<&ClusterConfig>,
+) -> Result<Loaded, ConfigErrors> {
     let name = path.display().to_string();
     let refuse = |found: String, remedy: &str| {
         let message = "the configuration file cannot be read";
@@ -148,7 +156,8 @@ fn load_with(path: &Path, preprocess: impl FnOnce(String) -> String) -> Result<L
         }
         Err(error) => return refuse(error.to_string(), "check the path and the file's permissions"),
     };
-    let mut loaded = parse(&preprocess(text), &name)?;
+    let completed = alone.map(|server| single_server::complete(&text, server));
+    let mut loaded = parse_change(&completed.unwrap_or(text), &name, stored)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if let Ok(dir) = dir.canonicalize() {
         scripts::make_absolute(&mut loaded.config, &dir);
@@ -162,18 +171,31 @@ fn load_with(path: &Path, preprocess: impl FnOnce(String) -> String) -> Result<L
 /// # Errors
 /// Everything that is wrong with the text.
 pub fn parse(text: &str, file_name: &str) -> Result<Loaded, ConfigErrors> {
-    read(text, Source::new(file_name, text), BTreeSet::new())
+    parse_change(text, file_name, None)
+}
+
+/// As [`parse`], for a text that replaces `stored`. An earlier version may have accepted a resource that this one
+/// refuses. Its fault is only a warning, unless the text changes that resource or spreads the fault.
+///
+/// # Errors
+/// Everything else that is wrong with the text.
+pub fn parse_change(
+    text: &str,
+    file_name: &str,
+    stored: Option<&ClusterConfig>,
+) -> Result<Loaded, ConfigErrors> {
+    read(text, Source::new(file_name, text), stored)
 }
 
 /// As [`parse`], for a text generated from the configuration `before`. Problems have no line numbers.
 fn parse_unnumbered(text: &str, name: &str, before: &ClusterConfig) -> Result<Loaded, ConfigErrors> {
-    let running = scripts::exec_resources(before).map(|(_, exec)| exec.start.clone()).collect();
-    read(text, Source::without_locations(name, text), running)
+    read(text, Source::without_locations(name, text), Some(before))
 }
 
-fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Loaded, ConfigErrors> {
+fn read(text: &str, source: Source, stored: Option<&ClusterConfig>) -> Result<Loaded, ConfigErrors> {
     let file_name = source.file().to_owned();
-    let reading = Reading::new(source, running);
+    let running = stored.into_iter().flat_map(scripts::exec_resources).map(|(_, exec)| exec.start.clone());
+    let reading = Reading::new(source, running.collect());
     let (root, syntax_errors) = DeTable::parse_recoverable(text);
     // After a serious syntax error, further checks would only report its consequences.
     let whole = syntax::report(&reading, &syntax_errors);
@@ -186,11 +208,10 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
     let config_spans = draft.as_ref().map(check::assembled::ConfigSpans::of);
     let assembled = draft.and_then(assemble::assemble);
     if let (Some(config_spans), Some((config, _))) = (config_spans, &assembled) {
-        warnings.extend(check::assembled::check(&reading, &config_spans, config));
+        warnings.extend(check::assembled::check(&reading, &config_spans, config, stored));
     }
     let (source, problems) = reading.into_problems();
-    let (noted, mut problems): (Vec<_>, Vec<_>) =
-        problems.into_iter().partition(|problem| problem.code.is_warning());
+    let (noted, mut problems): (Vec<_>, Vec<_>) = problems.into_iter().partition(Problem::is_warning);
     warnings.extend(noted);
     warnings.sort_by_key(|problem| (problem.line, problem.column));
     problems.sort_by_key(|problem| (problem.line, problem.column));

@@ -235,6 +235,9 @@ pub struct Problem {
     /// The missing key; `/server` for a missing section.
     #[serde(skip)]
     pub(crate) missing: Option<String>,
+    /// The cluster's configuration has this error already.
+    #[serde(skip)]
+    pub(crate) is_stored: bool,
 }
 
 /// The line, and how much of it to underline.
@@ -258,6 +261,7 @@ impl Problem {
             remedy: String::new(),
             excerpt: None,
             missing: None,
+            is_stored: false,
         }
     }
 
@@ -276,13 +280,19 @@ impl Problem {
         self
     }
 
+    /// Whether it blocks nothing: its code is a warning, or the cluster's configuration has this error already.
+    #[must_use]
+    pub fn is_warning(&self) -> bool {
+        self.is_stored || self.code.is_warning()
+    }
+
     /// The problem as text on several lines, without a final newline.
     #[must_use]
     pub fn render(&self, colour: bool) -> String {
         let paint = |style: &str, text: &str| {
             if colour { format!("\u{1b}[{style}m{text}\u{1b}[0m") } else { text.to_owned() }
         };
-        let (kind, style) = if self.code.is_warning() { ("warning", "1;33") } else { ("error", "1;31") };
+        let (kind, style) = if self.is_warning() { ("warning", "1;33") } else { ("error", "1;31") };
         let mut out =
             format!("{}: {}", paint(style, &format!("{kind}[{}]", self.code)), paint("1", &self.message));
         let number = self.line.map_or(String::new(), |line| line.to_string());

@@ -55,6 +55,7 @@ impl Source {
             remedy: String::new(),
             excerpt: Some(excerpt),
             missing: None,
+            is_stored: false,
         }
     }
 

@@ -5,6 +5,8 @@
 //! no needless outage. An OCF agent may be able to reload parameters, which only its server can find out. A
 //! listener with an end points file gets the change at once.
 
+pub mod local;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

@@ -12,6 +12,7 @@ use std::{
 use futures::future::join_all;
 use tasuki_app::{
     ocf_parameters::{mismatches, missing},
+    ports::ResourceFinding,
     shim,
     types::AttributeView,
 };
@@ -176,8 +177,9 @@ impl OcfAgents {
         })
     }
 
-    /// The agent's objection to a resource, from `validate-all`.
-    async fn validation_error(&self, of: &OcfResource<'_>) -> Option<String> {
+    /// The agent's objection to a resource, from `validate-all`, and whether it is about the parameters (exit
+    /// codes 2 and 6) and not about the installation.
+    async fn validation_error(&self, of: &OcfResource<'_>) -> Option<(String, bool)> {
         let mut programs =
             ResourceKind::Typed(of.typed.clone()).programs(of.name, Call::Validate)?.into_owned();
         self.dirs.add_to_environment(&mut programs.environment);
@@ -187,20 +189,20 @@ impl OcfAgents {
             // A busy machine is no reason to refuse a configuration.
             Err(ExecError::Timeout { .. }) => None,
             Ok((code, output)) => match OcfCode::of(code) {
-                OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => Some(format!(
-                    "its agent refuses it: {} (exit code {code}): {}",
-                    OcfCode::meaning(code),
-                    error_message(&output)
-                )),
+                OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => {
+                    let (meaning, why) = (OcfCode::meaning(code), error_message(&output));
+                    let message = format!("its agent refuses it: {meaning} (exit code {code}): {why}");
+                    Some((message, matches!(code, 2 | 6)))
+                }
                 // Not every agent implements validation.
                 _ => None,
             },
-            Err(error) => Some(format!("its agent could not check it: {error}")),
+            Err(error) => Some((format!("its agent could not check it: {error}"), false)),
         }
     }
 
     /// Why these OCF resources cannot run here: a missing agent or required parameter, or a failed `validate-all`.
-    pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
+    pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
         let mut seen = BTreeSet::new();
         // Instances of one resource are identical, so check only one.
         let all: Vec<_> =
@@ -222,14 +224,18 @@ impl OcfAgents {
                 // The agent may need files on a disk that is not mounted here now.
                 let asked = found.is_empty() && !one.group_has_storage;
                 let refused = if asked { self.validation_error(one).await } else { None };
-                found.extend(refused);
+                let presumes_dependencies = matches!(refused, Some((_, true)));
+                found.extend(refused.map(|(why, _)| why));
                 // A mismatch alone is only a warning, but it may explain a refusal.
                 if !found.is_empty() {
                     found.extend(hints);
                 }
-                let format_problem =
-                    |what: String| format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name);
-                found.into_iter().map(format_problem).collect::<Vec<_>>()
+                let finding = |what: String| ResourceFinding {
+                    resource: Some(one.name.clone()),
+                    message: format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name),
+                    presumes_dependencies,
+                };
+                found.into_iter().map(finding).collect::<Vec<_>>()
             }
         });
         join_all(found).await.into_iter().flatten().collect()

@@ -86,7 +86,9 @@ pub(crate) fn restore_defaults(mut config: ClusterConfig, version: &ConfigVersio
     if config.groups.values().all(|group| group.on_quorum_loss != QuorumLoss::Stop) {
         return config;
     }
-    let Ok(written) = tasuki_config::parse(stored_text(version), "") else { return config };
+    let Ok(written) = tasuki_config::parse_change(stored_text(version), "", Some(&version.config)) else {
+        return config;
+    };
     for (name, group) in &mut config.groups {
         let in_text = written.config.groups.get(name).map(|group| group.on_quorum_loss);
         if group.on_quorum_loss == QuorumLoss::Stop && in_text == Some(QuorumLoss::Isolate) {

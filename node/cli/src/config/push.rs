@@ -16,7 +16,7 @@ use tasuki_app::{
     plan::PlanScenario,
     secrets,
 };
-use tasuki_config::{Loaded, Origin, to_toml};
+use tasuki_config::{Code, Loaded, Origin, to_toml};
 use tasuki_core::{
     config::{ClusterConfig, ServerConfig},
     group::changes::ResourceChange,
@@ -24,7 +24,7 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Client;
 
-use super::{current, load, load_single, render_push, rendered_problem, show_push};
+use super::{current, load, load_change, render_push, rendered_problem, show_push};
 use crate::{
     Context,
     output::{problems_text, with_changed},
@@ -55,17 +55,24 @@ pub(super) async fn perform(
 }
 
 /// Loads the file locally, so that errors point into it and relative paths resolve against its directory. For a
-/// single server it is completed, as by `single init`.
-async fn load_for_node(context: &Context, file: &Path) -> Result<Loaded, AppError> {
-    let error = match load(context, file) {
-        // A pipe cannot be read again.
+/// single server it is completed, as by `single init`. The faults that the node has stored are only warnings.
+pub(crate) async fn load_for_node(context: &Context, file: &Path) -> Result<Loaded, AppError> {
+    // A pipe can be read only once.
+    if file.is_file()
+        && let Ok(loaded) = load(context, file)
+    {
+        return Ok(loaded);
+    }
+    let Ok((now, _)) = async { current(&context.connect().await?).await }.await else {
+        return load(context, file);
+    };
+    let error = match load_change(context, file, None, Some(&now)) {
         Err(error) if file.is_file() => error,
         loaded => return loaded,
     };
-    let Ok((now, _)) = async { current(&context.connect().await?).await }.await else { return Err(error) };
     let mut servers = now.servers.iter();
     let (Some((name, server)), None) = (servers.next(), servers.next()) else { return Err(error) };
-    let completed = load_single(context, file, name.as_str());
+    let completed = load_change(context, file, Some(name.as_str()), Some(&now));
     if is_on_loopback(server) {
         return completed;
     }
@@ -85,7 +92,8 @@ pub(super) async fn send(
     stops: Stops,
 ) -> Result<Push, AppError> {
     let missing_files = tasuki_config::monitor_file_warnings(&loaded.config);
-    let warnings = loaded.warnings.iter().chain(&missing_files);
+    // The result of the push shows the stored faults of resources.
+    let warnings = loaded.warnings.iter().filter(|one| one.code != Code::BadResource).chain(&missing_files);
     let warnings: Vec<Problem> = warnings.map(|one| rendered_problem(context, one)).collect();
     if !warnings.is_empty() {
         context.out.say(problems_text(&warnings).trim_end_matches('\n'));

@@ -70,8 +70,13 @@ fn spans<T>(placed: &[WithSpan<T>]) -> Vec<Span> {
 }
 
 /// Reports errors and returns warnings.
-pub(crate) fn check(reading: &Reading, spans: &ConfigSpans, config: &ClusterConfig) -> Vec<Problem> {
-    typed::check(reading, &spans.typed, config);
+pub(crate) fn check(
+    reading: &Reading,
+    spans: &ConfigSpans,
+    config: &ClusterConfig,
+    stored: Option<&ClusterConfig>,
+) -> Vec<Problem> {
+    typed::check(reading, &spans.typed, config, stored);
     monitors::check_multi(reading, &spans.multi_monitors, config);
     for problem in pool_problems(config) {
         report_pool(reading, spans, &problem);

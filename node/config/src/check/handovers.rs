@@ -4,14 +4,14 @@
 use crate::{
     draft::{Draft, KindDraft, label},
     handover::hands_over,
-    problem::Code,
+    problem::{Code, Problem},
     source::Reading,
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for (_, resource) in draft.resources() {
         let Some(KindDraft::Exec(exec)) = &resource.kind else { continue };
-        if exec.config.only_configures || reading.is_already_configured(&exec.config.start) {
+        if exec.config.only_configures {
             continue;
         }
         let Some(handover) = hands_over(&exec.config.start) else { continue };
@@ -35,6 +35,6 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
                 "{by_systemd}use the command that the service manager runs (ExecStart in `systemctl \
                  cat NAME`); or, if `start` leaves nothing running, set `only_configures = true`"
             ));
-        reading.add(problem);
+        reading.add(Problem { is_stored: reading.is_already_configured(&exec.config.start), ..problem });
     }
 }

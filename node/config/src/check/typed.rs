@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tasuki_core::{
-    config::{ClusterConfig, GroupConfig, ResourceDefinition, ResourceKind, instances::units},
+    config::{
+        ClusterConfig, GroupConfig, ResourceConfig, ResourceDefinition, ResourceKind, instances::units,
+    },
     ids::ResourceName,
     types::{
         END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, NETWORK, SYSTEMD, ValidationContext,
@@ -13,8 +15,8 @@ use tasuki_core::{
 
 use crate::{
     draft::{Draft, KindDraft},
-    problem::Code,
-    source::{Reading, Span},
+    problem::{Code, Problem},
+    source::{Reading, Source, Span},
 };
 
 /// The span of each value, by resource and attribute.
@@ -44,21 +46,62 @@ pub(crate) fn value_spans(draft: &Draft) -> ValueSpans {
     values
 }
 
-pub(crate) fn check(reading: &Reading, values: &ValueSpans, config: &ClusterConfig) {
-    let report = |resource: &ResourceName, fault: Fault| {
+pub(crate) fn check(
+    reading: &Reading,
+    values: &ValueSpans,
+    config: &ClusterConfig,
+    stored: Option<&ClusterConfig>,
+) {
+    let found = faults(config);
+    let known =
+        stored.filter(|_| !found.is_empty()).map(|stored| kept_faults(stored, config)).unwrap_or_default();
+    for one in found {
+        let is_stored = known.contains(&one);
+        let (resource, fault) = one;
         let span = values.get(&(resource.to_string(), fault.attribute)).cloned().unwrap_or(0..0);
-        let problem = reading
-            .problem(Code::BadResource, &span, fault.message)
-            .found(fault.found)
-            .expected(fault.expected)
-            .remedy(fault.remedy);
-        reading.add(problem);
-    };
-    address_faults(config).into_iter().for_each(|(resource, fault)| report(&resource, fault));
+        reading.add(to_problem(&reading.source, &span, fault, is_stored));
+    }
+}
+
+/// The faults of resources that an accepted edit has kept, as warnings.
+#[must_use]
+pub fn stored_fault_warnings(edited: &ClusterConfig) -> Vec<Problem> {
+    let source = Source::without_locations("", "");
+    faults(edited).into_iter().map(|(_, fault)| to_problem(&source, &(0..0), fault, true)).collect()
+}
+
+fn to_problem(source: &Source, span: &Span, fault: Fault, is_stored: bool) -> Problem {
+    let problem = source.problem(Code::BadResource, span, fault.message);
+    Problem { is_stored, ..problem.found(fault.found).expected(fault.expected).remedy(fault.remedy) }
+}
+
+/// The faults of `stored`, in the resources and on the servers that `new` keeps.
+fn kept_faults(stored: &ClusterConfig, new: &ClusterConfig) -> Vec<(ResourceName, Fault)> {
+    let mut stored = stored.clone();
+    // A fault lists its servers. Removing or reordering them does not make it a new one.
+    for (name, group) in &mut stored.groups {
+        let Some(new) = new.groups.get(name) else { continue };
+        group.servers = new.servers.iter().filter(|server| group.servers.contains(server)).cloned().collect();
+    }
+    let (before, after): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        (resources(&stored).collect(), resources(new).collect());
+    let mut kept = faults(&stored);
+    kept.retain(|(name, _)| {
+        let (Some(before), Some(after)) = (before.get(name), after.get(name)) else { return false };
+        new.servers.keys().all(|server| before.kind.on(server) == after.kind.on(server))
+    });
+    kept
+}
+
+fn resources(config: &ClusterConfig) -> impl Iterator<Item = (&ResourceName, &ResourceConfig)> {
     let members = config.groups.values().flat_map(|group| &group.resources);
-    let alone = config.resources.iter().map(|(name, definition)| (name, &definition.resource));
-    for (name, resource) in members.chain(alone) {
-        end_points_faults(name, resource).into_iter().for_each(|fault| report(name, fault));
+    members.chain(config.resources.iter().map(|(name, definition)| (name, &definition.resource)))
+}
+
+fn faults(config: &ClusterConfig) -> Vec<(ResourceName, Fault)> {
+    let mut found = address_faults(config);
+    for (name, resource) in resources(config) {
+        found.extend(end_points_faults(name, resource).into_iter().map(|fault| (name.clone(), fault)));
     }
     // A standalone resource is checked as the group of its first instance.
     let typed = |definition: &ResourceDefinition| matches!(definition.resource.kind, ResourceKind::Typed(_));
@@ -77,6 +120,7 @@ pub(crate) fn check(reading: &Reading, values: &ValueSpans, config: &ClusterConf
         let ResourceKind::Typed(typed) = &resource.kind else { continue };
         let Some(of) = resource.kind.resource_type() else { continue };
         let faults = (of.check)(&ValidationContext { config, group, name, typed });
-        faults.into_iter().for_each(|fault| report(name, fault));
+        found.extend(faults.into_iter().map(|fault| (name.clone(), fault)));
     }
+    found
 }

@@ -3,8 +3,9 @@
 use tasuki_config::{
     Loaded, Problem,
     form::{FormDocument, SectionRef},
-    parse,
+    parse_change,
 };
+use tasuki_core::config::ClusterConfig;
 
 use super::steps::Step;
 
@@ -37,7 +38,7 @@ impl Note {
         Self {
             about,
             line: problem.line.filter(|_| !absent).unwrap_or(0),
-            warning: problem.code.is_warning(),
+            warning: problem.is_warning(),
             text: format!("{}{found}{remedy}", problem.message),
             code: problem.code.to_string(),
         }
@@ -50,11 +51,16 @@ impl Note {
 
 /// Validates a text. Also returns the configuration if there are no errors.
 pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
+    read_change(text, None)
+}
+
+/// Like [`read`], for a text that replaces `stored`, whose faults are only warnings.
+pub fn read_change(text: &str, stored: Option<&ClusterConfig>) -> (Vec<Note>, Option<Loaded>) {
     let written = FormDocument::read(text);
     let notes = |problems: &[Problem]| {
         problems.iter().map(|problem| Note::of(problem, written.as_ref())).collect::<Vec<_>>()
     };
-    match parse(text, "") {
+    match parse_change(text, "", stored) {
         Ok(loaded) => (notes(&loaded.warnings), Some(loaded)),
         Err(errors) => (notes(errors.problems()), None),
     }

@@ -5,7 +5,7 @@ use axum::{body::Body, http::Response};
 use maud::{Markup, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    config::{Push, PushResult},
+    config::{LOCAL_FAULT, Push, PushResult},
     difference::unified,
     impact,
     plan::{Plan, PlanScenario},
@@ -73,7 +73,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
         Ok::<_, String>(view.attributes)
     };
     let agents = Agents::of(&draft.text, ask).await;
-    let (mut notes, loaded) = notes::read(&draft.text);
+    let (mut notes, loaded) = notes::read_change(&draft.text, app.stored_config(by).as_ref());
     notes.extend(FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
     let finish = match (draft.step, &loaded) {
         (Step::Finish, Some(loaded)) => {
@@ -159,7 +159,9 @@ async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> 
 /// Pushes the draft, if its effect is still the one that was shown.
 async fn push_draft(app: &App, by: &Caller, mut draft: Draft, force: bool) -> (Draft, Markup) {
     (draft.step, draft.service) = (Step::Finish, None);
-    let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
+    let (_, Some(loaded)) = notes::read_change(&draft.text, app.stored_config(by).as_ref()) else {
+        return (draft, html! {});
+    };
     let pushing = async {
         match dry_run(app, by, &draft.text, &loaded).await {
             Ok(planned) if planned.digest == draft.seen => {
@@ -225,5 +227,8 @@ pub fn answers(push: &Push) -> Markup {
             };
             li { strong { (one.server) } " " (look.says(language::generated(&one.detail))) }
         } }
+        @for one in push.warnings.iter().filter(|one| one.code == LOCAL_FAULT) {
+            p { (Badge::Caution.says(language::generated(&one.message))) }
+        }
     }
 }

@@ -42,7 +42,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), Ap
         return pull(context, &dir.join(CONFIG_FILE_NAMES[0]), given.has("--force")).await;
     }
     let file = find_config_file(dir)?;
-    let loaded = config::load(context, &file)?;
+    let loaded = config::load_for_node(context, &file).await?;
     // Like the original command, this never prompts.
     let push = config::push_file(context, &file, false, true).await?;
     context.out.show(&push, |push| render_push(&loaded.config, push))
