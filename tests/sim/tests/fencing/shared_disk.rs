@@ -37,6 +37,7 @@ async fn r37_a_server_is_fenced_only_if_it_cannot_release_its_disk() {
             cluster.machine(&kiki()).hold_disks(is_held);
             propose(&cluster, command).await;
             cluster.until_online("web", &cluster.others(&kiki())).await;
+            // A needless or second fencing would follow within a takeover wait.
             tokio::time::sleep(long_wait() * 2).await;
             cluster.assert_one_owner_at_a_time();
             assert_eq!(cluster.power().tries().len(), usize::from(is_held));
@@ -55,6 +56,7 @@ async fn r37_without_a_fence_the_group_waits_for_its_disk_across_a_restart() {
         cluster.kill_node(&kiki()).await;
         cluster.boot(&kiki()).await;
         cluster.until("kiki reports the disk", |state| state.has_leftover(&kiki(), &"web".into())).await;
+        // No timeout may start the group, so outlast the takeover wait.
         tokio::time::sleep(long_wait() * 2).await;
         assert_eq!(cluster.online("web"), None);
         cluster.machine(&kiki()).hold_disks(false);
@@ -73,6 +75,7 @@ async fn r37_a_server_regains_its_reservation_only_after_it_has_released_the_dis
     cluster.kill_node(&kiki()).await;
     cluster.boot(&kiki()).await;
     cluster.until("kiki is back", |state| state.presence(&kiki()).is_some_and(|it| it.up)).await;
+    // Time in which the fencing must not be lifted.
     tokio::time::sleep(long_wait()).await;
     assert!(is(&cluster.newest(), &by(&["fence"])));
     cluster.machine(&kiki()).hold_disks(false);
@@ -88,10 +91,13 @@ async fn after_a_maintenance_a_disk_restarts_its_group_only_if_it_is_still_down(
         [(Machine::fail_self_check as fn(&Machine, &str, &str), 2), (Machine::kill_service, 4)]
     {
         propose(&cluster, Command::BeginMaintenance { group: "web".into(), until: None }).await;
+        // The group's actor does not report that it has seen the maintenance.
         tokio::time::sleep(DETECT).await;
         disturb(&machine, "web", "disk");
+        // The fault must reach that actor before the maintenance ends.
         tokio::time::sleep(DETECT).await;
         propose(&cluster, Command::EndMaintenance { group: "web".into() }).await;
+        // The count is also an upper bound, so leave time for a needless restart.
         tokio::time::sleep(long_wait()).await;
         assert_eq!(machine.starts(), starts);
     }

@@ -193,6 +193,7 @@ async fn await_superblock(host: &Host, text: &str) {
     let began = Instant::now();
     while !has_it() {
         assert!(began.elapsed() < PATIENT, "no {text}");
+        // A polling interval: no event reports that a superblock was written.
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
