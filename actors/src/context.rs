@@ -130,6 +130,8 @@ pub struct Context {
     /// `registry` includes no entry after this one, if it is read first.
     pub(crate) registry_bound: AtomicU64,
     pub(crate) store_probe: StoreProbe,
+    /// This process has opened its store on disk, so a restart of Raft must find it (R23).
+    pub(crate) has_opened_store: AtomicBool,
     /// `Some` while Raft runs.
     pub raft: watch::Sender<Option<RaftNode>>,
     /// Raft heartbeats in flight.
@@ -198,6 +200,7 @@ impl Context {
             applied: watch::Sender::new(0),
             registry_bound: AtomicU64::new(0),
             store_probe: StoreProbe::default(),
+            has_opened_store: AtomicBool::new(false),
             raft: watch::Sender::new(None),
             signs: RaftHeartbeats::default(),
             raft_status: watch::Sender::default(),

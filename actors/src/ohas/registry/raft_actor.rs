@@ -3,7 +3,10 @@
 //! Started by the registry's supervisor. A restart loses nothing and reopens the store. This is also the
 //! recovery from a store error, which is fatal to Raft.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
@@ -23,7 +26,7 @@ use super::{
     raft_heartbeats::DatagramTransport, raft_node::RaftNode, store_probe,
 };
 use crate::{
-    context::{Context, NodeOptions, StoreLocation},
+    context::{Context, StoreLocation},
     ohas::witness::raft_times,
     propose::propose,
     task,
@@ -72,7 +75,7 @@ impl Actor for RaftActor {
         me: ActorRef<Stopped>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let store = open(&context.options).await?;
+        let store = open(&context).await?;
         check_level_supported(&context, &store.state.borrow())?;
         let (state, machine) = (store.state.clone(), store.machine.clone());
         let present = context.clone();
@@ -139,7 +142,9 @@ impl Drop for State {
     }
 }
 
-async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
+async fn open(context: &Context) -> Result<OpenStore, ActorProcessingErr> {
+    let options = &context.options;
+    let must_exist = options.store_exists || context.has_opened_store.load(Ordering::SeqCst);
     let identity = Identity {
         server: options.server.clone(),
         lineage: options.lineage.clone(),
@@ -150,19 +155,23 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
         lineage: Some(options.lineage.clone()),
         raft_id: Some(options.raft_id),
     };
-    let how =
-        OpenOptions { expected: Some(expected), must_exist: options.store_exists, ..OpenOptions::default() };
+    let how = OpenOptions { expected: Some(expected), must_exist, ..OpenOptions::default() };
     let dir = match &options.store {
         StoreLocation::Folder(dir) => dir.clone(),
         StoreLocation::Memory(disk) => return Ok(disk.open_store(options.store_exists)?),
     };
     // Opening reads the whole log and may upgrade it, so it must not block the runtime.
     let store = tokio::task::spawn_blocking(move || {
+        // Opening would create the directory again, also that of a witness that has left.
+        if must_exist && dir.try_exists().is_ok_and(|exists| !exists) {
+            return Err(tasuki_storage::StoreError::Lost { dir, server: identity.server.to_string() });
+        }
         let store = tasuki_storage::open(&dir, &how)?;
         store.bind_identity(&identity)?;
         Ok::<_, tasuki_storage::StoreError>(store)
     })
     .await??;
+    context.has_opened_store.store(true, Ordering::SeqCst);
     Ok(store.into())
 }
 
