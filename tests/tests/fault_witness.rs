@@ -4,14 +4,18 @@
 //! Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{
-    env, thread,
+    env, fs, thread,
     time::{Duration, Instant},
 };
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
-    hosts::{Cluster, ClusterOptions, LIMIT, fault::Fault, witness::Witness},
+    hosts::{
+        Cluster, ClusterOptions, LIMIT, await_true,
+        fault::Fault,
+        witness::{WITNESS, Witness},
+    },
     network::Lab,
     numbers::ci_or_whole,
 };
@@ -87,4 +91,58 @@ fn two_servers_with_a_record_at_a_witness_survive_what_three_survive() {
 #[test]
 fn two_servers_with_a_voting_witness_survive_what_three_survive() {
     two_servers_and_a_witness("voter");
+}
+
+/// The procedure of docs/two-nodes.md, at the same address and then at another.
+fn replace_the_witness(kind: &str) {
+    if let Some(why) = Lab::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let mut make = ClusterOptions::with_detect(detect()).unwrap();
+    (make.servers, make.cluster) = (2, Witness::section(kind));
+    let cluster = Cluster::prepare(make).unwrap().form().unwrap();
+    let mut witness = Witness::join(&cluster).unwrap();
+    cluster.await_whole().unwrap();
+    let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
+    let answer = || client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
+    let before = answer();
+    let status = || cluster.calls().status(&cluster.data(0));
+    let record =
+        cluster.lab().folder().join(WITNESS).join(status().unwrap().cluster).join("tie_break.record");
+    let await_repair = || {
+        await_true("new record", || Ok(kind == "voter" || record.exists())).unwrap();
+        cluster.await_check(0).unwrap();
+        cluster.await_whole().unwrap();
+    };
+    if kind == "register" {
+        witness.kill().unwrap();
+        fs::remove_file(&record).unwrap();
+        witness.start().unwrap();
+        let check =
+            || Ok(String::from_utf8_lossy(&cluster.tasuki(1, &["check"])?.stdout).contains("TSK-1781"));
+        await_true("warning of the missing record", check).unwrap();
+    }
+    witness.rejoin().unwrap();
+    await_repair();
+
+    cluster.lab().client().ip("address add 10.77.0.2/32 dev lo").unwrap();
+    let section = Witness::section(kind);
+    cluster.push(0, &cluster.config().replace(&section, &section.replace("10.77.0.1", "10.77.0.2"))).unwrap();
+    witness.rejoin().unwrap();
+    await_repair();
+    assert_eq!(before, answer(), "the service noticed");
+    assert!(cluster.ride_throughs(0).unwrap().is_empty(), "a lease expired");
+    drop(client.finish());
+    suffer_all(&cluster, &SUFFERED[..1], kind);
+}
+
+#[test]
+fn r17_a_witness_with_a_record_is_reinstalled_and_renumbered_without_a_stop() {
+    replace_the_witness("register");
+}
+
+#[test]
+fn r23_a_voting_witness_is_reinstalled_and_renumbered_without_a_stop() {
+    replace_the_witness("voter");
 }

@@ -77,7 +77,11 @@ impl App {
             );
         }
         // Sign first, so that a key that cannot be signed does not consume the token.
-        let last = before.presence(&server).map_or(Incarnation(0), |presence| presence.incarnation);
+        let last = before.presence(&server).map_or(Incarnation(0), |presence| match is_server {
+            true => presence.incarnation,
+            // A witness registers no incarnation, and its heartbeats must not count as replays of its predecessor's.
+            false => Incarnation(presence.raft_id.0 << 32),
+        });
         let addresses = addresses_of(&before, &server);
         let mut welcome = self.authority.issue(&server, RaftId(0), &addresses, &public_key, last)?;
         let state = match entry {

@@ -311,6 +311,7 @@ pub(super) fn cluster_with_cache(
             .chain(one_way_warnings(state, view))
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
+            .chain(missing_record_warning(node))
             .chain(outdated)
             .chain(leftover_warnings(state))
             .chain(super::address_conflicts::warnings(state))
@@ -325,6 +326,17 @@ pub(super) fn cluster_with_cache(
         groups,
         monitors: monitors::all(state),
     }
+}
+
+/// R17: a store that answers without a record breaks no tie.
+fn missing_record_warning(node: &NodeStatus) -> Option<String> {
+    let seen = node.tie_break.as_ref().filter(|seen| seen.problem.is_none() && seen.record.is_none())?;
+    (node.raft.voters.len() == 2).then(|| {
+        format!(
+            "TSK-1781: there is no tie-break record at {}: if one server fails, the other stops",
+            seen.place
+        )
+    })
 }
 
 /// The code of a resource that may still be active on a server, although it had to stop.
@@ -479,6 +491,9 @@ fn witness_state(
         (MemberKind::Server, ..) => None,
         (MemberKind::Voter, None, _) | (MemberKind::Register, _, None) => Some((ServerState::Joined, None)),
         (MemberKind::Voter, Some(peer), _) if peer.is_silent() => Some((ServerState::NotHeard, None)),
+        (MemberKind::Voter, ..) if node.raft.voters.contains(name) && node.raft.learners.contains(name) => {
+            Some((ServerState::NotHeard, Some("it has joined again, and does not vote yet".to_owned())))
+        }
         (MemberKind::Voter, Some(_), _) => Some((ServerState::Heard, None)),
         (MemberKind::Register, _, Some(seen)) => Some(match &seen.problem {
             Some(problem) => (ServerState::NotHeard, Some(problem.clone())),

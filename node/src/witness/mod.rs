@@ -17,6 +17,8 @@ mod voter;
 
 use std::{
     collections::BTreeMap,
+    fs::File,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -82,8 +84,17 @@ pub fn run(dir: &WitnessDirectory) -> ExitCode {
 
 /// One cluster that is being served.
 struct ServedCluster {
+    /// The directory as it was opened. While it is open, no other gets its inode.
+    dir: File,
     stop: CancellationToken,
     task: JoinHandle<()>,
+}
+
+impl ServedCluster {
+    /// Whether a leave and a join between two scans have put another membership at its path.
+    fn is_replaced(&self, path: &Path) -> bool {
+        matches!((self.dir.metadata(), path.metadata()), (Ok(then), Ok(now)) if then.ino() != now.ino())
+    }
 }
 
 async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
@@ -111,7 +122,8 @@ async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
 
 /// Stops serving removed clusters, and starts serving new ones.
 async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<PathBuf>) {
-    let gone: Vec<PathBuf> = served.keys().filter(|known| !clusters.contains(known)).cloned().collect();
+    let gone = served.iter().filter(|(path, one)| !clusters.contains(path) || one.is_replaced(path));
+    let gone: Vec<PathBuf> = gone.map(|(path, _)| path.clone()).collect();
     let gone: Vec<ServedCluster> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
     gone.iter().for_each(|one| one.stop.cancel());
     for one in gone {
@@ -120,10 +132,11 @@ async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clust
         }
     }
     for cluster in clusters {
+        let Ok(dir) = File::open(&cluster) else { continue }; // it has left since the scan
         served.entry(cluster).or_insert_with_key(|cluster| {
             let stop = CancellationToken::new();
             let task = tokio::spawn(keep_serving(cluster.clone(), stop.clone()));
-            ServedCluster { stop, task }
+            ServedCluster { dir, stop, task }
         });
     }
 }

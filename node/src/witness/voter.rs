@@ -99,6 +99,9 @@ async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLi
     let (mut registry, mut seen) = (node.watch(), None);
     while registry.changed().await.is_ok() {
         let state = registry.borrow_and_update().clone();
+        if state.last_raft_id < now.identity.raft_id() {
+            continue; // the log before this witness joined may have its predecessor's address
+        }
         let version = Some((state.config_revision(), state.servers.len(), state.groups.len()));
         if std::mem::replace(&mut seen, version) == version {
             continue;

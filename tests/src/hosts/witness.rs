@@ -34,21 +34,28 @@ impl<'a> Witness<'a> {
     /// Joins the witness and starts it.
     pub fn join(cluster: &'a Cluster) -> io::Result<Self> {
         let dir = cluster.lab().folder().join(WITNESS);
-        let token = cluster.calls().token(&cluster.data(0), WITNESS)?;
-        let member = Network::Public.address(0).to_string();
-        let joined = cluster
-            .lab()
-            .client()
-            .command(&cluster.make().program)
-            .args(["witness", "join", &member, "--token", &token, "--name", WITNESS, "--data"])
-            .arg(&dir)
-            .output()?;
-        if !joined.status.success() {
-            return Err(io::Error::other(format!("{joined:?}")));
-        }
         let mut witness = Self { cluster, dir, version: Version::of(cluster.make()), child: None };
+        witness.enrol()?;
         witness.start()?;
         Ok(witness)
+    }
+
+    /// Leaves, and joins with a new token. A running witness process keeps running.
+    pub fn rejoin(&self) -> io::Result<()> {
+        let name = self.cluster.calls().status(&self.cluster.data(0))?.cluster;
+        self.run(&["leave", &name, "--yes"])?;
+        self.enrol()
+    }
+
+    fn enrol(&self) -> io::Result<()> {
+        let token = self.cluster.calls().token(&self.cluster.data(0), WITNESS)?;
+        self.run(&["join", &Network::Public.address(0).to_string(), "--token", &token, "--name", WITNESS])
+    }
+
+    fn run(&self, args: &[&str]) -> io::Result<()> {
+        let mut command = self.cluster.lab().client().command(&self.cluster.make().program);
+        let done = command.arg("witness").args(args).arg("--data").arg(&self.dir).output()?;
+        if done.status.success() { Ok(()) } else { Err(io::Error::other(format!("{done:?}"))) }
     }
 
     pub fn start(&mut self) -> io::Result<()> {

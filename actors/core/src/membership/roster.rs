@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 
 use super::tie_break::{Mode, Record};
 use crate::{
+    config::TieBreak,
     ids::{Lineage, RaftId},
     planted::{self, Planted},
-    registry::fencing::TieBreakNote,
+    registry::{Command, State, fencing::TieBreakNote},
 };
 
 /// The result of reading the record.
@@ -106,6 +107,21 @@ pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, TieBreakProblem> {
         None => Ok(without_record(input, last, due)),
         Some(location) => with_record(input, location, last, due, changing),
     }
+}
+
+/// R17: the note that gives up a [lost](TieBreakProblem::Lost) record, if its witness has joined again since the last
+/// note. The new witness then counts as another store, so both servers outnumber the old record before it gets one.
+#[must_use]
+pub fn abandonment(state: &State) -> Option<Command> {
+    let TieBreak::Witness { witness } = &state.settings.as_ref()?.value.votes.tie_break else { return None };
+    // Only a join changes the presence of a witness without a vote.
+    let joined = state.servers.get(witness)?.presence.as_ref()?.modified;
+    let note = state.tie_break.as_ref().filter(|note| note.modified < joined)?;
+    Some(Command::NoteTieBreak {
+        record: note.value.record.clone(),
+        made: false,
+        place: format!("former witness {witness}"),
+    })
 }
 
 /// A number above all that were ever written.

@@ -7,12 +7,12 @@ use std::{sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    ids::Term,
+    ids::{Revision, Term},
     membership::{
-        roster::{self, RecordReading},
+        roster::{self, RecordReading, TieBreakProblem},
         voters::Absences,
     },
-    registry::level::next_level,
+    registry::{Author, Command, Key, level::next_level},
     time::Timestamp,
 };
 use tokio::task::JoinHandle;
@@ -28,6 +28,7 @@ use super::{
 use crate::{
     context::Context,
     follow::{Alarm, TaskGuard, until_beat},
+    propose::propose,
     task,
 };
 
@@ -113,7 +114,7 @@ impl Actor for MembersActor {
         // Aligned with every second round, to avoid an extra wake-up.
         state.retry.set(Some(until_beat(state.context.born, state.context.timing().beat * 4)));
         if let Some(raft) = raft.filter(|_| state.step.is_none())
-            && let Some(step) = state.next_step(&raft, term)
+            && let Some(step) = state.next_step(&me, &raft, term)
         {
             if let Some(text) = step.text() {
                 state.context.tell("raft-members", "cluster", text);
@@ -143,15 +144,27 @@ impl State {
     /// The cached read of the record. It expires, so that a lost record is noticed.
     fn cached_record(&self, location: Option<&str>, now: Timestamp, term: Term) -> RecordReading {
         let detect = self.context.timing().detect;
+        let has_rejoined = roster::abandonment(&self.context.state()).is_some();
         let known = self.reading.as_ref().filter(|(reading, at)| {
             let unknown = matches!(reading.found, RecordReading::Unknown(_));
-            let max_age = if unknown { detect } else { detect * REREAD_INTERVAL_DETECTS };
+            let max_age = if unknown || has_rejoined { detect } else { detect * REREAD_INTERVAL_DETECTS };
             Some(reading.place.as_str()) == location && reading.term == term && now.since(*at) < max_age
         });
         known.map_or(RecordReading::NotRead, |(reading, _)| reading.found.clone())
     }
 
-    fn next_step(&mut self, raft: &RaftNode, term: Term) -> Option<Step> {
+    /// Commits [`roster::abandonment`] as the step in progress, unless the note has changed since `noted`.
+    fn abandon_record(&mut self, me: &ActorRef<MembersMsg>, command: Command, noted: Revision) {
+        let (context, me) = (self.context.clone(), me.clone());
+        self.step = Some(task::spawn(async move {
+            let (author, read) = (Author::Leader(context.me().clone()), vec![(Key::TieBreak, noted)]);
+            let outcome = propose(&context, author, command, None, read).await;
+            let outcome = outcome.map(drop).map_err(|error| error.to_string());
+            let _ = me.cast(MembersMsg::Done(Box::new(StepResult { outcome, reading: None })));
+        }));
+    }
+
+    fn next_step(&mut self, me: &ActorRef<MembersMsg>, raft: &RaftNode, term: Term) -> Option<Step> {
         let (context, registry) = (self.context.clone(), self.context.state());
         let members = raft.members();
         let joined = joined(&registry);
@@ -176,6 +189,10 @@ impl State {
             found: &found,
             note: registry.tie_break.as_ref().map(|note| &note.value),
         });
+        if let (Err(TieBreakProblem::Lost(_)), Some(command)) = (&step, roster::abandonment(&registry)) {
+            self.abandon_record(me, command, registry.revision_of(&Key::TieBreak));
+            return None;
+        }
         let trouble = step.as_ref().err().map(ToString::to_string);
         if found != RecordReading::NotRead && self.record_problem != trouble {
             match &trouble {

@@ -1,6 +1,12 @@
 //! A server boots alone, or finds a changed tie-break record.
 
-use tasuki_core::{config::TieBreak, ids::RaftId, membership::tie_break::Mode};
+use tasuki_core::{
+    config::TieBreak,
+    ids::{RaftId, ServerName},
+    membership::tie_break::Mode,
+    registry::Command,
+    time::WallTime,
+};
 use tasuki_sim::fake::{TestCluster, until};
 
 use super::{
@@ -152,4 +158,26 @@ async fn r17_a_lost_record_allows_no_claim_and_is_not_recreated() {
     tokio::time::sleep(DETECT).await; // the leader checks it several times, and leaves it unchanged
     assert_eq!(cluster.register().record(), None);
     cluster.assert_one_owner_at_a_time();
+}
+
+#[tokio::test(start_paused = true)]
+async fn r17_a_witness_that_joins_again_gets_one_record_that_outnumbers_the_old() {
+    let cluster = two(witness()).await;
+    let old = cluster.register().record().unwrap();
+    cluster.register().wipe();
+    let (id, digest, server) = ("again".to_owned(), "digest".to_owned(), ServerName::from("wit"));
+    let issue = Command::IssueToken {
+        id: id.clone(),
+        digest: digest.clone(),
+        server: Some(server.clone()),
+        expires: WallTime(u64::MAX),
+    };
+    propose(&cluster, &kiki(), issue).await;
+    propose(&cluster, &kiki(), Command::Join { token: id, digest, server }).await;
+    until_voters(&cluster, &["kiki", "lala"], true).await;
+    assert!(cluster.register().record().unwrap().number > old.number);
+    cluster.until("the record is noted", |state| state.tie_break.as_ref().unwrap().value.made).await;
+    cluster.register().wipe();
+    tokio::time::sleep(DETECT * 12).await; // longer than the leader trusts its last read
+    assert_eq!(cluster.register().record(), None, "one join excuses one loss");
 }
