@@ -415,3 +415,41 @@ fn r43_a_writer_on_a_mirrored_disk_rides_through_a_cut() {
     let missing = writer.missing(&done(cluster, stage.on_disk(1 - active, "cat ledger")), acknowledged);
     assert!(missing.is_empty(), "{LOST_WRITES}: {missing:?}");
 }
+
+#[test]
+fn r45_a_server_that_is_down_returns_to_its_waiting_and_retained_groups_and_its_monitors() {
+    let Some(service) = echo_service() else { return };
+    let cluster = start(String::new());
+    let rest = format!("failover = \"manual\"\n{}", service.ticking_resource("echo", EchoService::PORT));
+    let manual = group_section("erp", &SERVERS, &rest);
+    let local =
+        group_section("local", &SERVERS[..1], &service.ticking_resource("stays", EchoService::PORT + 1));
+    let monitor = "[[monitor]]\nname = \"well\"\ntype = \"exec\"\ncommand = \"/bin/true\"\nservers = [\"kiki\"]\ntiming = \"always\"\n\
+        interval = \"1s\"\nrecovery = { target = \"echo\", restarts = 0, failovers = 0, final = \"none\" }\n";
+    done(&cluster, cluster.push(0, &(cluster.config() + &manual + &local + monitor)));
+    place(&cluster, "erp", 0);
+    let is_checked = || {
+        String::from_utf8_lossy(&cluster.tasuki(1, &["monitor", "status", "--json"]).unwrap().stdout)
+            .contains("\"normal\"")
+    };
+    let is_well = || ["erp", "local"].iter().all(|group| owner(&cluster, group) == Some(0)) && is_checked();
+    let pids = || [pid(&cluster, 0, "erp", "echo").unwrap(), pid(&cluster, 0, "local", "stays").unwrap()];
+    let lose = || {
+        cut(&cluster, 0, false);
+        until(&cluster, "server that is down", || {
+            cluster.status().is_ok_and(|status| status.servers[0].state() == wire::ServerState::Down)
+                && !is_checked()
+        });
+    };
+    until(&cluster, "start", is_well);
+    let before = pids();
+    lose();
+    reconnect(&cluster, &[0]);
+    until(&cluster, "return", is_well);
+    assert_eq!(pids(), before);
+
+    lose();
+    done(&cluster, succeeded("group start", &cluster.tasuki(1, &["group", "start", "erp"]).unwrap()));
+    until(&cluster, "manual failover", || owner(&cluster, "erp").is_some_and(|server| server != 0));
+    assert_ne!(cluster.activity(0, "erp", "echo"), Activity::Running);
+}

@@ -383,7 +383,9 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         Refusal::FencingUnderWay(_) => "wait for its outcome; `tasuki fence status` shows it",
         Refusal::AlreadyFenced(_) => "nothing to do; start the server to bring it back",
         Refusal::NotFenced(_) => "`tasuki fence status` shows what was fenced",
-        Refusal::StillUp(_) => "`tasuki server shutdown SERVER` shuts it down cleanly",
+        Refusal::StillUp(_) => {
+            "`tasuki server shutdown SERVER` shuts it down cleanly; if it is powered off, run `tasuki fence confirm SERVER --yes`"
+        }
         Refusal::FenceFirst(_) => "`tasuki fence status` shows the progress of its fencing",
         Refusal::Leftover { .. } => {
             "`tasuki alert list` names the resource and the reason; the server retries its stop by itself"

@@ -2,6 +2,7 @@
 //! isolation, exempt groups, the mirror, its process and PostgreSQL. Each safety rule in a model can be disabled, and the
 //! checker must then find a violation. Each model's head comment says what it leaves out.
 
+pub mod awaited;
 pub mod boots;
 pub mod consistency;
 pub mod containment;

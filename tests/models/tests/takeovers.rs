@@ -84,3 +84,18 @@ fn r54_only_a_replica_with_every_acknowledged_commit_is_promoted() {
         );
     }
 }
+
+#[test]
+fn r45_an_awaited_server_resumes_only_what_has_waited_for_it() {
+    use tasuki_models::awaited::{AwaitedServer, Rules};
+    let without = |disable: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        disable(&mut rules);
+        walk("an awaited server", AwaitedServer(rules), 1_000_000)
+    };
+    let whole = without(|_| ());
+    assert!(whole.broken.is_none() && whole.complete && whole.never.is_empty(), "{:?}", whole.broken);
+    assert!(without(|rules| rules.readmits_first = false).broken.is_some());
+    assert!(without(|rules| rules.has_barrier = false).broken.is_some());
+    assert!(without(|rules| rules.loss_withholds = false).broken.is_some());
+}

@@ -18,6 +18,7 @@
 //! | [`mutations`] | mutation tests of the safety rules |
 //! | [`fact`], [`trace`] | events for the invariants, and the readable trace |
 //! | [`invariants`] | properties checked after every step |
+//! | [`independence`] | a property of two runs: unrelated groups do not affect each other |
 //! | [`fake`] | a separate in-process cluster on one runtime, for scripted tests |
 //!
 //! Each node has its own runtime with paused time. The driver advances it in steps of a millisecond, scaled
@@ -36,6 +37,7 @@ pub mod fake;
 pub mod faults;
 pub mod guard;
 pub mod host;
+pub mod independence;
 pub mod invariants;
 pub mod isolation;
 pub mod machine;

@@ -9,6 +9,7 @@ mod engine;
 mod failover;
 mod fencing;
 mod incidents;
+mod independence;
 mod latency;
 mod maintenance;
 mod mirror;

@@ -46,10 +46,12 @@ impl Cluster {
         Ok(changes)
     }
 
-    /// Waits until a server with a quorum shows `server` as down.
+    /// Waits until a server with a quorum shows `server` as down, with no group that waits for it.
     pub fn await_declared_dead(&self, server: usize) -> io::Result<()> {
         let is_down = |one: &wire::ServerStatus| {
-            one.name == self.lab().name(server) && one.state() == wire::ServerState::Down
+            one.name == self.lab().name(server)
+                && one.state() == wire::ServerState::Down
+                && one.groups.is_empty()
         };
         await_true("server that is declared dead", || {
             Ok(self.status().is_ok_and(|status| status.servers.iter().any(is_down)))

@@ -7,6 +7,7 @@ use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
     ids::{Revision, ServerName},
     incidents::local::Gap,
+    membership::fencing::is_guarded,
     postgresql::health::Health,
     reason::Reason,
     registry::{
@@ -76,7 +77,13 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 left => Ok(format!("{server} could not stop {left}")),
             };
             emit("leftover", server, object.clone(), left);
+            // R36: a server with a fencing device stays up until it is fenced.
+            let is_unfenced =
+                state.level() >= Level::AWAITED && presence.revoked.is_some() && is_guarded(state, server);
             match &presence.down_because {
+                None if is_unfenced && state.incidents.is_away(server) => {
+                    emit("server-lost", server, object, Ok(format!("{server} is lost, and not fenced yet")));
+                }
                 _ if presence.up => emit("server-lost", server, object, Err(format!("{server} is back"))),
                 None | Some(Reason::SaidSo) => {}
                 Some(_) if has_incidents && !state.incidents.is_away(server) => {}

@@ -64,9 +64,9 @@ impl Loss {
         Self::of_server(state, server, heard)
     }
 
-    /// `None` if the server is down already, or is shutting down: the last to stop has no quorum to say so.
+    /// `None` if the incarnation has ended already, or is shutting down: the last to stop has no quorum to say so.
     fn of_server(state: &State, server: &ServerName, heard: Option<WallTime>) -> Option<Self> {
-        let presence = state.presence(server).filter(|presence| presence.up)?;
+        let presence = state.presence(server).filter(|presence| !presence.has_ended())?;
         let groups: Vec<GroupName> = state.owned_by(server).map(|(name, _)| name.clone()).collect();
         let has_left = presence.mode != ServerMode::Active && groups.is_empty();
         let is_planned = has_left || state.stops_with_cluster(server).is_some();

@@ -152,7 +152,7 @@ pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<FencingTask> {
             FencingState::Requested if leads && current && name != me => {
                 duties.push(FencingTask::Fence { server, incarnation });
             }
-            FencingState::Failed if leads && current && presence.up && name != me => {
+            FencingState::Failed if leads && current && !presence.has_ended() && name != me => {
                 let because = fencing.because.clone();
                 duties.push(FencingTask::AskAgain { server, incarnation, because });
             }

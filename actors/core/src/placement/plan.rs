@@ -17,7 +17,7 @@ use crate::{
     reason::Reason,
     registry::{
         Command, Key, State,
-        state::{ClusterMode, ServerMode},
+        state::{ClusterMode, GroupEntry, ServerMode, Target},
     },
 };
 
@@ -87,8 +87,9 @@ fn fill_pools(state: &State) -> Option<Decision> {
         return None;
     }
     let is_available = |name: &&ServerName| {
-        state.presence(name).is_some_and(|presence| presence.up && presence.mode == ServerMode::Active)
-            && state.standby(name).is_none()
+        state.presence(name).is_some_and(|presence| {
+            (presence.up || keeps_its_pool(state, name)) && presence.mode == ServerMode::Active
+        }) && state.standby(name).is_none()
     };
     let available: BTreeSet<ServerName> = state.servers.keys().filter(is_available).cloned().collect();
     let members = pools::fill(state, &available);
@@ -113,6 +114,23 @@ fn fill_pools(state: &State) -> Option<Decision> {
         reason: Reason::PoolsFilled { pools: changed.into_iter().collect() },
         read: read_set(state, read),
     })
+}
+
+/// R45: an awaited server stays in its pool for the groups that wait for it, unless another group of that pool needs
+/// a server.
+fn keeps_its_pool(state: &State, server: &ServerName) -> bool {
+    let pool = pools::pool_of(state, server);
+    let is_pooled =
+        |entry: &GroupEntry| entry.config.as_ref().is_some_and(|it| it.value.pools.contains(&pool));
+    let is_stranded = |entry: &GroupEntry| {
+        let ownership = &entry.ownership.value;
+        ownership.owner.is_none()
+            && ownership.previous.as_ref() == Some(server)
+            && entry.target.value == Target::Online
+    };
+    state.is_awaited(server)
+        && state.owned_by(server).any(|(_, entry)| is_pooled(entry))
+        && !state.groups.values().any(|entry| is_pooled(entry) && is_stranded(entry))
 }
 
 // Former names.

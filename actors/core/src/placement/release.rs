@@ -201,6 +201,9 @@ impl<'b, 'a> Releases<'b, 'a> {
         if report.epoch != of.entry.ownership.value.epoch {
             return; // a stale report
         }
+        if self.board.snapshot.servers[owner].presence.is_some_and(Presence::is_awaited) {
+            return; // R45: a release would end its wait, and a server that is down loses every comparison
+        }
         if let Some(release) = self.prerequisite_failover(unit, config, owner) {
             self.release(unit, 0, release);
         } else if let Some(failed) = &report.failed {

@@ -67,6 +67,23 @@ pub(crate) fn prospects<'a>(state: &'a State, server: &ServerName) -> BTreeMap<&
     units.map(|(id, unit)| (unit.name, prospect(id))).collect()
 }
 
+/// Each hard or stop dependency between two groups of a server, with the dependent first.
+pub(crate) fn local_dependencies<'a>(
+    state: &'a State,
+    server: &ServerName,
+) -> Vec<(&'a GroupName, &'a GroupName)> {
+    let board = Board::new(state, None);
+    let (snapshot, mut pairs) = (&board.snapshot, Vec::new());
+    let Some(server) = snapshot.server(server) else { return pairs };
+    for (id, unit) in snapshot.units.iter().enumerate().filter(|(_, unit)| unit.owner == Some(server)) {
+        let hard = board.hard_dependencies(id).map(|(target, ..)| target);
+        let targets = hard.chain(unit.stop.iter().map(|(target, _)| *target));
+        let members = targets.filter_map(|target| snapshot.targets[target].at.get(&server)).flatten();
+        pairs.extend(members.map(|member| (unit.name, snapshot.units[member.unit].name)));
+    }
+    pairs
+}
+
 /// Whether another server would take a group over at once if it failed on its owner. This answer errs towards no.
 #[must_use]
 pub fn can_fail_over(state: &State, group: &GroupName) -> bool {

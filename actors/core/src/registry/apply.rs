@@ -89,6 +89,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
             && level >= Level::PAGING
         || state.only_advances(&proposal.command);
     let before = incidents::Before::of(state, proposal);
+    let what = isolation::describe(state, &proposal.command);
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
     change.perform(proposal)?;
@@ -101,7 +102,8 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     }
     incidents::follow(state, proposal, before, &keys);
     let reason = proposal.reason.as_ref().map(ToString::to_string);
-    state.record(proposal.author.clone(), proposal.at, proposal.command.to_string(), reason, keys);
+    let what = what.unwrap_or_else(|| proposal.command.to_string());
+    state.record(proposal.author.clone(), proposal.at, what, reason, keys);
     alerts::follow(state, &proposal.command);
     Ok(Reply::Applied { revision, raft_id })
 }
@@ -175,7 +177,7 @@ impl Change<'_> {
                 self.server_stopped(server, *incarnation, proposal.reason.as_ref())
             }
             Command::RevokeGroups { server, incarnation, groups } => {
-                self.revoke_groups(server, *incarnation, groups)
+                self.revoke_groups(server, *incarnation, groups, proposal.reason.as_ref())
             }
             Command::ServerPause { server, until } => self.server_pause(server, *until),
             Command::RodeThrough { server, incarnation, .. } => self.rode_through(server, *incarnation),

@@ -157,7 +157,7 @@ pub enum Command {
         incarnation: Incarnation,
     },
     /// The leader takes some groups, and all locks, from a server whose lease has provably expired, while other
-    /// groups still wait for it (R45). Needs level 12.
+    /// groups still wait for it (R45). Needs level 12. From level 20 on, the server is down until it returns.
     RevokeGroups { server: ServerName, incarnation: Incarnation, groups: BTreeMap<GroupName, Epoch> },
     /// Announces that a server will be silent, so that nothing is taken from it meanwhile. Needs level 12.
     ServerPause {

@@ -72,11 +72,13 @@ impl Level {
     /// An outage after a failed health check lasts until that check passes; deliveries stay out of the history; a
     /// template's `secret_file`.
     pub const PAGING: Self = Self(19);
+    /// A revocation marks its server as down, and the same incarnation may return to the groups that wait for it.
+    pub const AWAITED: Self = Self(20);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::PAGING;
+pub const KNOWN: Level = Level::AWAITED;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

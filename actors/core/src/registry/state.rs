@@ -268,6 +268,12 @@ impl State {
         self.servers.get(server)?.presence.as_ref().map(|item| &item.value)
     }
 
+    /// See [`Presence::is_awaited`].
+    #[must_use]
+    pub fn is_awaited(&self, server: &ServerName) -> bool {
+        self.presence(server).is_some_and(Presence::is_awaited)
+    }
+
     /// A server's standby setting; `None` if it is not on standby.
     #[must_use]
     pub fn standby(&self, server: &ServerName) -> Option<&Standby> {

@@ -199,6 +199,9 @@ impl State {
         if presence.incarnation < mine {
             return; // registered, but not applied here yet
         }
+        if presence.incarnation == mine && presence.is_awaited() {
+            return; // R45: the leader readmits it when it asks for a lease
+        }
         if presence.incarnation > mine || !presence.up {
             if !self.leaving {
                 let why = presence.down_because.as_ref().map(ToString::to_string).unwrap_or_default();

@@ -359,10 +359,10 @@ impl State {
         self.update_flap_damping(&registry, now);
         let up = registry.servers.iter().filter_map(|(name, server)| {
             let presence = &server.presence.as_ref()?.value;
-            presence.up.then(|| (name.clone(), presence.incarnation))
+            (!presence.has_ended()).then(|| (name.clone(), presence.incarnation))
         });
         let members: BTreeMap<ServerName, Incarnation> = up.collect();
-        // R5: request a lease only while the registry has this incarnation as up.
+        // R5: request a lease only while the registry has this incarnation as up or awaited.
         let mut mine = *self.context.incarnation.borrow();
         let early = planted::is(Planted::AnyIncarnation);
         if early {

@@ -2,9 +2,9 @@
 //! have passed on its own clock and it runs nothing. No resource runs without a lease for longer than the
 //! budget, unless it is exempt (R44). Rules R1 to R6, R9, R10.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tasuki_core::{reason::Reason, timing::Timing};
+use tasuki_core::{ids::Revision, reason::Reason, timing::Timing};
 
 use super::Invariant;
 use crate::{
@@ -18,6 +18,8 @@ pub struct Lease {
     budget: u64,
     /// The latest declaration of death that was checked, by machine.
     declared_dead: Vec<u64>,
+    /// The newest presence of each server that has been awaited (R45), and whether it still is.
+    awaited: BTreeMap<usize, (Revision, bool)>,
     /// The incarnation that each machine's node has registered.
     presented: Vec<u64>,
     /// The machines whose present boot the registry has accepted.
@@ -33,6 +35,7 @@ impl Lease {
             lease: nanos(timing.lease),
             budget: nanos(timing.guard_budget),
             declared_dead: Vec::new(),
+            awaited: BTreeMap::new(),
             presented: Vec::new(),
             accepted: BTreeSet::new(),
             bare: Vec::new(),
@@ -41,7 +44,7 @@ impl Lease {
 }
 
 impl Lease {
-    /// R4: an incarnation that was declared dead never regains its lease.
+    /// R4: an incarnation that was declared dead never regains its lease, nor an awaited one before its readmission.
     fn renewed_after_declared_dead(&self, world: &State) -> Result<(), String> {
         for (at, machine) in world.machines.iter().enumerate() {
             let presented = self.presented.get(at).copied().unwrap_or(0);
@@ -110,6 +113,16 @@ impl Invariant for Lease {
         for (at, machine) in world.machines.iter().enumerate() {
             let Some(presence) = state.presence(&machine.name) else { continue };
             let incarnation = presence.incarnation.0;
+            let known = self.awaited.get(&at).copied();
+            if known.is_some_and(|(newest, _)| state.revision <= newest) {
+                continue;
+            }
+            if known.is_some() || presence.is_awaited() {
+                self.awaited.insert(at, (state.revision, presence.is_awaited()));
+            }
+            if presence.up && known.is_some_and(|(_, was_awaited)| was_awaited) {
+                self.declared_dead[at] = incarnation - 1;
+            }
             let lost = matches!(presence.down_because, Some(Reason::LeaseRanOut { .. }));
             if presence.up || !lost || self.declared_dead[at] >= incarnation {
                 continue;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::takeover::{self, STATEFUL_DELAY, Takeover};
 use crate::{
-    ids::{Revision, ServerName},
+    ids::{BootId, Revision, ServerName},
     registry::{Key, Level, State},
     time::{Timestamp, WallTime},
 };
@@ -61,6 +61,11 @@ impl Delays {
         self.registry.as_ref().map_or(Takeover::Server, |registry| {
             takeover::decide_after(registry, server, revoked_at, overdue)
         })
+    }
+
+    /// The boot of a server that is awaited.
+    pub(super) fn awaited_boot(&self, server: &ServerName) -> Option<BootId> {
+        self.registry.as_ref()?.presence(server).filter(|presence| presence.is_awaited())?.boot.clone()
     }
 
     /// The revision of the server's presence.

@@ -347,6 +347,12 @@ impl Grantor {
         let lease = self.bounds.grant(&server, self.timings.granted, now);
         let left = lease.checked_sub(age).filter(|left| !left.is_zero())?;
         slot.expires_at = slot.expires_at.max(now + left);
+        // R45: a server that is down holds no lease. It has the time of one to be readmitted and to ask again.
+        if let Some(boot) = self.delays.awaited_boot(&server) {
+            slot.delay = Duration::ZERO;
+            let new = NewBoot { incarnation: slot.incarnation, boot };
+            return Some(GrantorAction::Admit { server, old: slot.incarnation, new });
+        }
         (slot.last_granted, slot.lease_start, slot.delay) = (Some(now), leading.confirmed, Duration::ZERO);
         let grant = Grant {
             incarnation: request.incarnation,

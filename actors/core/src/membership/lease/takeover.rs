@@ -3,6 +3,9 @@
 //! Its guard has isolated everything by then, so waiting is never unsafe. A group waits for its `failover_delay`
 //! in case the server returns, and beyond that while no other server could take it: revoking it would only kill it.
 //! Groups that are due are revoked one by one; the server is declared dead, or fenced, with the last one.
+//!
+//! From level 20 on, the first revocation marks a server without a fencing device as down, so that nothing else waits
+//! with those groups.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +14,7 @@ use crate::{
     group::isolation::is_stateful,
     ids::{Epoch, GroupName, ServerName},
     membership::fencing::is_guarded,
-    placement::takers::{Prospect, TakeoverObstacle, prospects},
+    placement::takers::{Prospect, TakeoverObstacle, local_dependencies, prospects},
     planted::InjectedBug,
     reason::Reason,
     registry::{
@@ -28,7 +31,8 @@ pub const MAX_DELAY: Duration = Duration::from_secs(600);
 /// How long a group waits while it has no other server. It starts again by itself when its own returns, and forcing
 /// a replica or replacing that server needs the server to be declared dead.
 const NO_SERVER_DELAY: Duration = Duration::from_secs(30);
-/// How long a revoked group may look for a server before the others stop waiting. It may need the declaration.
+/// Below level 20: how long a revoked group may look for a server before the others stop waiting. It may need its
+/// server to be down.
 const PLACEMENT_TIME: Duration = Duration::from_secs(2);
 
 /// The next step for a server whose takeover wait is over.
@@ -153,7 +157,16 @@ fn fencing_frees_something(
     waits: &BTreeMap<&GroupName, GroupWait>,
 ) -> bool {
     let longest = server_delay(state, server);
-    state.claims.has_some(server) || waits.values().any(|wait| wait.delay <= longest)
+    // The other instances change no role without one that counts as running.
+    let configs = state
+        .owned_by(server)
+        .filter(|(name, _)| !state.is_unmanaged(name))
+        .filter_map(|(_, entry)| entry.config.as_ref());
+    let mut resources = configs.flat_map(|config| &config.value.resources);
+    let has_replica = resources.any(|(name, resource)| {
+        resource.kind.is_promotable() && !state.roles(name.as_str()).1.contains(server)
+    });
+    has_replica || state.claims.has_some(server) || waits.values().any(|wait| wait.delay <= longest)
 }
 
 /// Whether the leader has recorded the expiry of a server's lease, and the server has not resumed since.
@@ -199,25 +212,56 @@ pub(super) fn decide_after(
     revoked_at: Duration,
     overdue: Duration,
 ) -> Takeover {
-    let usual = server_delay(state, server);
-    let limit =
-        if has_stranded_group(state, server) { usual.max(revoked_at + PLACEMENT_TIME) } else { MAX_DELAY };
+    let (usual, awaits) = (server_delay(state, server), state.level() >= Level::AWAITED);
+    let is_hurried = !awaits && has_stranded_group(state, server);
+    let limit = if is_hurried { usual.max(revoked_at + PLACEMENT_TIME) } else { MAX_DELAY };
     let waits = waits_up_to(state, server, limit);
     let longest = waits.values().map(|wait| wait.delay).fold(usual, Duration::max);
     if overdue >= longest {
         return Takeover::Server;
     }
     let is_partial = !is_guarded(state, server);
+    let mut delays: BTreeMap<_, _> =
+        waits.iter().filter(|_| is_partial).map(|(group, wait)| (*group, wait.delay)).collect();
+    // Even an empty revocation records the loss, so no wait postpones the incident or the alert.
+    let is_recorded =
+        if awaits && is_partial { state.is_awaited(server) } else { has_lost_lease(state, server) };
+    let lost_at = if awaits { usual.min(STATEFUL_DELAY) } else { usual };
+    let revokes = delays.values().any(|delay| *delay <= overdue)
+        || is_partial && state.claims.has_some(server)
+        || !is_recorded && overdue >= lost_at;
+    if awaits && is_partial && (revokes || is_recorded) {
+        delays.extend(exempt_delays(state, server, &waits));
+    }
     let epoch = |group: &GroupName| Some(state.groups.get(group)?.ownership.value.epoch);
-    let due = waits.iter().filter(|(_, wait)| is_partial && wait.delay <= overdue);
+    let due = delays.iter().filter(|(_, delay)| **delay <= overdue);
     let due: BTreeMap<_, _> = due.filter_map(|(group, _)| Some(((*group).clone(), epoch(group)?))).collect();
-    // Even an empty revocation records the loss, so an obstacle does not postpone the incident.
-    let is_recorded = has_lost_lease(state, server);
-    if !due.is_empty() || is_partial && state.claims.has_some(server) || !is_recorded && overdue >= usual {
+    if revokes || !due.is_empty() {
         return Takeover::Revoke(due);
     }
-    let delays = waits.values().map(|wait| wait.delay).filter(|_| is_partial);
-    Takeover::WaitUntil(delays.chain((!is_recorded).then_some(usual)).fold(longest, Duration::min))
+    Takeover::WaitUntil(
+        delays.into_values().chain((!is_recorded).then_some(lost_at)).fold(longest, Duration::min),
+    )
+}
+
+/// When each exempt group of a lost server is retained (R44). That stops its dependents, so it waits with those on
+/// that server. One that is being released is left to its node, which may still finish that.
+fn exempt_delays<'a>(
+    state: &'a State,
+    server: &'a ServerName,
+    waits: &BTreeMap<&GroupName, GroupWait>,
+) -> BTreeMap<&'a GroupName, Duration> {
+    let exempt = state.owned_by(server).filter_map(|(name, entry)| {
+        let (ownership, delay) = (&entry.ownership.value, entry.config.as_ref()?.value.failover_delay);
+        (ownership.exempt && ownership.release.is_none()).then_some((name, delay.unwrap_or_default()))
+    });
+    let mut delays: BTreeMap<_, _> = exempt.collect();
+    for (dependent, needed) in local_dependencies(state, server) {
+        if let (Some(wait), Some(delay)) = (waits.get(dependent), delays.get_mut(needed)) {
+            *delay = wait.delay.max(*delay);
+        }
+    }
+    delays
 }
 
 #[cfg(test)]

@@ -388,7 +388,8 @@ impl<'a> Simulation<'a> {
         };
         let ownership = &entry.ownership.value;
         let here = ownership.owner.clone().filter(|owner| {
-            !self.silent.contains(owner) && self.state.presence(owner).is_some_and(|presence| presence.up)
+            !self.silent.contains(owner)
+                && self.state.presence(owner).is_some_and(|presence| !presence.has_ended())
         });
         let Some(server) = here else {
             self.owners.remove(group);

@@ -110,7 +110,7 @@ pub(super) fn follow(state: &mut State, command: &Command) {
 fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
     if let Some(server) = &lasting.found_by {
         let presence = state.presence(server);
-        return presence.is_some_and(|presence| presence.up && presence.started != state.revision);
+        return presence.is_some_and(|presence| !presence.has_ended() && presence.started != state.revision);
     }
     let mut parts = lasting.object.split('/');
     let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());

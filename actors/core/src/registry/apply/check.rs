@@ -39,6 +39,14 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Like [`Self::check_incarnation`], but also accepts an awaited one.
+    pub(super) fn check_not_ended(&self, server: &ServerName, named: Incarnation) -> Result<(), Refusal> {
+        match self.check_incarnation(server, named) {
+            Err(Refusal::ServerDown(_)) if self.state.is_awaited(server) => Ok(()),
+            checked => checked,
+        }
+    }
+
     /// Whether a server could be given a group now: it is listed for it, up, not leaving, in one of its
     /// pools, and has no conflicting exclusive group. Only placement checks dependencies.
     pub(super) fn check_may_run(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {

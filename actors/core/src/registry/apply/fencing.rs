@@ -95,12 +95,12 @@ impl Change<'_> {
             let (named, current) = (incarnation, presence.incarnation);
             return Err(Refusal::OtherIncarnation { server: server.clone(), named, current });
         }
-        let up = presence.up;
+        let has_ended = presence.has_ended();
         let known = self.fencing_of(server, incarnation).ok();
         let (because, tries) = known.map_or_else(Default::default, |known| (known.because, known.tries));
         let state = FencingState::Confirmed { by: by.to_vec() };
         self.set_fencing(server, Fencing { incarnation, because, state, tries });
-        if up {
+        if !has_ended {
             let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
             let why = Reason::Fenced { server: server.clone(), by: devices };
             self.mark_down(server, why, &Reason::ServerGone { server: server.clone() });

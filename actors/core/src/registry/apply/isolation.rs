@@ -1,6 +1,6 @@
 //! Applies the commands of level 12: revoked groups (R45), announced pauses, and exempt groups (R44).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::Change;
 use crate::{
@@ -10,11 +10,25 @@ use crate::{
     membership::fencing::is_guarded,
     reason::Reason,
     registry::{
-        Key, Level, Refusal,
+        Command, Key, Level, Refusal, State,
         state::{GroupAssignment, StartEvent, Target},
     },
     time::WallTime,
 };
+
+/// The history's text for a command whose meaning depends on the `state` before it.
+pub(super) fn describe(state: &State, command: &Command) -> Option<String> {
+    match command {
+        _ if state.level() < Level::AWAITED => None,
+        Command::RevokeGroups { server, groups, .. } if groups.is_empty() => {
+            Some(format!("server {server} is lost, and its groups wait for it"))
+        }
+        Command::ServerStarted { server, incarnation, .. } => {
+            (state.presence(server)?.incarnation == *incarnation).then(|| format!("server {server} is back"))
+        }
+        _ => None,
+    }
+}
 
 impl Change<'_> {
     /// Always changes the presence, which voids every copy of this proposal that is still in flight. A group that
@@ -24,19 +38,27 @@ impl Change<'_> {
         server: &ServerName,
         incarnation: Incarnation,
         groups: &BTreeMap<GroupName, Epoch>,
+        reason: Option<&Reason>,
     ) -> Result<(), Refusal> {
-        self.check_incarnation(server, incarnation)?;
+        self.check_not_ended(server, incarnation)?;
         let revision = self.state.revision.next();
         self.change_presence(server, |p| p.revoked = Some(revision));
         if is_guarded(self.state, server) {
             return Ok(()); // R36: it has been given a fencing device since the decision
         }
         self.state.claims.remove_all_of(server, self.state.retired_epoch);
+        let is_lost = self.state.level() >= Level::AWAITED;
         for (group, epoch) in groups {
             let is_exempt = self.group(group).is_ok_and(|entry| entry.ownership.value.exempt);
-            if self.check_owner(group, server, *epoch).is_ok() && !is_exempt {
+            if self.check_owner(group, server, *epoch).is_ok() && (is_lost || !is_exempt) {
                 self.vacate(group, &Reason::ServerGone { server: server.clone() });
             }
+        }
+        if is_lost && self.is_up(server) {
+            self.mark_awaited(
+                server,
+                reason.cloned().unwrap_or(Reason::LeaseRanOut { silent: Duration::ZERO }),
+            );
         }
         Ok(())
     }

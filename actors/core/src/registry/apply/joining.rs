@@ -4,6 +4,8 @@ use super::Change;
 use crate::{
     config::ClusterConfig,
     ids::{Incarnation, RaftId, Revision, ServerName},
+    membership::fencing::is_guarded,
+    reason::Reason,
     registry::{
         Author, Key, Level, Refusal,
         admission::{JoinCredentials, JoinOutcome},
@@ -84,10 +86,12 @@ impl Change<'_> {
             return Err(Refusal::StillUp(server.clone()));
         }
         // R13: its groups may still run there until it is known to have stopped.
-        if let Some((group, _)) = self.state.owned_by(server).next() {
+        let is_isolated = self.state.is_awaited(server) && !is_guarded(self.state, server);
+        if let Some((group, _)) = self.state.owned_by(server).next().filter(|_| !is_isolated) {
             return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
         }
         self.check_config(config, Some(server))?;
+        self.vacate_all_of(server, &Reason::ServerGone { server: server.clone() });
         self.end_exemptions_of(server);
         self.touch(Key::Presence(server.clone()));
         if let Some(entry) = self.state.servers.get_mut(server) {

@@ -26,6 +26,13 @@ impl Change<'_> {
         if self.state.servers.get(server).is_some_and(|entry| !entry.config.value.role.runs_groups()) {
             return Err(Refusal::RunsNoGroups(server.clone()));
         }
+        if presence.is_awaited()
+            && incarnation == presence.incarnation
+            && presence.boot.as_ref() == Some(boot)
+        {
+            self.readmit(server);
+            return Ok(());
+        }
         if incarnation <= presence.incarnation {
             return Err(Refusal::OtherIncarnation {
                 server: server.clone(),
@@ -90,7 +97,7 @@ impl Change<'_> {
         incarnation: Incarnation,
         reason: Option<&Reason>,
     ) -> Result<(), Refusal> {
-        self.check_incarnation(server, incarnation)?;
+        self.check_not_ended(server, incarnation)?;
         if is_guarded(self.state, server) {
             return Err(Refusal::FenceFirst(server.clone())); // R36
         }
@@ -105,7 +112,7 @@ impl Change<'_> {
         incarnation: Incarnation,
         reason: Option<&Reason>,
     ) -> Result<(), Refusal> {
-        self.check_incarnation(server, incarnation)?;
+        self.check_not_ended(server, incarnation)?;
         self.mark_down(server, Reason::SaidSo, &Reason::ServerLeaving { server: server.clone() });
         // The leader proposes this for a server that self-fenced, which spares exempt groups.
         if !matches!(reason, Some(Reason::LeaseRanOut { .. })) {
@@ -160,10 +167,27 @@ impl Change<'_> {
             p.down_because = Some(why);
             (p.paused_until, p.revoked) = (None, None);
         });
-        self.state.lease_bounds.remove(server);
         self.abandon_fencing(server);
         self.end_claims(server);
         self.vacate_all_of(server, vacate);
+        self.on_down(server);
+    }
+
+    /// R45: marks the server of a revocation as down. It keeps its other groups.
+    pub(super) fn mark_awaited(&mut self, server: &ServerName, why: Reason) {
+        self.change_presence(server, |p| (p.up, p.down_because, p.paused_until) = (false, Some(why), None));
+        self.on_down(server);
+    }
+
+    /// An awaited incarnation has asked for a lease. Its node has not restarted, so all that it announced stays.
+    fn readmit(&mut self, server: &ServerName) {
+        self.change_presence(server, |p| (p.up, p.down_because) = (true, None));
+        self.restart_lease_bound(server, None);
+        self.restore_exempt(server);
+    }
+
+    fn on_down(&mut self, server: &ServerName) {
+        self.state.lease_bounds.remove(server);
         self.clear_monitor_results(server);
         if self.end_cluster_stop() {
             self.start_with_cluster();

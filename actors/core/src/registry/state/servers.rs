@@ -71,6 +71,20 @@ pub struct Presence {
     pub revoked: Option<Revision>,
 }
 
+impl Presence {
+    /// Whether it is down and has no lease, but may return in this incarnation to the groups that it still owns (R45).
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        !self.up && self.revoked.is_some()
+    }
+
+    /// Whether this incarnation will never hold a lease again.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        !self.up && !self.is_awaited()
+    }
+}
+
 /// Whether a server takes part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -321,6 +321,9 @@ impl State {
         if ownership.epoch != self.epoch || ownership.owner.as_ref() != Some(self.context.me()) {
             return; // the reconciler stops this actor
         }
+        if entry.report.is_none() {
+            self.report_again(registry.revision);
+        }
         self.follow_maintenance(&registry);
         if self.begun {
             self.follow_config(&registry);

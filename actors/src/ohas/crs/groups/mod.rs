@@ -263,7 +263,10 @@ impl State {
             registry.presence(context.me()).is_some_and(|presence| presence.revoked.is_some());
         let was_revoked = context.is_isolated() || has_revocation && context.isolation.borrow().enabled;
         owned.retain(|key, slot| {
-            let keep = mine.binary_search(key).is_ok();
+            // R44: an awaited server gets its retained groups back.
+            let keep = mine.binary_search(key).is_ok()
+                || registry.is_awaited(context.me())
+                    && registry.retained_on(registry.current_name(&key.0)) == Some(context.me());
             if !keep {
                 groups.shared.live.forget(&key.0);
                 groups.supervisor.cast(SupervisorMsg::Remove(name_of(key)));

@@ -496,9 +496,10 @@ impl State {
         }
         let (registry, me) = (self.context.state(), self.context.me());
         let up = registry.servers.get(me).and_then(|server| server.presence.as_ref());
-        let up = up.is_some_and(|presence| presence.value.up);
-        let known = registry.monitors.get(&self.name).is_some_and(|entry| entry.reports.contains_key(me));
-        if up && !known {
+        let Some(up) = up.filter(|presence| presence.value.up) else { return };
+        let known = registry.monitors.get(&self.name).and_then(|entry| entry.reports.get(me));
+        let sent = self.reporting.last_sent.as_ref();
+        if known.is_none_or(|known| known.modified < up.modified && Some(&known.value) != sent) {
             self.reporting.due = self.reporting.last_sent.clone();
             self.report_if_due();
         }

@@ -93,7 +93,7 @@ impl State {
         self.propose_and_forget(command, Some(Reason::LeaseRanOut { silent }), read);
     }
 
-    /// R5: the server has rebooted, and the lease of its `old` incarnation has expired.
+    /// R5: the server has rebooted, and the lease of its `old` incarnation has expired. R45: or that one is back.
     pub(super) fn admit(&self, server: ServerName, old: Incarnation, NewBoot { incarnation, boot }: NewBoot) {
         let (registry, key) = (self.context.state(), Key::Presence(server.clone()));
         // The registry may be ahead of the grantor.

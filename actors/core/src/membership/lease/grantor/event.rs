@@ -26,7 +26,7 @@ pub enum GrantorEvent {
         /// When the round was sent.
         sent: Timestamp,
     },
-    /// The incarnations that the registry has as up (R5).
+    /// The incarnations that the registry has as up (R5) or awaited (R45).
     Members(BTreeMap<ServerName, Incarnation>),
     /// The fencing state from the registry.
     Fences(Fences),
@@ -72,7 +72,7 @@ pub enum GrantorAction {
         /// The time since its last granted request.
         silent: Duration,
     },
-    /// Propose that these groups are taken from a server that stays up (R45). It gets no grants until its presence has
+    /// Propose that these groups are taken from a server that may return (R45). It gets no grants until its presence has
     /// changed, by this proposal or another. Repeated until then.
     Revoke {
         server: ServerName,
@@ -93,6 +93,8 @@ pub enum GrantorAction {
     },
     /// Propose that the server has started on a new boot. The old incarnation's lease has expired, and it
     /// gets no more grants (R4, R5). Repeated until the registry has another incarnation.
+    ///
+    /// If `new` is the old incarnation itself, an awaited server has returned (R45).
     Admit {
         server: ServerName,
         /// The incarnation that has ended.

@@ -303,3 +303,73 @@ fn a_waiting_group_delays_no_other_groups_failover() {
     commit(&mut state, Command::Assign { group, server, epoch: Epoch(2), event });
     assert_eq!(after(&state, 5), Takeover::WaitUntil(MAX_DELAY));
 }
+
+fn at_level_20<const N: usize>(groups: [(&str, GroupConfig); N]) -> State {
+    let mut state = owning(groups);
+    state.level.as_mut().unwrap().value = Level::AWAITED;
+    state
+}
+
+fn is_alerted(state: &State) -> bool {
+    state.alerts.lasting.iter().any(|alert| alert.kind == "server-lost")
+}
+
+#[test]
+fn r45_a_server_is_down_while_its_group_waits_and_may_return_to_it() {
+    let mut state = at_level_20([("erp", manual()), ("local", pinned())]);
+    for _ in 0..2 {
+        revokes(&mut state, 0, &["local"]);
+        assert!(state.is_awaited(&kiki()) && is_alerted(&state));
+        assert_eq!(state.retained_on(&"local".into()), Some(&kiki()));
+        assert_eq!(after(&state, 5), Takeover::WaitUntil(MAX_DELAY));
+        let boot = BootId::new("boot-1");
+        commit(&mut state, Command::ServerStarted { server: kiki(), incarnation: Incarnation(1), boot });
+        assert!(state.presence(&kiki()).unwrap().up && !is_alerted(&state));
+        assert_eq!(state.owned_by(&kiki()).count(), 2);
+    }
+}
+
+#[test]
+fn r45_whatever_ends_an_awaited_incarnation_frees_its_groups() {
+    let (mut state, incarnation) = (at_level_20([("erp", manual())]), Incarnation(1));
+    revokes(&mut state, 0, &[]);
+    let config = state.config().unwrap().without_server(&kiki()).unwrap();
+    for command in [
+        Command::ServerGone { server: kiki(), incarnation },
+        Command::ServerStopped { server: kiki(), incarnation },
+        Command::ServerFenced { server: kiki(), incarnation, by: Vec::new() },
+        Command::ServerStarted { server: kiki(), incarnation: Incarnation(2), boot: BootId::new("next") },
+        Command::RemoveServer { server: kiki(), config, text: None },
+    ] {
+        let mut state = state.clone();
+        commit(&mut state, command);
+        assert!(!state.is_awaited(&kiki()) && state.owned_by(&kiki()).next().is_none());
+    }
+}
+
+#[test]
+fn r45_an_exempt_group_waits_with_its_dependent_and_a_short_absence_is_no_loss() {
+    let local = GroupConfig { servers: vec![kiki()], ..with_resource("script") };
+    let mut state = at_level_20([
+        ("local", local),
+        ("shop", GroupConfig { failover_delay: Some(seconds(60)), ..dependent() }),
+        ("erp", manual()),
+    ]);
+    assert_eq!(after(&state, 0), Takeover::WaitUntil(STATEFUL_DELAY));
+    revokes(&mut state, 3, &[]);
+    assert_eq!(after(&state, 3), Takeover::WaitUntil(seconds(60)));
+    revokes(&mut state, 60, &["local", "shop"]);
+}
+
+#[test]
+fn r36_a_lost_server_with_a_fencing_device_raises_the_alert_but_stays_up() {
+    let mut state = at_level_20([("erp", manual())]);
+    state.servers.get_mut(&kiki()).unwrap().config.value.fencing = vec![vec!["ipmi".into()]];
+    waits_until(&mut state, MAX_DELAY);
+    assert!(state.presence(&kiki()).unwrap().up && is_alerted(&state));
+    commit(
+        &mut state,
+        Command::RodeThrough { server: kiki(), incarnation: Incarnation(1), isolated_for: seconds(9) },
+    );
+    assert!(!is_alerted(&state));
+}

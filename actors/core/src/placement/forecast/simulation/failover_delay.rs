@@ -39,7 +39,9 @@ impl Simulation<'_> {
             Takeover::Revoke(groups) => {
                 let Some(incarnation) = self.state.presence(server).map(|p| p.incarnation) else { return };
                 let Some(leader) = self.lease_renewed.iter().next().cloned() else { return };
-                for group in groups.keys() {
+                let is_exempt =
+                    |group| self.state.groups.get(group).is_some_and(|it| it.ownership.value.exempt);
+                for group in groups.keys().filter(|group| !is_exempt(*group)).collect::<Vec<_>>() {
                     self.record_step(StepKind::Revoke { group: group.clone(), server: server.clone() }, None);
                 }
                 let reason = Reason::LeaseRanOut { silent: Duration::from_millis(self.now) };

@@ -82,6 +82,10 @@ fn revoke(groups: &[(&str, u64)]) -> Command {
     Command::RevokeGroups { server: kiki(), incarnation: Incarnation(1), groups }
 }
 
+fn readmit() -> Command {
+    started("kiki", 1, "boot-1")
+}
+
 fn pause(until: Option<u64>) -> Command {
     Command::ServerPause { server: kiki(), until: until.map(WallTime) }
 }
@@ -133,13 +137,13 @@ fn assert_fails_over(fixture: &mut Fixture) {
 }
 
 #[test]
-fn r45_a_revocation_takes_the_named_groups_and_all_locks_from_a_server_that_stays_up() {
+fn r45_a_revocation_takes_the_named_groups_and_all_locks_from_a_server_that_may_return() {
     let mut fixture = both_on_kiki();
     fixture.ok(lock(1, "kiki"));
     fixture.ok(lock(2, "lala"));
     let revision = fixture.ok(revoke(&[("web", 1)]));
     let presence = fixture.state.presence(&kiki()).unwrap();
-    assert_eq!((presence.up, presence.revoked), (true, Some(revision)));
+    assert_eq!((presence.is_awaited(), presence.revoked), (true, Some(revision)));
     let owned: Vec<GroupName> = fixture.state.owned_by(&kiki()).map(|(name, _)| name.clone()).collect();
     assert_eq!(owned, [GroupName::from("mail")]);
     let claims = fixture.state.claims.at(&ClaimTarget::Lock("backup".into()));
@@ -154,6 +158,8 @@ fn r45_a_revocation_voids_its_copies_even_if_it_takes_nothing() {
     for _ in 0..2 {
         let decision = naming(&fixture, Key::Presence(kiki()), revoke(&[]));
         assert!(matches!(apply(&mut fixture.state, &decision), Reply::Applied { .. }));
+        assert!(matches!(refusal(&apply(&mut fixture.state, &decision)), Refusal::MovedOn { .. }));
+        fixture.ok(readmit());
         fixture.ok(lock(1, "kiki"));
         assert!(matches!(refusal(&apply(&mut fixture.state, &decision)), Refusal::MovedOn { .. }));
         assert!(fixture.state.claims.has_some(&kiki()));
@@ -165,6 +171,7 @@ fn r45_a_revocation_spares_a_group_that_has_changed_hands() {
     for server in ["kiki", "lala"] {
         let mut fixture = both_on_kiki();
         fixture.ok(revoke(&[("web", 1)]));
+        fixture.ok(readmit());
         fixture.assign("web", server, 2);
         fixture.ok(revoke(&[("web", 1), ("unknown", 1)]));
         assert_eq!(fixture.owner(), Some(server));
@@ -196,6 +203,7 @@ fn a_revoked_server_counts_as_lost_until_it_has_ridden_through() {
     let mut fixture = both_on_kiki();
     fixture.ok(revoke(&[("web", 1)]));
     assert!(fixture.state.is_after_loss(StartEvent::Failover));
+    fixture.ok(readmit());
     assert!(matches!(fixture.refused(rode_through(2)), Refusal::OtherIncarnation { .. }));
     fixture.ok(rode_through(1));
     assert!(!fixture.state.is_after_loss(StartEvent::Failover));
@@ -227,6 +235,8 @@ fn r44_only_a_pinned_group_is_exempt_and_only_until_its_release() {
     unpin(&mut fixture);
     assert!(fixture.ownership().exempt, "its guard may still have the old policy");
     fixture.ok(revoke(&[("web", 1)]));
+    assert_retained(&mut fixture);
+    fixture.ok(readmit());
     assert_eq!(fixture.owner(), Some("kiki"));
     fixture.ok(release(1, Some("lala")));
     fixture.ok(released(1, "kiki"));
@@ -425,4 +435,21 @@ fn a_configuration_stops_instead_of_isolating_below_level_12() {
     assert_eq!(of_config(&older), Level::BASE);
     older.groups.get_mut(&web()).unwrap().failover_delay = Some(Duration::ZERO);
     assert_eq!(of_config(&older.at_level(Level::INCARNATIONS)), Level::ISOLATION, "a delay is never dropped");
+}
+
+#[test]
+fn r45_only_an_awaited_incarnation_is_readmitted_and_only_on_its_own_boot() {
+    let mut fixture = both_on_kiki();
+    fixture.ok(revoke(&[]));
+    assert!(matches!(fixture.refused(started("kiki", 1, "clone")), Refusal::OtherIncarnation { .. }));
+    fixture.ok(gone("kiki", 1));
+    assert!(matches!(fixture.refused(readmit()), Refusal::OtherIncarnation { .. }));
+}
+
+#[test]
+fn r45_below_level_20_a_revocation_leaves_the_server_up_with_its_exempt_groups() {
+    let mut fixture = exempt();
+    fixture.state.level.as_mut().unwrap().value = Level::PAGING;
+    fixture.ok(revoke(&[("web", 1)]));
+    assert_eq!((fixture.state.presence(&kiki()).unwrap().up, fixture.owner()), (true, Some("kiki")));
 }

@@ -93,6 +93,20 @@ impl State {
         });
     }
 
+    /// The registry has no report at `revision`. It drops that of a retained group whose server returns (R44).
+    pub(super) fn report_again(&mut self, revision: Revision) {
+        let reporting = &mut self.reporting;
+        if reporting.last.is_some()
+            && !reporting.under_way
+            && !reporting.due
+            && revision >= reporting.replaces
+        {
+            (reporting.replaces, reporting.confirmed) = (Revision(0), None);
+            (reporting.unclear, reporting.due) = (true, true);
+            self.report_if_due();
+        }
+    }
+
     pub(super) fn on_reported(&mut self, outcome: Result<Revision, RegistryError>) {
         let reporting = &mut self.reporting;
         reporting.under_way = false;

@@ -78,7 +78,8 @@ fn a_group_is_down_while_it_waits_for_its_server() {
     let revoke = Command::RevokeGroups { server, incarnation, groups: BTreeMap::new() };
     story.because(Some(Reason::LeaseRanOut { silent: Duration::from_secs(1) }), revoke);
     assert_eq!(story.incident().status(), Status::Down);
-    story.wait(2000).gap("kiki", 99_500, false);
+    story.wait(2000).ok(started("kiki", 1, "boot-1"));
+    story.gap("kiki", 99_500, false);
     assert!(
         story.summary().starts_with("resolved | web: running again on kiki, 3.0 s"),
         "{}",
