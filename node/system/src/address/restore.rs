@@ -46,12 +46,18 @@ pub(super) struct RestoreState {
     /// A network service adds the own address only after that.
     link_returned: Option<Instant>,
     had_others: bool,
+    was_seen: bool,
 }
 
 impl RestoreState {
     /// Whether the address was on its interface in the last snapshot. It is announced only then.
     pub(super) fn is_in_place(&self) -> bool {
         self.absent_since.is_none()
+    }
+
+    /// Whether a snapshot has shown it. If a restored address is removed before the next one, no snapshot changes.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.was_seen
     }
 
     /// Records that the address was added again.
@@ -66,6 +72,7 @@ impl RestoreState {
         if down_since.is_some() && seen.link_fault.is_none() {
             self.link_returned = Some(now);
         }
+        self.was_seen = seen.present;
         if seen.present {
             self.absent_since = None;
             self.had_others = seen.has_others;
@@ -112,6 +119,18 @@ mod tests {
     #[test]
     fn a_just_removed_address_is_restored_at_once() {
         assert_eq!(steps(&[(0, UP), (10, GONE)]), [Step::Rest, Step::PutBack { ask: false }]);
+    }
+
+    #[test]
+    fn a_restore_is_repeated_until_a_snapshot_confirms_it() {
+        let (mut state, now) = (RestoreState::default(), Instant::now());
+        for _ in 0..2 {
+            assert_eq!(state.next(GONE, now), Step::PutBack { ask: false });
+            state.mark_restored();
+            assert!(state.is_in_place() && !state.is_confirmed());
+        }
+        assert_eq!(state.next(UP, now), Step::Rest);
+        assert!(state.is_confirmed());
     }
 
     #[test]

@@ -147,6 +147,7 @@ pub fn watch_defended(
         was_isolated: false,
         restore_permit: ours.clone(),
         restore_state: RestoreState::default(),
+        index: None,
         link: None,
         listener: None,
         own_macs: Vec::new(),
@@ -181,6 +182,8 @@ struct Watcher {
     was_isolated: bool,
     restore_permit: RestorePermit,
     restore_state: RestoreState,
+    /// The last known index of the interface.
+    index: Option<u32>,
     /// The interface as it was when the listener was opened.
     link: Option<Link>,
     listener: Option<Listener>,
@@ -217,7 +220,7 @@ impl Watcher {
             let next_announcement =
                 Instant::now() + until_next_announcement(self.last_announced, self.burst_start, settle);
             let in_place = self.restore_state.is_in_place();
-            let has_work = !in_place
+            let has_work = !self.restore_state.is_confirmed()
                 || self.link.is_none()
                 || self.is_record_stale
                 || matches!(self.order, AddressOrder::WrongSince(_));
@@ -305,6 +308,7 @@ impl Watcher {
     /// Listens on the interface that has the name now. It may have been recreated, renamed or, like a bond, have
     /// changed its hardware address.
     fn listen_on(&mut self, link: Option<&Link>) {
+        self.index = link.map(|link| link.index).or(self.index);
         let which = |link: &Link| (link.index, link.mac, link.name.clone());
         if self.link.as_ref().map(which) == link.map(which) {
             return;

@@ -30,7 +30,7 @@ impl Watcher {
     /// Follows the interface by its index. A removed address returns to the original name if an interface has that, as
     /// when a bridge takes over the name of its port.
     pub(super) fn follow_rename(&mut self, snapshot: &NetworkSnapshot) {
-        let index = self.link.as_ref().map(|link| link.index);
+        let index = self.index;
         let same = snapshot.links.iter().find(|link| Some(link.index) == index);
         let is_there =
             snapshot.addresses.iter().any(|one| Some(one.index) == index && one.address == self.held.address);
