@@ -373,3 +373,13 @@ fn r36_a_lost_server_with_a_fencing_device_raises_the_alert_but_stays_up() {
     );
     assert!(!is_alerted(&state));
 }
+
+#[test]
+fn a_waiting_group_does_not_postpone_the_fencing_of_a_replica() {
+    for (kind, is_fenced) in [("postgresql", true), ("script", false)] {
+        let local = GroupConfig { servers: vec![kiki()], ..with_resource(kind) };
+        let mut state = at_level_20([("erp", manual()), ("local", local)]);
+        state.servers.get_mut(&kiki()).unwrap().config.value.fencing = vec![vec!["ipmi".into()]];
+        assert_eq!(after(&state, 0) == Takeover::Server, is_fenced, "{kind}");
+    }
+}
