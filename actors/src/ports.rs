@@ -248,6 +248,8 @@ pub enum RunStatus {
 pub struct ContainmentReport {
     /// The guard could not end these.
     pub uncontained: BTreeSet<(GroupName, ResourceName)>,
+    /// A process that looks like each of these runs here, whether the resource does or not.
+    pub lookalikes: BTreeSet<(GroupName, ResourceName)>,
     /// The processes that were moved into a cgroup or found outside since the last report, one sentence each.
     pub recaptured: Vec<((GroupName, ResourceName), String)>,
     /// The name of a daemon that ends with each of these resources, although others may use it.

@@ -344,7 +344,7 @@ impl ResourceAgent for SystemAgent {
     fn containment(&self) -> ContainmentReport {
         let (findings, mut report) = (self.launcher.findings(), ContainmentReport::default());
         (report.uncontained, report.recaptured) = (findings.uncontained, findings.recaptured);
-        report.undeclared_daemons = findings.undeclared_daemons;
+        (report.lookalikes, report.undeclared_daemons) = (findings.lookalikes, findings.undeclared_daemons);
         report
     }
 

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use tasuki_tests::{hosts::SERVERS, network::presence::Activity};
 
-use super::{ALL, Fixture, ForeignCgroup, daemon};
+use super::{ALL, Fixture, ForeignCgroup, daemon, resource};
 
 impl Fixture {
     fn await_process(&self, argument: &str) -> u32 {
@@ -35,7 +35,8 @@ impl Fixture {
 
     /// The keys of a `stop` command that exits with `code`, and a test of whether it has run on the first server.
     fn traced_stop(&self, name: &str, code: u8) -> (String, impl Fn() -> bool + use<>) {
-        let stop = self.script(name, &format!("touch $0.$TASUKI_SERVER; exit {code}"));
+        let trace = "bash -c ': </dev/tcp/127.0.0.1/1; ip -o link' >$0.new 2>&1; mv $0.new $0.$TASUKI_SERVER";
+        let stop = self.script(name, &format!("{trace}; exit {code}"));
         (format!("stop = \"{stop}\"\n"), move || fs::exists(format!("{stop}.{}", SERVERS[0])).unwrap())
     }
 }
@@ -58,6 +59,11 @@ fn r47_a_successor_in_the_pid_file_is_adopted_without_the_shell_that_started_it(
     it.until("the adoption", || Fixture::is_in(successor, "shop.app"));
     assert!(!Fixture::is_in(job, "shop.app"));
 
+    // A reload, whose predecessor is still draining.
+    it.in_background(&format!("{worker} -sf $(cat {}) reloaded", it.path("app.pid")));
+    let reloaded = it.await_process("reloaded");
+    it.until("the second adoption", || Fixture::is_in(reloaded, "shop.app"));
+
     it.disconnect(&[0]);
     it.until("the guard's stop", has_stopped);
     assert_eq!((it.pids("successor"), it.pids("100481")), (vec![], vec![job]));
@@ -67,7 +73,10 @@ fn r47_a_successor_in_the_pid_file_is_adopted_without_the_shell_that_started_it(
 fn r47_a_second_instance_and_a_lookalike_survive_and_only_the_lookalike_is_reported() {
     let Some(it) = Fixture::new() else { return };
     let (worker, echo) = (it.worker(), it.echo.command(8147));
-    it.push(&[("shop", daemon("app", &format!("{worker} original")) + &daemon("front", &echo))]);
+    // The helper is the oldest process, and keeps the cgroup populated.
+    let front = it.script("front", &format!("sleep 100489 & {echo} &"));
+    let front = resource("front", &format!("type = \"exec\"\nstart = \"{front}\""));
+    it.push(&[("shop", daemon("app", &format!("{worker} original")) + &front)]);
     it.until("the listener", || it.sh(0, "ss -ltn").contains(":8147 "));
     it.begin_maintenance("shop");
 
@@ -81,11 +90,12 @@ fn r47_a_second_instance_and_a_lookalike_survive_and_only_the_lookalike_is_repor
     let lookalike = it.await_process("8147");
     assert!(!status().contains("TSK-1522: app"));
 
-    it.disconnect(&[0]);
-    it.until("the isolation", || it.cluster.activity(0, "shop", "app") == Activity::Frozen);
-    it.cluster.node(0).and_then(|node| node.signal(nix::sys::signal::Signal::SIGKILL)).unwrap();
-    it.until("the guard's kill", || it.pids("original").is_empty());
+    assert_eq!(it.tasuki(&["group", "maintenance", "shop", "--end"]).0, 0);
+    assert_eq!(it.tasuki(&["group", "stop", "shop"]).0, 0);
+    it.until("the lasting report", || status().contains("TSK-1520: front"));
     assert_eq!((it.pids("second"), it.pids("8147")), (vec![second], vec![lookalike]));
+    kill(lookalike);
+    it.until("the report's end", || !status().contains("TSK-152"));
 }
 
 #[test]
@@ -135,6 +145,11 @@ fn r47_every_stop_of_a_lost_group_runs_and_one_that_finds_nothing_blocks_nothing
     assert!(!frozen_stopped(), "the server cannot know of the loss yet");
     it.reconnect(&[0]);
     it.until("the other stops", || frozen_stopped() && killed_stopped());
+    // A late stop must not reach the new owner, but may change this server's network.
+    for (name, tcp) in [("frozen", "Permission denied"), ("client", "Connection refused")] {
+        let trace = fs::read_to_string(it.path(&format!("{name}.{}", SERVERS[0]))).unwrap();
+        assert!(trace.contains(tcp) && trace.contains("public"), "{name}: {trace}");
+    }
     it.cluster.await_whole().unwrap();
     it.until("the group's return", || {
         it.tasuki(&["group", "move", "shop", "--to", SERVERS[0]]);
@@ -162,5 +177,5 @@ fn r48_neither_a_waiter_for_a_local_lock_nor_a_killed_subreaper_stops_a_program(
     it.until("a healthy cluster", || it.tasuki(&["check"]).0 == 0);
     assert!(it.pids("100479") == [worker] && !has_stopped());
     kill(worker);
-    it.until("the report of its exit", || it.tasuki(&["group", "status", "queue"]).1.contains("it ended"));
+    it.until("the restart", || matches!(it.pids("100479")[..], [new] if new != worker));
 }

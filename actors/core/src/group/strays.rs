@@ -107,6 +107,18 @@ pub fn awaits_probes(state: &State, group: &GroupName, owner: &ServerName, joins
     })
 }
 
+/// The finding about a process on `server` that looks like a resource. It outlasts the move of the group.
+#[must_use]
+pub fn lookalike_drift(
+    state: &State,
+    server: &ServerName,
+    (group, resource): &(GroupName, ResourceName),
+) -> Option<Drift> {
+    let entry = state.group_created_as(group)?;
+    let is_ignored = entry.config.as_ref()?.value.resources.get(resource)?.on_stray == Some(OnStray::Ignore);
+    if holds(entry, server) { Some(Drift::Unconfined) } else { (!is_ignored).then_some(Drift::Stray) }
+}
+
 fn is_enabled(state: &State) -> bool {
     state.level() >= Level::MAINTENANCE && probe_interval(state).is_some()
 }

@@ -20,7 +20,7 @@ pub struct ProcessDescription {
     pub arguments: Vec<String>,
 }
 
-/// A foreign process's relation to a daemon that has ended.
+/// A foreign process's relation to a daemon that has ended or is being reloaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Succession {
@@ -42,20 +42,26 @@ impl ProcessDescription {
         self.arguments.iter().flat_map(|argument| argument.split_whitespace()).skip(1).collect()
     }
 
-    /// `original` was alive at `last_seen`, and has ended. Its pid file now has `in_pid_file`.
+    /// Whether it was told to replace running processes, as with `haproxy -sf PID`. They may drain for long.
+    #[must_use]
+    pub fn is_reload(&self) -> bool {
+        self.words().iter().any(|word| ["-sf", "-st"].contains(word))
+    }
+
+    /// `original` was alive at `last_seen`. Its pid file now has `in_pid_file`.
     #[must_use]
     pub fn succession(&self, original: &Self, last_seen: Timestamp, in_pid_file: Option<i32>) -> Succession {
         let (words, original_words) = (self.words(), original.words());
-        // An instance that ran beside the original is another service, unless it was told to replace it (`haproxy -sf`).
+        // An instance that ran beside the original is another service, unless it was told to replace it.
         let follows = self.began + START_TIME_RESOLUTION > last_seen
-            || self.began >= original.began && words.contains(&original.pid.to_string().as_str());
+            || self.is_reload() && words.contains(&original.pid.to_string().as_str());
         // The same pid is a stale file and a reused number.
         let has_pid_file = in_pid_file == Some(self.pid) && self.pid != original.pid;
         let has_arguments = words.is_empty() == original_words.is_empty()
             && original_words.iter().all(|word| words.contains(word));
-        if self.program != original.program || !follows {
+        if self.program != original.program || !(follows || has_pid_file && self.is_reload()) {
             Succession::Unrelated
-        } else if has_pid_file && self.user == original.user {
+        } else if follows && has_pid_file && self.user == original.user {
             Succession::Successor
         } else if has_pid_file || has_arguments {
             Succession::Lookalike
@@ -84,6 +90,8 @@ mod tests {
         for (case, found, in_pid_file, expected) in [
             ("a restart", process(80, 21, 99, "proxy -f a.cfg"), Some(80), Successor),
             ("a reload", process(80, 15, 99, "proxy -f a.cfg -sf 70"), Some(80), Successor),
+            ("a second reload", process(80, 15, 99, "proxy -f a.cfg -sf 75"), Some(80), Lookalike),
+            ("a port like the pid", process(80, 15, 99, "proxy --port 70"), Some(80), Unrelated),
             ("no pid file", process(80, 21, 99, "proxy -d -f a.cfg"), None, Lookalike),
             ("another user", process(80, 21, 0, "proxy -f b.cfg"), Some(80), Lookalike),
             ("another service", process(80, 21, 99, "proxy -f b.cfg"), Some(81), Unrelated),

@@ -8,7 +8,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    group::strays::{ProbeAnswers, ProbeJob, StraySearch, is_probed, may_probe, runs_in_other_group},
+    group::strays::{
+        ProbeAnswers, ProbeJob, StraySearch, is_probed, lookalike_drift, may_probe, runs_in_other_group,
+    },
     ids::{GroupName, ResourceName, Revision},
     registry::{Author, Command, State as Registry, drift::Drift, state::ClusterMode},
 };
@@ -151,6 +153,11 @@ impl State {
         let mut owned = self.drift.owned.borrow().clone();
         owned.extend(containment.uncontained.into_iter().map(|name| (name, Drift::Unconfined)));
         let server = self.context.me().clone();
+        let lookalikes = containment.lookalikes.into_iter();
+        owned.extend(
+            lookalikes
+                .filter_map(|name| lookalike_drift(&registry, &server, &name).map(|drift| (name, drift))),
+        );
         let command = match self.search.update(&registry, &owned) {
             Some(update) => Some(Command::ReportDrift { server: server.clone(), update }),
             None => registry.report_undeclared_daemons(&server, &containment.undeclared_daemons),

@@ -15,7 +15,7 @@ use crate::process::{self, ProcessId};
 const SUBREAPERS: &str = "user.tasuki.subreapers";
 /// The names of the daemons that the configuration declares as shared. Absent without a declaration.
 const SHARED_DAEMONS: &str = "user.tasuki.shared";
-/// The detached daemons that were moved here from scopes of their own.
+/// The processes that were moved here from scopes of their own.
 const SCOPED_DAEMONS: &str = "user.tasuki.scoped";
 const MAX_ATTRIBUTE_BYTES: usize = 64 << 10;
 
@@ -25,8 +25,6 @@ pub(crate) struct EscapedProcess {
     pub(crate) id: ProcessId,
     /// Below the root of the hierarchy.
     pub(crate) cgroup: String,
-    /// Its parent is a subreaper.
-    is_detached: bool,
 }
 
 impl EscapedProcess {
@@ -64,10 +62,15 @@ impl Cell {
         self.cgroup().map_or(Ok(()), |cgroup| write(cgroup, SHARED_DAEMONS, &names))
     }
 
-    /// The members that other resources may depend on, unless the configuration says which daemons are shared.
+    /// The members that other resources may depend on. After a declaration, those are the shared daemons that were moved
+    /// here under the name of a wrapper.
     pub(crate) fn undeclared_daemons(&self) -> Vec<ProcessId> {
-        let cgroup = self.cgroup().filter(|cgroup| read::<Vec<String>>(cgroup, SHARED_DAEMONS).is_none());
-        cgroup.map(|cgroup| live_processes(cgroup, SCOPED_DAEMONS)).unwrap_or_default()
+        let Some(cgroup) = self.cgroup() else { return Vec::new() };
+        let (mut daemons, declared) =
+            (live_processes(cgroup, SCOPED_DAEMONS), read::<Vec<String>>(cgroup, SHARED_DAEMONS));
+        daemons
+            .retain(|daemon| declared.as_ref().is_none_or(|names| is_shared_daemon(&daemon.name(), names)));
+        daemons
     }
 
     /// Its descendants in other cgroups, parents first, without shared daemons and their children.
@@ -89,8 +92,7 @@ impl Cell {
             if shared.contains(&stat.parent) || is_shared_daemon(&id.name(), &declared) {
                 shared.insert(id.pid);
             } else if CgroupKind::of(&cgroup) != CgroupKind::Resource {
-                let is_detached = subreapers.iter().any(|subreaper| subreaper.pid == stat.parent);
-                escaped.push(EscapedProcess { id, cgroup, is_detached });
+                escaped.push(EscapedProcess { id, cgroup });
             }
         }
         escaped
@@ -99,7 +101,7 @@ impl Cell {
     /// Moves a descendant back.
     pub(crate) fn recapture(&self, process: &EscapedProcess) -> io::Result<()> {
         self.admit(process.id)?;
-        let may_be_shared = process.is_detached && CgroupKind::of(&process.cgroup) == CgroupKind::Scope;
+        let may_be_shared = CgroupKind::of(&process.cgroup) == CgroupKind::Scope;
         if let Some(cgroup) = self.cgroup().filter(|_| may_be_shared) {
             let _only_a_warning_is_lost = add_process(cgroup, SCOPED_DAEMONS, process.id);
         }

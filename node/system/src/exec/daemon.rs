@@ -1,6 +1,7 @@
-//! Follows a resource's daemon, to notice that it was restarted by hand (R47).
+//! Follows a resource's daemons, to notice that one was restarted by hand (R47).
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::Read as _,
     path::{Path, PathBuf},
@@ -17,10 +18,10 @@ use tasuki_core::{
 use crate::{
     clock,
     confinement::members_of,
-    process::{ProcessId, Stat},
+    process::{self, ProcessId, Stat},
 };
 
-/// The member that a declared pid file names, or else the oldest one.
+/// A member that a declared pid file names, or that the start command has left.
 #[derive(Debug)]
 pub(super) struct Daemon {
     id: ProcessId,
@@ -30,36 +31,46 @@ pub(super) struct Daemon {
 }
 
 impl Daemon {
-    /// `members` are sorted by age. A `known` holder of a pid file gives way only to another holder.
-    pub(super) fn among(
+    /// Brings `known` up to date with the `members` of a resource that was up at `started`. A daemon that has ended stays
+    /// until a member takes its place.
+    pub(super) fn update(
+        known: &mut Vec<Self>,
         members: &[(ProcessId, ProcessDescription)],
         configured: &[PathBuf],
-        known: Option<Self>,
-    ) -> Option<Self> {
+        started: Timestamp,
+    ) {
         let last_seen = clock::now();
-        let new = |(id, description): &(ProcessId, ProcessDescription), pid_file| Self {
-            id: *id,
-            description: description.clone(),
-            pid_file,
-            last_seen,
-        };
         let named = members.iter().flat_map(|(_, member)| pid_files_of(member));
-        let mut files = known.iter().flat_map(|it| &it.pid_file).chain(configured).cloned().chain(named);
-        let holder = files.find_map(|file| {
-            let pid = read_pid(&file)?;
-            members.iter().find(|(id, _)| id.pid == pid).map(|member| new(member, Some(file)))
-        });
-        let oldest = members.first().filter(|_| known.as_ref().is_none_or(|it| it.pid_file.is_none()));
-        holder.or_else(|| oldest.map(|member| new(member, None))).or(known)
+        let files = known.iter().flat_map(|it| &it.pid_file).chain(configured).cloned().chain(named);
+        let mut files: BTreeMap<i32, PathBuf> =
+            files.filter_map(|file| Some((read_pid(&file)?, file))).collect();
+        for (id, description) in members {
+            let same = known.iter().find(|it| it.id == *id);
+            let pid_file = files.remove(&id.pid).or_else(|| same?.pid_file.clone());
+            let parent = process::stat(id.pid).map(|stat| stat.parent);
+            if pid_file.is_none() && members.iter().any(|(member, _)| Some(member.pid) == parent) {
+                continue;
+            }
+            let is_replaced = |it: &Self| {
+                let has_ended = || it.description.program == description.program && !it.id.is_alive();
+                it.id == *id || it.pid_file == pid_file && (pid_file.is_some() || has_ended())
+            };
+            if pid_file.is_some() || id.began() <= started || known.iter().any(is_replaced) {
+                known.retain(|it| !is_replaced(it));
+                known.push(Self { id: *id, description: description.clone(), pid_file, last_seen });
+            }
+        }
     }
 
-    /// Returns whether it still runs.
+    /// Returns whether it has ended, or has lost its pid file to a reload.
     pub(super) fn poll(&mut self) -> bool {
-        let (now, is_alive) = (clock::now(), self.id.is_alive());
-        if is_alive {
-            self.last_seen = now;
+        let now = clock::now();
+        if !self.id.is_alive() {
+            return true;
         }
-        is_alive
+        self.last_seen = now;
+        let other = self.pid_file.as_deref().and_then(read_pid).filter(|pid| *pid != self.id.pid);
+        other.and_then(|pid| ProcessId::of(pid)?.describe()).is_some_and(|other| other.is_reload())
     }
 
     /// The processes outside all resources that may have replaced it.

@@ -54,8 +54,10 @@ type IsClient = fn(&[String]) -> bool;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Findings {
-    /// The guard may be unable to end these resources.
+    /// The guard could not end these resources.
     pub uncontained: BTreeSet<Name>,
+    /// A process that looks like each of these runs here, whether the resource does or not.
+    pub lookalikes: BTreeSet<Name>,
     /// Sentences about the processes that were moved or reported since the last call.
     pub recaptured: Vec<(Name, String)>,
     /// The name of a daemon that ends with each of these resources, although others may use it.
@@ -68,7 +70,7 @@ pub(super) struct EscapeSearch {
     records: ContainmentRecords,
     /// A pass skips a watch that is locked, so a pid file on a hung disk holds up only its own resource.
     watches: Mutex<BTreeMap<Name, Arc<Mutex<Watch>>>>,
-    /// They outlast the restart of their resource.
+    /// They outlast the stop of their resource.
     lookalikes: Mutex<BTreeMap<Name, Vec<ProcessId>>>,
     footprints: Mutex<BTreeMap<GroupName, Arc<GroupFootprint>>>,
     is_client: OnceLock<IsClient>,
@@ -86,7 +88,7 @@ pub(super) struct Request(Vec<oneshot::Sender<()>>);
 struct Watch {
     first_seen: Timestamp,
     next_search: Timestamp,
-    daemon: Option<Daemon>,
+    daemons: Vec<Daemon>,
     has_reported_move: bool,
     recorded: Escape,
 }
@@ -130,8 +132,11 @@ impl Launcher {
 
     #[must_use]
     pub fn findings(&self) -> Findings {
+        let mut lookalikes = lock(&self.search.lookalikes);
+        lookalikes.retain(|_, processes| processes.iter().any(ProcessId::is_alive));
         let mut findings = lock(&self.search.findings);
         Findings {
+            lookalikes: lookalikes.keys().cloned().collect(),
             uncontained: findings.uncontained.clone(),
             recaptured: std::mem::take(&mut findings.recaptured),
             undeclared_daemons: findings.undeclared_daemons.clone(),
@@ -249,20 +254,19 @@ impl EscapeSearch {
     /// `watch` is the content of `shared`.
     fn examine(&self, cell: &Cell, shared: &Arc<Mutex<Watch>>, watch: &mut Watch, all: &OnceCell<Vec<Stat>>) {
         let (name, now, mut escape) = (cell.name(), clock::now(), watch.recorded.clone());
-        let has_ended = watch.daemon.as_mut().is_some_and(|daemon| !daemon.poll());
-        if !has_ended && now < watch.next_search && escape == Escape::default() {
+        let ended = watch.daemons.iter_mut().filter_map(|daemon| daemon.poll().then_some(daemon));
+        let all = || all.get_or_init(|| process::all().unwrap_or_default());
+        let found: Vec<_> = ended.map(|daemon| daemon.replacements(all())).collect();
+        if found.is_empty() && now < watch.next_search && escape == Escape::default() {
             return;
         }
-        let ended = watch.daemon.as_ref().filter(|_| has_ended);
-        let found =
-            ended.map(|daemon| daemon.replacements(all.get_or_init(|| process::all().unwrap_or_default())));
         // The resource may have stopped while a read was blocked.
         let if_current = || {
             Some(lock(&self.watches)).filter(|all| all.get(&name).is_some_and(|it| Arc::ptr_eq(it, shared)))
         };
         let Some(resources) = if_current().map(|all| all.len()) else { return };
         watch.next_search = now + search_interval(now.since(watch.first_seen), resources);
-        self.on_replacements(cell, &found.unwrap_or_default(), &mut escape);
+        self.on_replacements(cell, &found.concat(), &mut escape);
         escape.processes = self.recapture(cell, watch);
 
         let mut members = cell.members().unwrap_or_default();
@@ -270,15 +274,20 @@ impl EscapeSearch {
         let members = members.into_iter().filter_map(|id| Some((id, id.describe()?)));
         let members: Vec<_> = members.take(MAX_DESCRIBED_PROCESSES).collect();
         let (footprint, has_stop) = (self.footprint(&cell.group), self.records.stop_of(&name).is_some());
-        watch.daemon = Daemon::among(&members, footprint.pid_files_of(&cell.resource), watch.daemon.take());
+        Daemon::update(
+            &mut watch.daemons,
+            &members,
+            footprint.pid_files_of(&cell.resource),
+            watch.first_seen,
+        );
         // A client that runs the container as its own descendant needs no engine to end it.
         escape.has_client =
             escape.processes.is_empty() && members.iter().any(|(_, it)| self.is_client(it, has_stop));
-        let undeclared = cell.undeclared_daemons().pop();
+        let undeclared = cell.undeclared_daemons().into_iter().next();
 
         let Some(_not_stopped_meanwhile) = if_current() else { return };
         let mut findings = lock(&self.findings);
-        match !escape.lookalikes.is_empty() || escape.has_client && !has_stop {
+        match escape.has_client && !has_stop {
             true => findings.uncontained.insert(name.clone()),
             false => findings.uncontained.remove(&name),
         };

@@ -9,6 +9,7 @@ mod environment_file;
 mod error;
 mod escapes;
 mod exit_watch;
+mod no_tcp;
 mod output;
 mod output_log;
 mod secrets;

@@ -21,7 +21,11 @@ use nix::{
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use tasuki_core::config::ENVIRONMENT_FILE;
 
-use super::{environment_file, subreaper};
+use super::{
+    environment_file,
+    no_tcp::{NO_TCP_VARIABLE, forbid_tcp},
+    subreaper,
+};
 use crate::confinement::add_subreaper;
 
 /// The hidden command of the binary that calls [`trampoline`] with the arguments after it.
@@ -162,6 +166,10 @@ fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, S
     // The program's user need not be able to read it.
     if let Some(file) = std::env::var_os(ENVIRONMENT_FILE) {
         command.env_remove(ENVIRONMENT_FILE).envs(environment_file::read(Path::new(&file))?);
+    }
+    if std::env::var_os(NO_TCP_VARIABLE).is_some() {
+        command.env_remove(NO_TCP_VARIABLE);
+        forbid_tcp().map_err(|error| failed("forbidding TCP", &error))?;
     }
     if let Some(name) = &args.user {
         let user = become_user(name)?;

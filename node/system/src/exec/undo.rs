@@ -8,7 +8,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName},
 };
 
-use super::{CheckOutput, CheckProgram, ExecError, Launcher, Program};
+use super::{CheckOutput, CheckProgram, ExecError, Launcher, Program, no_tcp::NO_TCP_VARIABLE};
 use crate::{
     confinement::Part,
     containment::{StopCommand, check_reports_stop},
@@ -105,6 +105,7 @@ impl Launcher {
         let escape = self.containment.escape_of(&name);
         if !stop.is_needed(escape.as_ref()) {
             stop.timeout = stop.timeout.min(PRECAUTION_TIMEOUT);
+            stop.environment.insert(NO_TCP_VARIABLE.to_owned(), "1".to_owned());
         }
         if self.is_frozen(group, resource) {
             self.kill(&self.confinement.cell(group, resource, Part::Main)).await?;
