@@ -311,7 +311,7 @@ pub(super) fn cluster_with_cache(
             .chain(one_way_warnings(state, view))
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
-            .chain(missing_record_warning(node))
+            .chain(missing_record_warning(state, node))
             .chain(outdated)
             .chain(leftover_warnings(state))
             .chain(super::address_conflicts::warnings(state))
@@ -329,8 +329,14 @@ pub(super) fn cluster_with_cache(
 }
 
 /// R17: a store that answers without a record breaks no tie.
-fn missing_record_warning(node: &NodeStatus) -> Option<String> {
-    let seen = node.tie_break.as_ref().filter(|seen| seen.problem.is_none() && seen.record.is_none())?;
+fn missing_record_warning(state: &State, node: &NodeStatus) -> Option<String> {
+    // The last answer may be from a witness that has been replaced since.
+    let is_pending = tasuki_core::membership::roster::abandonment(state).is_some()
+        || state.tie_break.as_ref().is_some_and(|note| !note.value.made);
+    let seen = node
+        .tie_break
+        .as_ref()
+        .filter(|seen| seen.problem.is_none() && (is_pending || seen.record.is_none()))?;
     (node.raft.voters.len() == 2).then(|| {
         format!(
             "TSK-1781: there is no tie-break record at {}: if one server fails, the other stops",
