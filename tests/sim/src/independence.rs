@@ -62,6 +62,9 @@ fn add_group(config: &mut ClusterConfig, kind: &str) {
         "pooled" => it.pools = vec!["pool".into()],
         // It is revoked, and then its other server turns out not to be in its pool.
         "stranded" => (it.servers, it.pools) = (vec![name(LOST), name(0)], vec!["pool".into()]),
+        // These two share a pool that has a second member, and a third server waiting for a place.
+        "wide" => it.pools = vec!["pool".into()],
+        "wide-manual" => (it.failover, it.pools) = (Automatic::Manual, vec!["pool".into()]),
         _ => {}
     }
     config.groups.insert(group, it);
@@ -77,8 +80,11 @@ fn prepare(kinds: &[&str], level: Level) -> Result<Driver, String> {
         return Err("the cluster does not form".into());
     }
     kinds.iter().for_each(|kind| add_group(&mut config, kind));
-    for servers in [vec![name(LOST)], vec![name(LOST), name(1)]] {
-        let pool = PoolConfig { comment: String::new(), min: 1, max: Some(1), importance: 0, servers };
+    let max = if kinds.iter().any(|kind| kind.starts_with("wide")) { 2_u8 } else { 1 };
+    for last in 0..=usize::from(max) {
+        let servers = [LOST, 1, 0].map(name)[..=last].to_vec();
+        let pool =
+            PoolConfig { comment: String::new(), min: 1, max: Some(max.into()), importance: 0, servers };
         config.pools.insert("pool".into(), pool);
         tell(&mut driver, 0, Command::SetConfig { config: config.clone() });
         driver.until(1000, |_| false);

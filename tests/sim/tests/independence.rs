@@ -39,6 +39,11 @@ fn r45_no_group_affects_another_when_their_server_loses_its_power() {
     holds(true);
 }
 
+#[test]
+fn r45_a_group_that_fails_over_within_its_pool_leaves_a_waiting_one_its_server() {
+    assert_eq!(affected(&[vec!["wide", "wide-manual"]], false, Level::AWAITED), [""; 0]);
+}
+
 /// The manual group delays the pooled one, which then has it killed.
 #[test]
 fn groups_affect_each_other_below_level_20() {

@@ -13,11 +13,11 @@ use super::{
     release::Releases, start::Starts,
 };
 use crate::{
-    ids::{PoolName, ServerName},
+    ids::{GroupName, PoolName, ServerName},
     reason::Reason,
     registry::{
         Command, Key, State,
-        state::{ClusterMode, GroupEntry, ServerMode, Target},
+        state::{ClusterMode, GroupEntry, ServerMode, StartEvent, Target},
     },
 };
 
@@ -116,13 +116,13 @@ fn fill_pools(state: &State) -> Option<Decision> {
     })
 }
 
-/// R45: an awaited server stays in its pool for the groups that wait for it, unless another group of that pool needs
-/// a server.
+/// R45: an awaited server stays in its pool for the groups that wait for it, unless another group of that pool has
+/// no server without its replacement.
 fn keeps_its_pool(state: &State, server: &ServerName) -> bool {
     let pool = pools::pool_of(state, server);
     let is_pooled =
         |entry: &GroupEntry| entry.config.as_ref().is_some_and(|it| it.value.pools.contains(&pool));
-    let is_stranded = |entry: &GroupEntry| {
+    let was_revoked = |entry: &GroupEntry| {
         let ownership = &entry.ownership.value;
         ownership.owner.is_none()
             && ownership.previous.as_ref() == Some(server)
@@ -130,7 +130,21 @@ fn keeps_its_pool(state: &State, server: &ServerName) -> bool {
     };
     state.is_awaited(server)
         && state.owned_by(server).any(|(_, entry)| is_pooled(entry))
-        && !state.groups.values().any(|entry| is_pooled(entry) && is_stranded(entry))
+        && all_have_candidates(
+            state,
+            state
+                .groups
+                .iter()
+                .filter(|(_, entry)| is_pooled(entry) && was_revoked(entry))
+                .map(|(name, _)| name),
+        )
+}
+
+fn all_have_candidates<'a>(state: &State, groups: impl Iterator<Item = &'a GroupName>) -> bool {
+    let board = Board::new(state, None);
+    groups
+        .filter_map(|group| board.snapshot.unit(group))
+        .all(|unit| !board.candidates(unit, StartEvent::Failover).is_empty())
 }
 
 // Former names.
