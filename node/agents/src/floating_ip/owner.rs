@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::IpAddr,
     sync::{Arc, OnceLock, Weak},
 };
 
@@ -60,6 +61,13 @@ impl AddressOwner for Owner {
     fn is_recorded(&self) -> bool {
         let record = self.records.read(&self.group, &self.resource).ok().flatten();
         record.is_some_and(|record| record.content.address == self.held.address)
+    }
+
+    fn own_addresses(&self) -> Vec<IpAddr> {
+        let Some(context) = self.context() else { return Vec::new() };
+        let state = context.state();
+        let server = state.servers.get(context.me());
+        server.map(|server| server.config.value.addresses.values().copied().collect()).unwrap_or_default()
     }
 
     fn update_record(&self, renamed: &HeldAddress) -> io::Result<()> {

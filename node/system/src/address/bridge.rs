@@ -25,7 +25,7 @@ fn is_cut_off(link: &Link, links: &[Link]) -> bool {
     match link.topology.kind.as_str() {
         "bridge" => {
             let ports = links.iter().filter(|port| port.topology.master == Some(link.index));
-            let best = ports.filter_map(|port| Some((uplink_rank(&port.topology)?, port.carrier))).max();
+            let best = ports.filter_map(|port| Some((uplink_rank(port, links)?, port.carrier))).max();
             best.is_some_and(|(_, carrier)| !carrier)
         }
         "vlan" | "macvlan" | "ipvlan" => {
@@ -37,10 +37,15 @@ fn is_cut_off(link: &Link, links: &[Link]) -> bool {
 
 /// A bridge's uplinks are its ports of the highest rank. A veth to another namespace leads to a container, unless this
 /// server is a container itself, and so has no better port.
-fn uplink_rank(port: &Topology) -> Option<u8> {
-    match port.kind.as_str() {
-        "tun" | "dummy" => None,
-        "veth" | "netkit" => port.lower.is_none().then_some(0),
+/// A tap, or a veth to another bridge, may be the uplink too, so it can disprove a loss.
+fn uplink_rank(port: &Link, links: &[Link]) -> Option<u8> {
+    let is_bridged = |peer| links.iter().any(|link| link.index == peer && link.topology.master.is_some());
+    match port.topology.kind.as_str() {
+        "dummy" => None,
+        "tun" => port.carrier.then_some(0),
+        "veth" | "netkit" => {
+            port.topology.lower.is_none_or(|peer| port.carrier && is_bridged(peer)).then_some(0)
+        }
         _ => Some(1),
     }
 }
@@ -76,6 +81,7 @@ mod tests {
             assert!(has_link(&[(uplink, true), ("tun", false), ("veth", false)]));
             assert!(has_link(&[(uplink, false), ("vxlan", true)]));
         }
+        assert!(has_link(&[("tun", true), ("veth", false)]));
         assert!(has_link(&[]) && has_link(&[("tun", false), ("dummy", true)]));
     }
 }

@@ -81,6 +81,10 @@ pub trait AddressOwner: Send + Sync {
     fn is_recorded(&self) -> bool {
         true
     }
+    /// The server's configured addresses.
+    fn own_addresses(&self) -> Vec<std::net::IpAddr> {
+        Vec::new()
+    }
     /// Replaces the record, if there is one, after a rename of the interface.
     ///
     /// # Errors

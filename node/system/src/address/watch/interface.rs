@@ -1,6 +1,6 @@
 //! Follows a watched address's interface through a rename, and keeps the server's own address first on it.
 
-use std::sync::PoisonError;
+use std::{net::IpAddr, sync::PoisonError};
 
 use tokio::{task::spawn_blocking, time::Instant};
 
@@ -9,7 +9,7 @@ use crate::{
     address::{
         find_held,
         network::{Network, NetworkSnapshot},
-        primary,
+        primary, subnet,
     },
     isolation::IsolationLock,
 };
@@ -61,7 +61,9 @@ impl Watcher {
     pub(super) async fn keep_secondary(&mut self, snapshot: &NetworkSnapshot, network: &Network) {
         let found = find_held(&self.held, &snapshot.links, &snapshot.addresses).filter(|found| {
             let mut subnet = snapshot.addresses.iter().filter(|other| primary::shares_subnet(found, other));
-            subnet.find(|other| !network.is_floating(other.address)).is_some_and(|own| own.secondary)
+            subnet
+                .find(|other| !network.is_floating(other.address))
+                .is_some_and(|next| next.secondary && self.may_be_own(next.address))
         });
         match (found, self.order) {
             (None, _) => self.order = AddressOrder::Right,
@@ -74,6 +76,13 @@ impl Watcher {
             }
             _ => {}
         }
+    }
+
+    /// The removal of a temporary address would take this one along if it were behind it.
+    fn may_be_own(&self, address: IpAddr) -> bool {
+        let mut own = self.defence.as_ref().map(|defence| defence.owner.own_addresses()).unwrap_or_default();
+        own.retain(|own| subnet::same_subnet(*own, address, self.held.prefix));
+        own.is_empty() || own.contains(&address)
     }
 
     async fn demote(&mut self) {
