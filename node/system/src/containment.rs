@@ -75,12 +75,15 @@ pub(crate) struct ContainmentRecords {
     pub(crate) stops: Records<StopCommand>,
     /// Written by the search for escaped processes.
     pub(crate) escapes: Records<Escape>,
+    /// For the next node. These outlast their resource.
+    pub(crate) lookalikes: Records<Vec<ProcessId>>,
 }
 
 impl ContainmentRecords {
     pub(crate) fn new(layout: &Layout, boot: &BootId) -> Self {
         Self {
             stops: Records::new(layout.stop_records(), boot.clone()),
+            lookalikes: Records::new(layout.lookalike_records(), boot.clone()),
             escapes: Records::new(layout.escape_records(), boot.clone()),
         }
     }

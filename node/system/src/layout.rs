@@ -59,6 +59,7 @@ impl Layout {
             self.resource_records(),
             self.stop_records(),
             self.escape_records(),
+            self.lookalike_records(),
             self.address_records(),
             self.disk_records(),
             self.logs(),
@@ -105,6 +106,11 @@ impl Layout {
     /// Records of the resources that are known to act outside their cgroups.
     pub(crate) fn escape_records(&self) -> PathBuf {
         self.run_dir.join("escapes")
+    }
+
+    /// Records of the foreign processes that look like a resource.
+    pub(crate) fn lookalike_records(&self) -> PathBuf {
+        self.run_dir.join("lookalikes")
     }
 
     /// Records of addresses that are held.

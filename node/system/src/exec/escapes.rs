@@ -169,14 +169,12 @@ fn describe_escape(EscapedProcess { id, cgroup, .. }: &EscapedProcess) -> String
 
 impl EscapeSearch {
     pub(super) fn new(confinement: &Confinement, records: &ContainmentRecords) -> Self {
-        let recorded = records.escapes.all().into_iter().flatten();
+        let recorded = records.lookalikes.all().into_iter().flatten();
         Self {
             confinement: confinement.clone(),
             records: records.clone(),
             watches: Mutex::default(),
-            lookalikes: Mutex::new(
-                recorded.map(|it| ((it.group, it.resource), it.content.lookalikes)).collect(),
-            ),
+            lookalikes: Mutex::new(recorded.map(|it| ((it.group, it.resource), it.content)).collect()),
             footprints: Mutex::default(),
             is_client: OnceLock::new(),
             findings: Mutex::default(),
@@ -316,6 +314,10 @@ impl EscapeSearch {
                 "looks like this resource, but Tasuki did not start it and will not kill it: stop it by hand",
             );
             known.extend(found.iter().map(|(id, _)| *id));
+        }
+        if escape.lookalikes != *known {
+            let _the_next_node_forgets_them =
+                self.records.lookalikes.write(&cell.group, &cell.resource, Epoch::default(), known.clone());
         }
         escape.lookalikes.clone_from(known);
     }
