@@ -119,7 +119,9 @@ fn the_only_survivor_goes_on_and_becomes_a_full_cluster_again() {
         }
         let whole = cluster.await_whole();
         whole.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
-        stdout_of(&cluster, left, &["group", "move", GROUP, "--to", NAMES[0]]);
+        let moved = succeeded(&done(cluster.tasuki(left, &["group", "move", GROUP, "--to", NAMES[0]])));
+        let explanation = || stdout_of(&cluster, left, &["explain", GROUP]);
+        moved.unwrap_or_else(|error| panic!("{error}\n{}\n{}", explanation(), cluster.last_words(60)));
         println!("one of {servers} has become a full cluster");
     }
 }
