@@ -1,9 +1,16 @@
 //! Floating IP addresses on interfaces that are renamed, bridged or configured again.
 
-use std::{fs, net::UdpSocket};
+use std::{
+    fs,
+    net::{IpAddr, UdpSocket},
+    sync::Arc,
+    thread::sleep,
+    time::Duration,
+};
 
 use tasuki_system::address::{
-    Network, Route, WatchOptions, announce, interface_of, is_present, linked, release, remove_now, watch,
+    AddressOwner, ConflictEvent, Defence, Network, Route, Stamp, WatchOptions, announce, interface_of,
+    is_present, linked, release, remove_now, watch, watch_defended,
 };
 
 use crate::{
@@ -13,6 +20,12 @@ use crate::{
 };
 
 const PROMOTE_SECONDARIES: &str = "/proc/sys/net/ipv4/conf/eth0/promote_secondaries";
+
+fn on_one_host(test: impl AsyncFn(&Switch, &Namespace) + Sync) {
+    needs_namespaces!();
+    let lan = Switch::with_hosts(1);
+    lan.host(1).run(async || test(&lan, lan.host(1)).await);
+}
 
 /// The interface loses its IPv6 addresses, and keeps the others.
 fn rename(host: &Namespace, from: &str, to: &str) {
@@ -29,11 +42,9 @@ fn source_for(destination: &str) -> String {
 
 #[test]
 fn an_unwatched_address_is_removed_from_a_renamed_interface() {
-    needs_namespaces!();
-    let lan = Switch::with_hosts(1);
-    lan.host(1).run(async || {
+    on_one_host(async |_, host| {
         let held = take(FLOATING[0]).await.unwrap();
-        rename(lan.host(1), "eth0", "lan0");
+        rename(host, "eth0", "lan0");
         assert!(is_present(&held).unwrap());
         release(&held).unwrap();
         assert_eq!(interface_of(held.address).unwrap(), None);
@@ -42,12 +53,10 @@ fn an_unwatched_address_is_removed_from_a_renamed_interface() {
 
 #[test]
 fn the_same_address_on_another_interface_is_not_removed() {
-    needs_namespaces!();
-    let lan = Switch::with_hosts(1);
-    lan.host(1).run(async || {
+    on_one_host(async |_, host| {
         let held = take(FLOATING[0]).await.unwrap();
-        lan.host(1).ip("link add spare type bridge");
-        lan.host(1).ip(&format!("addr add {} dev spare", FLOATING[0]));
+        host.ip("link add spare type bridge");
+        host.ip(&format!("addr add {} dev spare", FLOATING[0]));
         // The guard removes it, and later the node.
         release(&held).unwrap();
         release(&held).unwrap();
@@ -94,11 +103,8 @@ fn an_announcement_has_the_router_flag_only_while_the_server_forwards() {
 
 #[test]
 fn an_own_address_that_comes_late_becomes_the_source_and_no_route_is_lost() {
-    needs_namespaces!();
-    let lan = Switch::with_hosts(1);
-    let host = lan.host(1);
-    host.ip("addr flush dev eth0");
-    host.run(async || {
+    on_one_host(async |lan, host| {
+        host.ip("addr flush dev eth0");
         fs::write(PROMOTE_SECONDARIES, "0").unwrap();
         let (network, mut watches) = (Network::follow(), Vec::new());
         for text in ["10.88.0.200/24%eth0:web", "10.88.0.201/24%eth0"] {
@@ -122,12 +128,45 @@ fn an_own_address_that_comes_late_becomes_the_source_and_no_route_is_lost() {
     });
 }
 
+/// The server of host 1.
+struct Configured;
+
+impl AddressOwner for Configured {
+    fn stamp(&self) -> Option<Stamp> {
+        None
+    }
+
+    fn holds_lease(&self) -> bool {
+        true
+    }
+
+    fn own_addresses(&self) -> Vec<IpAddr> {
+        vec![[10, 88, 0, 1].into()]
+    }
+
+    fn report(&self, _: ConflictEvent) {}
+}
+
+#[test]
+fn a_floating_address_gives_way_to_the_configured_address_but_not_to_a_temporary_one() {
+    on_one_host(async |lan, host| {
+        host.ip("addr flush dev eth0");
+        let (held, defence) =
+            (take("10.88.0.200/24%eth0").await.unwrap(), Arc::new(Defence::new(Configured)));
+        let _watch = watch_defended(Some(defence), None, &Network::follow(), &held, WatchOptions::adopted());
+        host.ip("addr add 10.88.0.77/24 dev eth0");
+        // A watch gives way after 250 ms.
+        sleep(Duration::from_secs(1));
+        assert_eq!(source_for("10.88.0.2"), "10.88.0.200");
+        host.ip("addr delete 10.88.0.77/24 dev eth0");
+        lan.add_own(1);
+        eventually("the own address as the source", || source_for("10.88.0.2") == "10.88.0.1");
+    });
+}
+
 #[test]
 fn a_primary_and_a_secondary_address_are_removed_together_in_any_order() {
-    needs_namespaces!();
-    let lan = Switch::with_hosts(1);
-    let host = lan.host(1);
-    host.run(async || {
+    on_one_host(async |lan, host| {
         fs::write(PROMOTE_SECONDARIES, "0").unwrap();
         for first in [1, 0] {
             host.ip("addr flush dev eth0");
@@ -144,13 +183,10 @@ fn a_primary_and_a_secondary_address_are_removed_together_in_any_order() {
 
 #[test]
 fn a_bridge_with_a_guest_has_the_link_of_its_uplink() {
-    needs_namespaces!();
-    let lan = Switch::with_hosts(1);
-    let host = lan.host(1);
-    host.ip("link add br0 up type bridge");
-    host.ip("link add guest up master br0 type veth peer name inner");
-    host.ip("link set inner up");
-    host.run(async || {
+    on_one_host(async |lan, host| {
+        host.ip("link add br0 up type bridge");
+        host.ip("link add guest up master br0 type veth peer name inner");
+        host.ip("link set inner up");
         eventually("the link of a bridge without an uplink", || linked("br0").is_ok());
         host.ip("link set eth0 master br0");
         linked("br0").unwrap();

@@ -61,7 +61,7 @@ pub(crate) fn await_all(cluster: &Cluster) -> Result<(), String> {
                 let log = server.sh(&format!("journalctl --unit bystander@{name}"), SETUP_LIMIT).text;
                 return Err(format!("{} lacks the bystander `{name}`: {log}", server.name()));
             }
-            thread::sleep(INTERVAL);
+            thread::sleep(INTERVAL); // between two polls
         }
     }
     Ok(())

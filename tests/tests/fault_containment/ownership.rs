@@ -93,6 +93,11 @@ fn r47_a_second_instance_and_a_lookalike_survive_and_only_the_lookalike_is_repor
     assert_eq!(it.tasuki(&["group", "maintenance", "shop", "--end"]).0, 0);
     assert_eq!(it.tasuki(&["group", "stop", "shop"]).0, 0);
     it.until("the lasting report", || status().contains("TSK-1520: front"));
+    it.cluster.node(0).and_then(|node| node.signal(nix::sys::signal::Signal::SIGKILL)).unwrap();
+    it.until("the next node", || status().contains("TSK-1520: front"));
+    // A node that has forgotten the lookalike withdraws the report after its first search.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    assert!(status().contains("TSK-1520: front"));
     assert_eq!((it.pids("second"), it.pids("8147")), (vec![second], vec![lookalike]));
     kill(lookalike);
     it.until("the report's end", || !status().contains("TSK-152"));

@@ -104,7 +104,7 @@ async fn r40_a_group_waits_for_the_server_that_has_the_good_replica() {
     client.await_progress().await;
     cluster.kill_machine(&kiki()).await;
     cluster.heal();
-    tokio::time::sleep(NO_SERVER_DELAY).await;
+    tokio::time::sleep(NO_SERVER_DELAY).await; // in paused time: the group first waits for kiki
     cluster
         .until("kiki is gone", |state| {
             state.groups[&"web".into()].ownership.value.owner.is_none()
@@ -136,7 +136,7 @@ async fn r35_force_opens_an_old_replica_and_overwriting_the_other_needs_confirma
     drop(client);
     cluster.kill_machine(&kiki()).await;
     cluster.heal();
-    tokio::time::sleep(NO_SERVER_DELAY).await;
+    tokio::time::sleep(NO_SERVER_DELAY).await; // in paused time: the group first waits for kiki
     cluster.until("kiki is gone", |state| state.groups[&"web".into()].ownership.value.owner.is_none()).await;
     let force = Command::Volume { volume: VOLUME.into(), command: VolumeCommand::Force { server: lala() } };
     let operator = || Author::Operator("twin".into());

@@ -28,7 +28,7 @@ async fn r52_a_primary_that_is_lost_during_a_replica_move_has_a_successor() {
         let newcomer = config.groups.get_mut(&"web".into()).unwrap().servers.swap_remove(2);
         config.groups.get_mut(&"web".into()).unwrap().servers[1] = newcomer.clone();
         propose(&cluster, &kiki(), Command::SetConfig { config }).await;
-        tokio::time::sleep(delay).await;
+        tokio::time::sleep(delay).await; // selects the phase of the move in which kiki is lost
         assert!(volume(&cluster.newest()).unwrap().good.len() >= 2, "after {delay:?}");
         cluster.kill_machine(&kiki()).await;
         cluster.until_online("web", &[lala(), newcomer.clone()]).await;
