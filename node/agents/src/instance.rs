@@ -1,6 +1,6 @@
 //! Runs the actions of a promotable agent other than start and stop: promote, demote and in-place recovery.
 
-use std::{borrow::Cow, collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, io, path::PathBuf, time::Duration};
 
 use tasuki_actors::ports::{AgentError, ResourceRequest};
 use tasuki_core::{
@@ -12,6 +12,7 @@ use tasuki_core::{
 use tasuki_system::{
     exec::{ExecError, Launcher, Program, read_all},
     layout::Layout,
+    process::ProcessId,
 };
 
 use super::{exec::failed, unsupported_type};
@@ -64,6 +65,17 @@ impl Instances {
         limit: Duration,
         environment: &BTreeMap<String, String>,
     ) -> Result<(OcfCode, String), AgentError> {
+        self.run_recorded(command, limit, environment, |_| Ok(())).await
+    }
+
+    /// `record` gets the action's process, if that can outlive the node.
+    pub(super) async fn run_recorded(
+        &self,
+        command: &[String],
+        limit: Duration,
+        environment: &BTreeMap<String, String>,
+        record: impl FnOnce(ProcessId) -> io::Result<()>,
+    ) -> Result<(OcfCode, String), AgentError> {
         let Some((group, resource)) = resource_from_environment(environment) else {
             return self.run_action(command, limit, environment).await;
         };
@@ -77,7 +89,7 @@ impl Instances {
             at_lease_end: AtLeaseEnd::Stop,
             may_live_elsewhere: true,
         };
-        match self.launcher.change(instance, command, limit).await {
+        match self.launcher.change_recorded(instance, command, limit, record).await {
             Ok(()) => Ok((OcfCode::Ok, String::new())),
             Err(error @ ExecError::Failed { code: Some(code), .. }) => {
                 let action = command.last().map_or("", String::as_str);

@@ -14,27 +14,32 @@ use tasuki_core::{
 };
 use tasuki_system::{
     exec::Launcher,
+    isolation::ThawedDeadline,
     layout::Layout,
+    process::ProcessId,
     records::{Records, Undo},
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::sleep};
 
 use super::{Agent, Name, instance::Instances, record_error, unsupported_type};
 
 /// Timeout for demoting a resource that is no longer configured.
 const DEMOTE_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The instances that are promoted on this server.
 #[derive(Debug)]
 pub(super) struct Promotions {
     promoted: Records<Undo>,
+    commands: Records<ProcessId>,
     instances: Instances,
 }
 
 impl Promotions {
     pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
         let promoted = Records::new(layout.records_of(PROMOTED), boot.clone());
-        Self { promoted, instances: Instances::new(layout, launcher) }
+        let commands = Records::new(layout.promotion_records(), boot.clone());
+        Self { promoted, commands, instances: Instances::new(layout, launcher) }
     }
 
     async fn role(&self, request: &ResourceRequest) -> Result<(OcfCode, String), AgentError> {
@@ -51,6 +56,25 @@ impl Promotions {
 
     fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.promoted.remove(group, resource).map_err(record_error)
+    }
+
+    /// Gives a `promote` that an interrupted start has left `grace` to finish, and then kills it. It could otherwise
+    /// succeed after the role has moved.
+    async fn end_promotion(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        grace: Duration,
+    ) -> Result<(), AgentError> {
+        let Some(record) = self.commands.read(group, resource).map_err(record_error)? else { return Ok(()) };
+        let exit = async {
+            while record.content.open().is_some() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        ThawedDeadline::after(grace).bound(exit).await;
+        record.content.kill_tree();
+        self.commands.remove(group, resource).map_err(record_error)
     }
 
     /// Demotes the instance, or stops it if that fails. Its own group then restarts it.
@@ -98,14 +122,17 @@ impl Agent for Promotions {
         request: &ResourceRequest,
         _remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let (ResourceRequest { group, resource, epoch, .. }, programs) =
+            (request, self.instances.programs(request, Call::Start)?);
         self.record(request)?;
+        self.end_promotion(group, resource, programs.start_timeout).await?;
         if self.role(request).await?.0 == OcfCode::Promoted {
             return Ok(None);
         }
-        let programs = self.instances.programs(request, Call::Start)?;
+        let record = |command| self.commands.write(group, resource, *epoch, command);
         match self
             .instances
-            .run_in_instance(&programs.start, programs.start_timeout, &programs.environment)
+            .run_recorded(&programs.start, programs.start_timeout, &programs.environment, record)
             .await?
         {
             (OcfCode::Ok | OcfCode::Promoted, _) => Ok(None),
@@ -116,6 +143,7 @@ impl Agent for Promotions {
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let programs = self.instances.programs(request, Call::Stop)?;
         let undo = undo(request, programs);
+        self.end_promotion(&request.group, &request.resource, Duration::ZERO).await?;
         remarks.extend(self.demote(&undo, request.kind.limits().1).await?);
         self.forget(&request.group, &request.resource)
     }
@@ -133,6 +161,7 @@ impl Agent for Promotions {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        self.end_promotion(group, resource, Duration::ZERO).await?;
         let Some(record) = self.promoted.read(group, resource).map_err(record_error)? else { return Ok(()) };
         self.demote(&record.content, DEMOTE_TIMEOUT).await?;
         self.forget(group, resource)

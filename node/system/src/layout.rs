@@ -60,6 +60,7 @@ impl Layout {
             self.stop_records(),
             self.escape_records(),
             self.lookalike_records(),
+            self.promotion_records(),
             self.address_records(),
             self.disk_records(),
             self.logs(),
@@ -106,6 +107,12 @@ impl Layout {
     /// Records of the resources that are known to act outside their cgroups.
     pub(crate) fn escape_records(&self) -> PathBuf {
         self.run_dir.join("escapes")
+    }
+
+    /// Records of the `promote` commands, which may still run.
+    #[must_use]
+    pub fn promotion_records(&self) -> PathBuf {
+        self.run_dir.join("promotions")
     }
 
     /// Records of the foreign processes that look like a resource.

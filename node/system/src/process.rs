@@ -16,6 +16,9 @@ use tasuki_core::time::Timestamp;
 
 use crate::clock;
 
+/// A process that may not be signalled could fork for ever.
+const MAX_TREE_SEARCHES: usize = 16;
+
 /// A process: its pid and its start time (clock ticks since boot, `/proc/PID/stat`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessId {
@@ -63,6 +66,21 @@ impl ProcessId {
         if let Some(fd) = self.open() {
             let _ended_meanwhile = pidfd_send_signal(fd, signal);
         }
+    }
+
+    /// Kills it and its descendants, unless it has exited. A daemon that has left its parent is not among them.
+    pub fn kill_tree(&self) {
+        // All are stopped first, because the child of a killed process could not be found.
+        let mut stopped = Vec::new();
+        for _ in 0..MAX_TREE_SEARCHES {
+            let new: Vec<_> = self.tree().into_iter().filter(|process| !stopped.contains(process)).collect();
+            if new.is_empty() {
+                break;
+            }
+            new.iter().for_each(|process| process.signal(Signal::STOP));
+            stopped.extend(new);
+        }
+        stopped.iter().for_each(|process| process.signal(Signal::KILL));
     }
 }
 

@@ -84,6 +84,18 @@ impl Server {
             Some(SystemAgent::new(self.layout(), BootId::new("this"), std::time::Duration::from_secs(1)));
     }
 
+    /// Begins a start, and restarts the node as soon as a condition holds.
+    pub fn restart_during_start(&mut self, request: &ResourceRequest, is_time: impl Fn() -> bool) {
+        self.runtime.block_on(async {
+            let mut start = self.ours().start(request);
+            while !is_time() {
+                let ended = tokio::time::timeout(std::time::Duration::from_millis(10), &mut start).await;
+                assert!(ended.is_err(), "the start has ended: {ended:?}");
+            }
+        });
+        self.restart();
+    }
+
     pub fn layout(&self) -> Layout {
         Layout::open(&self.path("data"), &self.path("run")).unwrap()
     }

@@ -1,12 +1,18 @@
 //! OCF agents: a scripted mock, and real ones.
 
-use std::{fs, path::Path, process::Command, time::Instant};
+use std::{
+    fs,
+    path::Path,
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
 
 use tasuki_actors::ports::{AgentError, Reload, ResourceRequest};
 
 use crate::{
     Test,
-    environment::{Server, has, order, run},
+    environment::{Server, await_true, has, order, run},
 };
 
 pub const TESTS: &[Test] = &[
@@ -16,6 +22,7 @@ pub const TESTS: &[Test] = &[
     ("what_was_there_is_adopted_and_what_is_broken_is_stopped_first", adopted),
     ("an_agent_takes_other_parameters_while_it_runs_only_where_it_says_so", reloads),
     ("one_of_an_agents_instances_is_promoted_and_demoted", roles),
+    ("a_promotion_that_hangs_cannot_finish_after_its_role_has_stopped", hung_promotion),
     ("what_has_crashed_is_mended_by_its_agent_or_ends_with_its_programs", crashes),
     ("an_agent_that_hangs_prints_for_ever_and_is_deaf_is_killed_in_time", hangs),
     ("ipaddr2_takes_and_drops_an_address", ipaddr2),
@@ -224,6 +231,8 @@ monitor)
     ;;
 promote)
     [ "$(command -v crm_master)" = "$HA_SBIN_DIR/crm_master" ] || exit 1
+    hold="$OCF_RESKEY_log.hold"
+    [ ! -e "$hold" ] || setsid sh -c "echo \$\$ >$hold; while [ -e $hold ]; do sleep 0.05; done"
     touch "$runs.promoted"
     ;;
 demote) [ -n "$OCF_RESKEY_stuck" ] || rm -f "$runs.promoted" ;;
@@ -234,6 +243,13 @@ fn with_roles<'a>(log: &'a str, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'
     [("parameters.log", log), ("promotable", "yes")].iter().chain(more).copied().collect()
 }
 
+fn role(log: &str, more: &[(&str, &str)]) -> ResourceRequest {
+    let given = with_roles(log, &[&[("of", "thing"), ("agent", "ocf:test:roles")], more].concat());
+    let mut request = order("promoted", &given);
+    request.environment.insert("TASUKI_INSTANCE".into(), request.group.to_string());
+    ResourceRequest { group: "main".into(), resource: "role".into(), ..request }
+}
+
 fn roles() {
     if !has_agents() {
         return;
@@ -242,11 +258,7 @@ fn roles() {
     server.agent("roles", ROLES);
     let log = server.path("log").display().to_string();
     let instance = order("ocf:test:roles", &with_roles(&log, &[]));
-    let promoted = |more: &[(&str, &str)]| {
-        let given = with_roles(&log, &[("of", "thing"), ("agent", "ocf:test:roles")]);
-        let given: Vec<_> = given.iter().chain(more).copied().collect();
-        ResourceRequest { group: "main".into(), resource: "role".into(), ..order("promoted", &given) }
-    };
+    let promoted = |more: &[(&str, &str)]| role(&log, more);
     server.start(&instance).unwrap();
     let role = promoted(&[]);
     assert!(!server.runs(&role));
@@ -266,6 +278,41 @@ fn roles() {
     assert!(remarks.iter().any(|remark| remark.contains("demotion failed")), "{remarks:?}");
     server.stop(&instance).unwrap();
     assert_eq!(server.running(), 0);
+}
+
+fn hung_promotion() {
+    if !has_agents() {
+        return;
+    }
+    let mut server = Server::new();
+    server.agent("roles", ROLES);
+    let (log, hold) = (server.path("log").display().to_string(), server.path("log.hold"));
+    let (instance, patient) = (order("ocf:test:roles", &with_roles(&log, &[])), role(&log, &[]));
+    let is_held = || {
+        let pid = fs::read_to_string(&hold).unwrap();
+        fs::read_link(format!("/proc/{}/cwd", pid.trim())).is_ok()
+    };
+    server.start(&instance).unwrap();
+    fs::write(&hold, "").unwrap();
+    let error = server.start(&role(&log, &[("start_timeout", "700 ms")])).unwrap_err();
+    assert!(matches!(error, AgentError::Timeout { .. }), "{error}");
+    await_true("the end of the promotion that timed out", || !is_held());
+
+    server.restart_during_start(&patient, is_held);
+    server.stop(&patient).unwrap();
+    await_true("the end of the previous node's promotion", || !is_held());
+    assert!(!server.runs(&patient) && server.runs(&instance));
+
+    // A role that stays lets that promotion finish.
+    server.restart_during_start(&patient, is_held);
+    fs::write(&log, "").unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| server.start(&patient).unwrap());
+        // Enough for a start that would kill the promotion, or begin another.
+        thread::sleep(Duration::from_millis(500));
+        fs::remove_file(&hold).unwrap();
+    });
+    assert!(server.runs(&patient) && !server.read("log").contains("promote"));
 }
 
 /// Like PAF's agent: it refuses to start or stop a crashed instance, and repairs it when notified of a

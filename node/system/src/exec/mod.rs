@@ -3,6 +3,7 @@
 //! The node can restart at any moment, because a record is written before a program is spawned, the program
 //! enters its confinement before it runs, and its output does not depend on the node.
 
+mod change;
 mod check;
 mod daemon;
 mod environment_file;
@@ -171,36 +172,6 @@ impl Launcher {
             self.forget(program.group, program.resource)?;
         }
         started
-    }
-
-    /// Runs a command that changes a running resource and exits. Processes that it starts belong to the
-    /// resource, and are stopped with it.
-    ///
-    /// # Errors
-    /// If it fails, or exceeds `limit`.
-    pub async fn change(
-        &self,
-        program: Program<'_>,
-        command: &[String],
-        limit: Duration,
-    ) -> Result<(), ExecError> {
-        let cell = self.cell(&program, Part::Main);
-        let run = Run { leaves_processes: true, ..self.build_run(&program, command, &cell) };
-        let (output, file) = self.output(&program, &run).await?;
-        let begun = self.spawn_unless_isolated(&run, file).await?;
-        let waited = ThawedDeadline::after(limit).bound(async {
-            let executed = begun.wait_for_exec().await?;
-            let status = executed.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
-            if !status.success() {
-                return Err(exit_error(&run, status, &output));
-            }
-            recapture_after(&run, &cell).await.map(drop)
-        });
-        let too_long = || ExecError::Timeout {
-            what: describe_timeout(&run.masked_command_line(), &cell, &output),
-            limit,
-        };
-        waited.await.ok_or_else(too_long)?
     }
 
     /// Waits for the end of an isolation first.
