@@ -1,5 +1,6 @@
 //! A DBA's work on PostgreSQL with streaming replication. `TASUKI_PG_BINDIR` selects another version.
 
+mod damage;
 mod maintenance;
 mod stage;
 mod upgrade;
@@ -383,7 +384,10 @@ fn the_archive_has_no_gap_and_serves_a_late_standby_and_a_restore() {
     stage.stop();
     let target = "echo \"recovery_target_name = 'good'\" >>data/postgresql.auto.conf";
     stage.sh(new, &format!("rm -r data && mv backup data && touch data/recovery.signal && {target}"));
+    fs::rename(archive.join(&last), archive.join("late")).unwrap();
     stage.tasuki("resource start pg");
+    stage.await_status(new, "its WAL ends before the recovery target");
+    fs::rename(archive.join("late"), archive.join(&last)).unwrap();
     stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[new]));
     stage.tasuki(&format!("group start db --on {}", SERVERS[new]));
     stage.check_rows();

@@ -209,7 +209,7 @@ pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<E
         Verb::Rebuild { resource, server } => (resource, ServerName::new(server), Request::Rebuild),
     };
     let database = Database::read(&client, &resource).await?;
-    database.on(&server)?;
+    let is_running = database.on(&server)?.is_running;
     let next = match (request, database.with_role(Role::Primary).next()) {
         (Request::Promote, Some(primary)) => {
             return Err(AppError::Invalid(format!(
@@ -220,13 +220,15 @@ pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<E
             Some(group) => format!("`tasuki group start {group} --on {server}` promotes {server}"),
             None => format!("{server} may be promoted, when a group has its role"),
         },
-        (_, Some(primary)) if *primary != server => format!("{server} will copy the database from {primary}"),
+        (_, Some(primary)) if *primary != server => {
+            let when = if is_running { "" } else { " when its instance starts" };
+            format!("{server} will copy the database from {primary}{when}")
+        }
         (_, Some(_)) => {
             return Err(AppError::Invalid(format!("{server} is the primary; move its group first")));
         }
         (_, None) => return Err(AppError::Invalid(format!("{resource} has no primary to copy from"))),
     };
-    let is_running = database.on(&server)?.is_running;
     let accepted = client
         .agent_note(Request::name(&resource), Some(server.clone()), Some(request.encode().into()), true)
         .await?;

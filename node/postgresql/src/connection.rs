@@ -3,7 +3,7 @@
 use std::{
     io::{self, ErrorKind, Read as _, Write as _},
     os::unix::net::UnixStream,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::BytesMut;
@@ -11,9 +11,11 @@ use postgres_protocol::message::frontend;
 use serde::de::DeserializeOwned;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use crate::{Error, Result, fail, parameters::Parameters};
+use crate::{Error, Result, Stopwatch, fail, parameters::Parameters};
 
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A wait is measured in steps, so that a freeze during a ride-through does not use up its timeout.
+const LONGEST_READ: Duration = Duration::from_secs(1);
 /// Overrides the defaults of the server, the role and the database that would break a query of the agent.
 pub(crate) const SESSION_OPTIONS: &str = "-c default_transaction_isolation=read\\ committed \
      -c default_transaction_read_only=off -c statement_timeout=0 -c lock_timeout=0 -c search_path=pg_catalog \
@@ -105,7 +107,7 @@ impl Connection {
     /// `None` if the answer is not complete in time. A warning is an error: it is all that tells a commit whose wait for
     /// the standbys was cancelled.
     pub fn poll(&mut self, limit: Duration) -> Result<Option<Rows>> {
-        let deadline = Instant::now() + limit;
+        let mut waited = Stopwatch::default();
         loop {
             while let Some((kind, body)) = self.next_message() {
                 match (kind, body.first_chunk::<4>()) {
@@ -124,12 +126,13 @@ impl Connection {
                     _ => {}
                 }
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            self.stream.set_read_timeout(Some(left.max(Duration::from_millis(1))))?;
+            let left = limit.saturating_sub(waited.observe(true));
+            self.stream.set_read_timeout(Some(left.clamp(Duration::from_millis(1), LONGEST_READ)))?;
             let mut buffer = [0; 4096];
             match self.stream.read(&mut buffer) {
                 Ok(length @ 1..) => self.received.extend_from_slice(&buffer[..length]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock && left > LONGEST_READ => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
                 // A session that is ended after its login has met a shutdown, a crash or an administrator.
                 _ => return Err(self.error.take().filter(|_| self.backend == 0).unwrap_or(Error::NotReady)),

@@ -61,9 +61,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Returns whether the condition has come true in time.
 fn until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
+    let mut waited = Stopwatch::default();
     while !condition() {
-        if Instant::now() >= deadline {
+        if waited.observe(true) >= limit {
             return false;
         }
         thread::sleep(POLL_INTERVAL);

@@ -100,6 +100,10 @@ impl Control {
         self.text("Database cluster state")
     }
 
+    pub fn segment_bytes(&self) -> u64 {
+        self.number("Bytes per WAL segment").filter(|bytes| *bytes > 0).unwrap_or(16 << 20)
+    }
+
     pub fn system(&self) -> Option<u64> {
         self.number("Database system identifier")
     }

@@ -71,6 +71,11 @@ impl Observation {
         self.standby.as_ref().is_some_and(|standby| standby.is_paused)
     }
 
+    /// Whether it is a restore that has run out of WAL before its target.
+    pub fn misses_target(&self) -> bool {
+        self.replica.is_replaying && self.standby.as_ref().is_some_and(|standby| standby.is_idle)
+    }
+
     /// The bytes that it has yet to replay, of those that it or the record knows of.
     pub fn lag(&self, recorded: Option<Position>) -> u64 {
         let known = self.standby.as_ref().map_or(0, |standby| standby.sent.max(standby.received));
@@ -134,8 +139,11 @@ impl Postgres<'_> {
                 Ok((standby, found)) => {
                     seen.unchanged = self.progress.observe(standby.replayed.to_string(), false);
                     seen.replayed = Lsn(standby.replayed);
-                    seen.replica.is_replaying =
-                        !(standby.is_idle || standby.is_paused && seen.replica.is_restored);
+                    seen.replica.is_replaying = match seen.replica.is_restored {
+                        // The archive may only be unreachable.
+                        true => !standby.is_paused && (!standby.is_idle || self.has_target()?),
+                        false => !standby.is_idle,
+                    };
                     seen.standby = Some(standby);
                     Some(found)
                 }
@@ -167,7 +175,7 @@ impl Postgres<'_> {
         Ok((system, self.history(end)?))
     }
 
-    fn history(&self, end: Position) -> Result<History> {
+    pub(super) fn history(&self, end: Position) -> Result<History> {
         Ok(History::new(end, &files::read(&self.history_file(end.timeline))?.unwrap_or_default()))
     }
 
@@ -239,8 +247,12 @@ impl Postgres<'_> {
         let too_low = LIMITS.map(|(name, label)| {
             format!("current_setting('{name}')::int < {}", control.number::<u32>(label).unwrap_or(0))
         });
-        let has_target = TARGETS.map(|name| format!("current_setting('{name}') <> ''"));
-        self.value(&format!("SELECT to_json({})", [too_low, has_target].concat().join(" OR ")))
+        Ok(self.value(&format!("SELECT to_json({})", too_low.join(" OR ")))? || self.has_target()?)
+    }
+
+    fn has_target(&mut self) -> Result<bool> {
+        let is_set = TARGETS.map(|name| format!("current_setting('{name}') <> ''"));
+        self.value(&format!("SELECT to_json({})", is_set.join(" OR ")))
     }
 
     /// Whether it runs with a higher limit than its configuration gives, for the sake of the last primary.

@@ -14,6 +14,7 @@ mod evidence;
 mod process;
 mod replace;
 mod slots;
+mod timeline_switch;
 
 use std::path::PathBuf;
 

@@ -118,6 +118,7 @@ impl Postgres<'_> {
         self.apply_settings()?;
         self.set_aside_unarchived()?;
         self.forget_skipped_timelines()?;
+        self.complete_timeline_switch()?;
         let parameters = self.parameters;
         let mut settings = self.installation()?.overrides(purpose);
         settings.insert("port", parameters.port.to_string());

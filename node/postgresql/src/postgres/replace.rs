@@ -103,7 +103,7 @@ impl Postgres<'_> {
         self.stop_for_restart()?;
         let (parameters, kept) = (self.parameters, self.kept("rewound")?);
         let (data, wal) = (&parameters.data, parameters.data.join("pg_wal"));
-        let size = parameters.control(data)?.number("Bytes per WAL segment").unwrap_or(16 << 20);
+        let size = parameters.control(data)?.segment_bytes();
         let is_lost = |name: &String| {
             Position::of_segment(name, size).is_some_and(|segment| {
                 segment.timeline == fork.timeline && fork.lsn.0 < segment.lsn.0 + size && segment.lsn <= end

@@ -20,6 +20,9 @@ use crate::{
 
 /// The status of an instance that needs a restart, a rewind or a copy during a maintenance.
 const DEFERRED: &str = "it rejoins when its maintenance has ended";
+const MISSES_TARGET: &str = "not promotable: its WAL ends before the recovery target; check the archive, \
+     or remove the target and restart it (TSK-1963)";
+const REQUESTED: &str = "an operator has asked for it";
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
@@ -51,9 +54,10 @@ impl Follower {
                 (record.term, Background::default(), "connecting".to_owned());
         }
         let identity = instance.postgres.identity()?;
-        if instance.runtime.started().is_none() && record.is_some_and(|record| identity.belongs_to(record)) {
-            self.reads_archive = false;
-            return start(instance, None);
+        if instance.runtime.started().is_none()
+            && let Some(record) = record.filter(|record| identity.belongs_to(record))
+        {
+            return self.begin(instance, record);
         }
         let seen = instance.postgres.observe()?;
         let objection = publish(instance, record, &seen)?;
@@ -105,8 +109,24 @@ impl Follower {
         Ok(match objection {
             None if seen.replica.is_forced => format!("its promotion is forced, {}", self.last_outcome),
             None => format!("has every commit, {}", self.last_outcome),
+            Some(_) if seen.misses_target() => MISSES_TARGET.to_owned(),
             Some(why) => format!("not promotable: {why}; {}", self.last_outcome),
         })
+    }
+
+    /// Starts PostgreSQL. A requested copy comes first if a primary answers, because the old data may not start.
+    fn begin(&mut self, instance: &mut Instance<'_>, record: &Record) -> Result<String> {
+        self.reads_archive = false;
+        if instance.postgres.marker(Marker::ForceRebuild).exists()
+            && self.rebuild_failure.1.is_due()
+            && let Some(member) = instance.members.get(&record.primary)
+            && let Ok(peer) = peers::ask(instance.parameters, &record.primary, &member.addresses, FOR_REJOIN)
+            && peer.is_primary
+        {
+            let seen = instance.postgres.observe()?;
+            return self.rebuild(instance, record, &seen, &peer, REQUESTED);
+        }
+        start(instance, None)
     }
 
     /// The answer to the last query, which is repeated after `pause`.
@@ -209,7 +229,7 @@ impl Follower {
         replica.is_replaying = if followed.is_some() { replica.is_replaying } else { !seen.has_finished() };
         let is_requested = postgres.marker(Marker::ForceRebuild).exists();
         let step = match is_requested {
-            true => Step::Rebuild("an operator has asked for it".to_owned()),
+            true => Step::Rebuild(REQUESTED.to_owned()),
             false => match rejoin::next(record, &replica, recovery, &primary.upstream) {
                 // The answer may be older than WAL that this replica has received since, which then seems to be ahead.
                 Step::Rebuild(_) if replica.history.is_some() => {
