@@ -34,6 +34,7 @@ mod names_link;
 mod reflection;
 mod resource_golden;
 mod resource_log;
+mod secrets;
 mod status_golden;
 mod surface_parity;
 mod web;

@@ -25,7 +25,7 @@ use crate::support::{
 };
 
 /// kiki, whose program prints its password and a colour, second by second.
-struct Prints;
+pub struct Prints;
 
 #[async_trait]
 impl ResourceCheck for Prints {

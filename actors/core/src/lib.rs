@@ -26,6 +26,7 @@
 //! | [`login_throttle`] | login throttling |
 //! | [`leaving`] | graceful shutdown of servers |
 //! | [`config`] | the parsed configuration |
+//! | [`secrets`] | which values are secret, and their masking |
 //! | [`types`] | the resource types, one table each |
 //! | [`wall_clock`] | wall clock synchronisation between servers |
 //! | [`timing`] | all timeouts, derived from `detect` |
@@ -51,6 +52,7 @@ pub mod postgresql;
 pub mod reason;
 pub mod recovery;
 pub mod registry;
+pub mod secrets;
 pub mod time;
 pub mod timing;
 pub mod types;

@@ -49,7 +49,7 @@ impl App {
         by.must_be(Role::Viewer)?;
         let read = tokio::time::timeout(QUORUM_READ_TIMEOUT, self.node.read()).await;
         let (state, confirmed) = match read {
-            Ok(Ok(state)) => (state, true),
+            Ok(Ok(state)) => (self.redaction.redact(state), true),
             Ok(Err(_)) | Err(_) => (self.state_for_display(), false),
         };
         let last = confirmed.then_some(&*self.stranded);

@@ -72,7 +72,7 @@ impl App {
     /// Not allowed, or the drill is over.
     pub fn drill_progress(&self, by: &Caller, id: Revision) -> Result<DrillProgress, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.applied();
+        let state = self.redacted();
         let wait = state.timing().map(|timing| timing.takeover_wait()).unwrap_or_default();
         let servers = status::servers(&state, &self.node.view(), &self.node.status(), false).into_iter();
         let silent = servers.filter(|server| {

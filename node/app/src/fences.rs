@@ -66,7 +66,7 @@ impl App {
     /// Not allowed, no such server.
     pub fn fence_status(&self, by: &Caller, name: Option<&ServerName>) -> Result<Vec<FencingView>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.applied();
+        let state = self.redacted();
         let mut servers: Vec<_> = state.servers.iter().collect();
         servers.sort_by_key(|(_, entry)| entry.config.value.number);
         let wanted = |server: &ServerName| name.is_none_or(|name| name == server);

@@ -118,6 +118,7 @@ pub struct App {
     joins: Arc<Semaphore>,
     unlisted: Arc<access::UnlistedClients>,
     stranded: Arc<status::StrandedCache>,
+    redaction: Arc<secrets::RedactionCache>,
     /// The node's start time.
     started: tasuki_core::time::WallTime,
 }
@@ -150,6 +151,7 @@ impl App {
             joins,
             unlisted,
             stranded,
+            redaction: Arc::default(),
             started,
         }
     }
@@ -193,6 +195,11 @@ impl App {
     #[must_use]
     pub fn applied(&self) -> Arc<State> {
         self.node.watch().borrow().clone()
+    }
+
+    /// Like [`App::applied`], without secrets in reports, alerts, incidents and the history.
+    fn redacted(&self) -> Arc<State> {
+        self.redaction.redact(self.applied())
     }
 
     /// Follows the registry as this server applies it.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::Revision,
     registry::{Change, Item, Key, State},
+    secrets::SecretValues,
     time::WallTime,
 };
 
@@ -104,12 +105,16 @@ impl App {
         let mut states = self.node.watch();
         states.mark_changed();
         let after = after.unwrap_or_else(|| states.borrow().revision);
-        let batches = stream::unfold((states, after), |(mut states, after)| async move {
-            states.changed().await.ok()?;
-            let state = states.borrow_and_update().clone();
-            let changes = changes_after(&state, after);
-            Some((stream::iter(changes), (states, state.revision.max(after))))
-        });
+        let batches = stream::unfold(
+            (states, after, self.redaction.clone()),
+            |(mut states, after, cache)| async move {
+                states.changed().await.ok()?;
+                let state = states.borrow_and_update().clone();
+                let state = cache.redact(state);
+                let changes = changes_after(&state, after);
+                Some((stream::iter(changes), (states, state.revision.max(after), cache)))
+            },
+        );
         Ok(batches.flatten().filter(move |watched| {
             let wanted = watched.gap || touches(&watched.change, &prefix);
             async move { wanted }
@@ -144,7 +149,8 @@ fn is_under(key: &Key, prefix: &str) -> bool {
 /// Everything that a registry holds, without secrets.
 #[must_use]
 pub fn dump(state: &State) -> Vec<ItemView> {
-    state.keys().iter().filter_map(|key| redacted_item(state, key)).collect()
+    let state = SecretValues::configured(state).sparing_names(state).redact(state);
+    state.keys().iter().filter_map(|key| redacted_item(&state, key)).collect()
 }
 
 /// Hides secrets from every role. An administrator reads them with `config show`.

@@ -1,63 +1,91 @@
 //! Redacts secrets from everyone but administrators: those of fencing devices, receivers, agent parameters
 //! and environment variables.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
 
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tasuki_core::{
-    config::{ClusterConfig, FenceConfig, HIDDEN, Notify, hide_passwords, is_secret},
+    config::{
+        ClusterConfig, FenceConfig, HIDDEN, MonitorKind, Notify, ResourceKind, hide_passwords, is_secret,
+    },
+    ids::{GroupName, ResourceName, Revision},
     registry::State,
+    secrets::{SecretValues, hide_variable},
     types::PARAMETER,
 };
 
 use super::{Caller, Role};
 
+/// Redacts stored text once for each state of the registry, however many requests show it.
+#[derive(Default)]
+pub(super) struct RedactionCache(Mutex<LastRedaction>);
+
+#[derive(Default)]
+struct LastRedaction {
+    configured: Option<Revision>,
+    secrets: SecretValues,
+    source: Weak<State>,
+    redacted: Arc<State>,
+}
+
+impl RedactionCache {
+    pub(super) fn redact(&self, state: Arc<State>) -> Arc<State> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.source.as_ptr() == Arc::as_ptr(&state) {
+            return last.redacted.clone();
+        }
+        let configured = Some(state.config_revision());
+        if last.configured != configured {
+            last.secrets = SecretValues::configured(&state).sparing_names(&state);
+            last.configured = configured;
+        }
+        if last.secrets.values().is_empty() {
+            return state;
+        }
+        last.redacted = Arc::new(last.secrets.redact(&state));
+        last.source = Arc::downgrade(&state);
+        last.redacted.clone()
+    }
+}
+
+pub(super) fn environment_file(state: &State, unit: &GroupName, resource: &ResourceName) -> Option<PathBuf> {
+    match &state.groups.get(unit)?.config.as_ref()?.value.resources.get(resource)?.kind {
+        ResourceKind::Exec(exec) => exec.environment_file.clone(),
+        _ => None,
+    }
+}
+
 /// Every secret in the current and the stored configurations, for redacting other text.
-pub struct Secrets(Vec<String>);
+pub struct Secrets(pub(super) SecretValues);
 
 impl Secrets {
-    /// Sorted longest first, because one secret may contain another.
     #[must_use]
     pub fn of(state: &State) -> Self {
-        let mut found = BTreeSet::new();
-        let now = state.config();
-        for config in now.iter().chain(state.versions.iter().map(|version| &version.config)) {
-            let fences = config.settings.fences.values().map(|fence| json(&fence.kind));
-            let members = config.groups.values().flat_map(|group| group.resources.values());
-            let alone = config.resources.values().map(|definition| &definition.resource);
-            let resources = members.chain(alone).map(|resource| json(&resource.kind));
-            fences.chain(resources).for_each(|value| collect(&value, &mut found));
-        }
         let passwords = state.access.iter().flat_map(|access| access.value.passwords.values());
-        found.extend(passwords.map(|password| password.digest.clone()));
-        // Redacting trivial values would make text unreadable: `passive = "true"` is not a password.
-        let plain =
-            |secret: &String| secret.len() < 4 || ["true", "false", "none"].contains(&secret.as_str());
-        let mut found: Vec<String> = found.into_iter().filter(|secret| !plain(secret)).collect();
-        found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self(found)
+        Self(SecretValues::configured(state)).with(passwords.map(|password| password.digest.clone()))
     }
 
-    #[cfg(test)]
-    pub(super) fn from_values(mut secrets: Vec<String>) -> Self {
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self(secrets)
+    pub(super) fn with(&self, more: impl IntoIterator<Item = String>) -> Self {
+        Self(self.0.values().iter().cloned().chain(more).collect())
     }
 
     /// Drains `text` and returns it redacted. Trailing bytes that may begin a secret stay in `text`, unless
     /// the file has `ended`.
     pub(super) fn drain_redacted(&self, text: &mut Vec<u8>, ended: bool) -> Vec<u8> {
-        let longest = self.0.first().map_or(1, String::len);
+        let longest = self.0.values().first().map_or(1, String::len);
         let safe_len = if ended { text.len() } else { (text.len() + 1).saturating_sub(longest) };
         let mut begins = [false; 256];
-        for first in self.0.iter().filter_map(|secret| secret.as_bytes().first()) {
+        for first in self.0.values().iter().filter_map(|secret| secret.as_bytes().first()) {
             begins[usize::from(*first)] = true;
         }
         let (mut masked, mut at) = (Vec::with_capacity(safe_len), 0);
         while at < safe_len {
             let rest = &text[at..];
-            let secret = self.0.iter().filter(|_| begins[usize::from(rest[0])]);
+            let secret = self.0.values().iter().filter(|_| begins[usize::from(rest[0])]);
             match secret.map(String::as_bytes).find(|secret| rest.starts_with(secret)) {
                 Some(secret) => {
                     masked.extend_from_slice(HIDDEN.as_bytes());
@@ -76,38 +104,12 @@ impl Secrets {
     /// Redacts text for this caller's role.
     #[must_use]
     pub fn shown_to(&self, by: &Caller, text: String) -> String {
-        if by.role >= Role::Admin {
-            return text;
-        }
-        self.0
-            .iter()
-            .filter(|secret| text.contains(*secret))
-            .fold(text.clone(), |text, secret| text.replace(secret, HIDDEN))
+        if by.role >= Role::Admin { text } else { self.0.mask(&text) }
     }
 }
 
 fn json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_default()
-}
-
-/// Collects the values of agent parameters and variables whose names mark them as secret.
-fn collect(value: &Value, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(entries) => {
-            for (name, value) in entries {
-                match value {
-                    Value::String(secret) if is_secret(name) => _ = found.insert(secret.clone()),
-                    // A value of a resource type: {"string": "…"}.
-                    Value::Object(inner) if is_secret(name) => {
-                        found.extend(inner.values().filter_map(Value::as_str).map(str::to_owned));
-                    }
-                    other => collect(other, found),
-                }
-            }
-        }
-        Value::Array(list) => list.iter().for_each(|value| collect(value, found)),
-        _ => {}
-    }
 }
 
 /// The configuration as this caller may see it.
@@ -124,6 +126,7 @@ pub fn without(config: &ClusterConfig) -> ClusterConfig {
         *fence = fence.hidden();
     }
     hide_agent_secrets(&mut config);
+    config.monitors.values_mut().for_each(|monitor| hide_monitor_secrets(&mut monitor.kind));
     config.settings.notify.hide_secrets();
     config
 }
@@ -133,6 +136,12 @@ fn hide_agent_secrets(config: &mut ClusterConfig) {
     let members = config.groups.values_mut().flat_map(|group| group.resources.values_mut());
     let alone = config.resources.values_mut().map(|definition| &mut definition.resource);
     members.chain(alone).for_each(|resource| resource.kind.hide_secrets());
+}
+
+fn hide_monitor_secrets(kind: &mut MonitorKind) {
+    if let MonitorKind::Exec { command, .. } = kind {
+        hide_passwords(command);
+    }
 }
 
 /// The registry without secrets, for an exported snapshot.
@@ -153,6 +162,7 @@ pub fn hidden(state: &State) -> State {
     for definition in state.definitions.values_mut() {
         definition.value.resource.kind.hide_secrets();
     }
+    state.monitors.values_mut().for_each(|entry| hide_monitor_secrets(&mut entry.config.value.kind));
     for version in &mut state.versions {
         let version = Arc::make_mut(version);
         (version.config, version.text) = (without(&version.config), None);
@@ -168,8 +178,8 @@ pub fn hide(value: &mut Value) {
                 if ["parameters", "environment"].contains(&name.as_str())
                     && let Value::Object(parameters) = value
                 {
-                    for (_, secret) in parameters.iter_mut().filter(|(name, _)| is_secret(name)) {
-                        *secret = Value::String(HIDDEN.to_owned());
+                    for (name, value) in parameters {
+                        hide_json_variable(name, value);
                     }
                 } else if name == "notify"
                     && value.is_object()
@@ -180,8 +190,8 @@ pub fn hide(value: &mut Value) {
                 } else if name == "digest" && value.as_str().is_some_and(|digest| digest.starts_with('$')) {
                     // A password hash would allow offline guessing.
                     *value = Value::String(HIDDEN.to_owned());
-                } else if name.strip_prefix(PARAMETER).is_some_and(is_secret) {
-                    *value = Value::String(HIDDEN.to_owned());
+                } else if let Some(name) = name.strip_prefix(PARAMETER) {
+                    hide_json_variable(name, value);
                 } else if ["start", "stop", "recover", "command"].contains(&name.as_str())
                     && let Ok(mut command) = Vec::<String>::deserialize(&*value)
                 {
@@ -197,6 +207,16 @@ pub fn hide(value: &mut Value) {
     }
 }
 
+fn hide_json_variable(name: &str, value: &mut Value) {
+    match value {
+        _ if is_secret(name) => *value = HIDDEN.into(),
+        Value::String(text) => hide_variable(name, text),
+        // A value of a resource type: {"string": "…"}.
+        Value::Object(typed) => typed.values_mut().for_each(|value| hide_json_variable(name, value)),
+        _ => {}
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -205,13 +225,7 @@ mod tests {
 
     #[test]
     fn program_output_shows_passwords_only_to_administrators() {
-        let mut found = BTreeSet::new();
-        let kinds = serde_json::json!([
-            {"environment": {"PGPASSWORD": "hunter2", "PGHOST": "db.example"}},
-            {"values": {"parameters.passwd": {"string": "hunter2-old"}, "parameters.ip": {"string": "10.0.0.9"}}},
-        ]);
-        collect(&kinds, &mut found);
-        let secrets = Secrets(found.into_iter().rev().collect());
+        let secrets = Secrets(SecretValues::exactly(["hunter2", "hunter2-old"]));
         let shown = |role| {
             let by = Caller { name: "mei".into(), role };
             secrets.shown_to(&by, "+ psql -h db.example # hunter2, hunter2-old".to_owned())

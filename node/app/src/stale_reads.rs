@@ -50,7 +50,7 @@ pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, 
 impl App {
     /// The registry as applied on this server, for display.
     pub(super) fn state_for_display(&self) -> Arc<State> {
-        let (state, node) = (self.applied(), self.node.status());
+        let (state, node) = (self.redacted(), self.node.status());
         if !lacks_quorum(&node) || state.settings.is_none() {
             return state;
         }
@@ -63,12 +63,12 @@ impl App {
         Arc::new(with_groups_stopped(&state, &node.server, since, node.lease_end.is_some()))
     }
 
-    /// A quorum read of the registry. Falls back to this server's copy if the caller accepts stale answers.
+    /// A quorum read, for display. Falls back to this server's copy if the caller accepts stale answers.
     pub(super) async fn read(&self) -> Result<Arc<State>, AppError> {
         let takes_old = READ_CONTEXT.try_with(|question| question.accepts_stale).unwrap_or(false);
         match self.node.read().await.map_err(AppError::from) {
             Err(AppError::NoQuorum(_)) if takes_old => Ok(self.state_for_display()),
-            read => read,
+            read => read.map(|state| self.redaction.redact(state)),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, fs::File, io::Read as _};
 use tasuki_core::{
     config::{HIDDEN, TypedConfig, Value},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
+    secrets::SecretValues,
     types::{AttributeKind, BuiltIn},
 };
 
@@ -66,6 +67,19 @@ pub(crate) fn hide(reply: &str, secrets: &[&str]) -> String {
     words.extend(secrets.iter().copied().filter(|secret| secret.len() >= MIN_HIDDEN_WORD));
     words.sort_by_key(|word| std::cmp::Reverse(word.len()));
     words.into_iter().fold(reply.to_owned(), |reply, word| reply.replace(word, HIDDEN))
+}
+
+/// Hides a password that a server has repeated. One that equals the user's name stays: its mask would give it away.
+pub(crate) fn hide_in_error(mut error: ProbeError, given: &TypedConfig) -> ProbeError {
+    let password = given.text("password");
+    let secrets: SecretValues =
+        (password != given.text("user")).then(|| password.to_owned()).into_iter().collect();
+    let (ProbeError::Failed(why)
+    | ProbeError::Degraded(why)
+    | ProbeError::NotRun(why)
+    | ProbeError::Late(why)) = &mut error;
+    *why = secrets.mask(why);
+    error
 }
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
@@ -152,13 +166,14 @@ mod tests {
         // The server asks for SCRAM, which the client begins only if it has a password.
         let asks = b"R\0\0\0\x17\0\0\0\x0ASCRAM-SHA-256\0\0";
         let server = serve("", move |asked| match asked {
-            [b'p', ..] => &b"E\0\0\0\x0DC28P01\0\0\0"[..],
+            [b'p', ..] => &b"E\0\0\0\x19C28P01\0Mnot pencil\0\0\0"[..],
             _ => &asks[..],
         })
         .await;
         let own = [("user", text("watch")), ("password_file", text(file.to_str().unwrap()))];
         let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
         assert!(matches!(&why, ProbeError::Degraded(why) if why.starts_with("the login at ")), "{why}");
+        assert!(why.to_string().contains("not ***"), "{why}");
         assert!(server.received().windows(13).any(|part| part == b"SCRAM-SHA-256"));
         fs::remove_file(&file).unwrap();
         let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();

@@ -127,7 +127,7 @@ impl ProbePool {
             let secret = Value::String(self.forward(&reading).await?.first_line);
             request.what.values.insert(name.to_owned(), secret);
         }
-        self.forward(&request).await
+        self.forward(&request).await.map_err(|error| password::hide_in_error(error, &request.what))
     }
 
     async fn forward(&self, request: &ProbeRequest) -> Answer {

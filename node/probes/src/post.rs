@@ -17,6 +17,7 @@ use tasuki_core::{
     alerts::requests::{DeliveryFailure, Receipt},
     config::{HttpFormat, TypedConfig, Value},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
+    secrets::tokens_in,
 };
 use tower::ServiceExt as _;
 
@@ -152,6 +153,7 @@ async fn exchange(
     };
     let mut secrets = vec![path.as_str(), given.text("routing_key")];
     secrets.extend(given.text(HEADERS).lines().filter_map(|line| Some(line.split_once(':')?.1.trim())));
+    secrets.extend(tokens_in(given.text("template")));
     let body = hide(&String::from_utf8_lossy(&body), &secrets);
     let Err(error) = target.check_response(status, body.as_bytes()) else {
         return Ok(Answer::Accepted(status));

@@ -28,6 +28,7 @@
 
 pub mod address;
 pub mod agent_metadata;
+mod captured;
 pub mod clock;
 pub mod confinement;
 mod containment;

@@ -35,13 +35,13 @@ pub struct Incidents {
     /// The incident of each kept alert that has one.
     pub alerts: Shared<BTreeMap<u64, u64>>,
     /// Failures that were counted before the owner reported the group as down.
-    pub(super) pending: Shared<BTreeMap<GroupName, PendingFailure>>,
+    pub(crate) pending: Shared<BTreeMap<GroupName, PendingFailure>>,
 }
 
 /// A failure that the group's next report turns into an outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingFailure {
-    pub(super) cause: Cause,
+    pub(crate) cause: Cause,
     pub(super) since: WallTime,
     pub(super) counted: WallTime,
 }

@@ -13,6 +13,7 @@ use crate::{
     },
     ids::{ServerName, VolumeName},
     registry::Level,
+    secrets::hide_variable,
 };
 
 /// For a type that only a later version knows. This version cannot start it.
@@ -194,8 +195,8 @@ impl ResourceKind {
     /// Masks the secrets in its parameters, environment and commands.
     pub fn hide_secrets(&mut self) {
         if let Self::Exec(exec) = self {
-            for (_, value) in exec.environment.iter_mut().filter(|(name, _)| is_secret(name)) {
-                HIDDEN.clone_into(value);
+            for (name, value) in &mut exec.environment {
+                hide_variable(name, value);
             }
             let check = exec.check.as_mut().map(|check| &mut check.command);
             let others = [exec.stop.as_mut(), check, exec.recover.as_mut()];
@@ -205,8 +206,10 @@ impl ResourceKind {
         let Self::Typed(typed) = self else { return };
         let all = std::iter::once(&mut typed.values).chain(typed.per_server.values_mut());
         for (name, value) in all.flatten() {
-            if name.strip_prefix(PARAMETER).is_some_and(is_secret) {
-                *value = Value::String(HIDDEN.to_owned());
+            match (name.strip_prefix(PARAMETER), value) {
+                (Some(name), Value::String(text)) => hide_variable(name, text),
+                (Some(name), value) if is_secret(name) => *value = Value::String(HIDDEN.to_owned()),
+                _ => {}
             }
         }
     }

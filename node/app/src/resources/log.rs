@@ -8,9 +8,15 @@ use tasuki_core::{
     time::WallTime,
     types::SYSTEMD,
 };
+use tasuki_system::exec::Launcher;
 
 use super::{no_such_resource, view};
-use crate::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Secrets, wall_now};
+use crate::{
+    App, AppError, Caller, Kind, Role,
+    joins::addresses_of,
+    secrets::{Secrets, environment_file},
+    wall_now,
+};
 
 /// The default number of lines.
 pub const LINES_SHOWN: usize = 100;
@@ -33,7 +39,7 @@ pub struct OutputLine {
     pub server: ServerName,
     /// The instance, or the group.
     pub unit: GroupName,
-    /// The configuration's passwords are redacted, except for administrators.
+    /// Passwords are redacted, except for administrators.
     pub text: String,
 }
 
@@ -129,6 +135,19 @@ impl App {
             let printed = printed.map_err(|why| {
                 AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;
+            let in_file = match environment_file(state, &unit, &asked.name) {
+                Some(file) if by.role < Role::Admin && !printed.is_empty() => {
+                    Launcher::secrets_in_file(file).await
+                }
+                _ => Ok(Vec::new()),
+            };
+            let secrets = match in_file {
+                Ok(more) => secrets.with(more),
+                Err(why) => {
+                    all.notes.push(format!("only administrators see the output on {server}: {why}"));
+                    continue;
+                }
+            };
             all.lines.extend(printed.into_iter().map(|(at, text)| OutputLine {
                 at,
                 server: server.clone(),

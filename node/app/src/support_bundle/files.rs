@@ -1,10 +1,15 @@
 //! One server's files for a support bundle: its view of the cluster, its resources' output and its system
 //! logs.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use futures::{
     StreamExt as _,
+    future::join_all,
     stream::{self, BoxStream},
 };
 use serde::Serialize;
@@ -14,9 +19,17 @@ use tasuki_core::{
     registry::{Change, State},
     time::WallTime,
 };
+use tasuki_system::exec::Launcher;
 
-use super::FileChunk;
-use crate::{App, AppError, Caller, registry, replay, secrets, stale_reads::answered};
+use super::{
+    FileChunk,
+    masking::{Masking, mask_own_file},
+};
+use crate::{
+    App, AppError, Caller, registry, replay,
+    secrets::{self, Secrets, environment_file},
+    stale_reads::answered,
+};
 
 /// The number of recent decision rounds to include.
 const MAX_DECISIONS: usize = 200;
@@ -36,20 +49,38 @@ fn json_file<T: Serialize>(file: &str, value: Result<T, AppError>) -> FileChunk 
     text_file(format!("{file}.json"), text + "\n")
 }
 
+/// The secrets of each `environment_file`, or why they are unknown.
+type FileSecrets = BTreeMap<PathBuf, Result<Vec<String>, String>>;
+
+async fn read_environment_files(state: &State) -> FileSecrets {
+    let mut files = BTreeSet::new();
+    for (unit, entry) in &state.groups {
+        let names = entry.config.iter().flat_map(|config| config.value.resources.keys());
+        files.extend(names.filter_map(|name| environment_file(state, unit, name)));
+    }
+    let read = join_all(files.clone().into_iter().map(Launcher::secrets_in_file)).await;
+    files.into_iter().zip(read).collect()
+}
+
 impl App {
-    /// Produces the files lazily, in order.
-    pub(super) fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, FileChunk> {
-        let state = self.applied();
+    /// Produces the files lazily, in order, with their secrets masked.
+    pub(super) async fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, FileChunk> {
+        let state = self.redacted();
+        let in_files = read_environment_files(&state).await;
+        let secrets = Secrets::of(&state).with(in_files.values().flatten().flatten().cloned());
         let known = {
+            let secrets = secrets.0.clone().sparing_names(&state);
             let (app, by, state) = (self.clone(), by.clone(), state.clone());
             // Without quorum, use this server's copy.
             let known = async move { answered(true, app.cluster_view_files(&by, &state)).await.0 };
-            stream::once(known).flat_map(stream::iter)
+            stream::once(known).flat_map(stream::iter).map(move |file| mask_own_file(&secrets, file))
         };
-        let printed = self.resource_output_files(&state, since);
+        let printed = self.resource_output_files(&state, in_files, since);
         let machine =
             self.machine.as_ref().map_or_else(|| stream::empty().boxed(), |machine| machine.logs(since));
-        known.chain(printed).chain(machine).boxed()
+        let (logs, mut masking) =
+            (printed.chain(machine).map(Some).chain(stream::iter([None])), Masking::new(secrets));
+        known.chain(logs.flat_map(move |chunk| stream::iter(masking.feed(chunk)))).boxed()
     }
 
     /// This server's view of the cluster.
@@ -83,7 +114,12 @@ impl App {
     }
 
     /// The output of each resource's programs on this server.
-    fn resource_output_files(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, FileChunk> {
+    fn resource_output_files(
+        &self,
+        state: &Arc<State>,
+        in_files: FileSecrets,
+        since: WallTime,
+    ) -> BoxStream<'static, FileChunk> {
         let Some(resources) = self.resources.clone() else { return stream::empty().boxed() };
         let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));
         let all: Vec<_> = units
@@ -95,12 +131,18 @@ impl App {
                     .map(move |name| (unit.clone(), state.original_name(unit).clone(), name.clone()))
             })
             .collect();
+        let state = state.clone();
         let printed = move |(unit, original, name): (GroupName, GroupName, ResourceName)| {
             let resources = resources.clone();
+            let unread =
+                environment_file(&state, &unit, &name).and_then(|file| in_files.get(&file)?.clone().err());
             async move {
                 let file = format!("resources/{unit}/{name}.log");
                 match resources.printed(&original, &name, MAX_OUTPUT_LINES, since).await {
                     Ok(lines) if lines.is_empty() => None,
+                    Ok(_) if unread.is_some() => {
+                        unread.map(|why| text_file(file, format!("cannot be masked: {why}\n")))
+                    }
                     Ok(lines) => {
                         let text: String = lines.iter().map(|(at, line)| format!("{at}  {line}\n")).collect();
                         Some(text_file(file, text))

@@ -1,5 +1,7 @@
 //! Redacts passwords from streamed files. A password may span two chunks.
 
+use tasuki_core::secrets::SecretValues;
+
 use super::FileChunk;
 use crate::secrets::Secrets;
 
@@ -37,6 +39,33 @@ impl Masking {
     }
 }
 
+/// Masks a whole file that Tasuki has written. In JSON and TOML only string values change, so that they still parse.
+pub(super) fn mask_own_file(secrets: &SecretValues, FileChunk { file, data }: FileChunk) -> FileChunk {
+    let text = String::from_utf8_lossy(&data);
+    if !matches!(file.rsplit_once('.'), Some((_, "json" | "toml"))) {
+        return FileChunk { file, data: secrets.mask(&text).into() };
+    }
+    let mut masked = String::with_capacity(text.len());
+    for line in text.split_inclusive('\n') {
+        let mut rest = line;
+        while let Some((before, quoted)) = rest.split_once('"') {
+            let mut is_escaped = false;
+            let end = quoted.find(|letter| {
+                let ends = letter == '"' && !is_escaped;
+                is_escaped = letter == '\\' && !is_escaped;
+                ends
+            });
+            let Some(end) = end else { break };
+            let (string, after) = (&quoted[..end], &quoted[end + 1..]);
+            let string = if after.starts_with(':') { string.to_owned() } else { secrets.mask(string) };
+            masked.extend([before, "\"", &string, "\""]);
+            rest = after;
+        }
+        masked.push_str(rest);
+    }
+    FileChunk { file, data: masked.into() }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -45,7 +74,7 @@ mod tests {
 
     /// The redacted output, file by file.
     fn masked(secrets: &[&str], pieces: &[(&str, &str)]) -> Vec<(String, String)> {
-        let secrets = Secrets::from_values(secrets.iter().map(|secret| (*secret).to_owned()).collect());
+        let secrets = Secrets(SecretValues::exactly(secrets.iter().copied()));
         let mut masking = Masking::new(secrets);
         let pieces =
             pieces.iter().map(|(file, data)| FileChunk { file: (*file).into(), data: (*data).into() });

@@ -11,8 +11,7 @@ use tasuki_core::{ids::ServerName, registry::State, time::WallTime};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
-use self::masking::Masking;
-use super::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Secrets};
+use super::{App, AppError, Caller, Kind, Role, joins::addresses_of};
 
 /// The file that explains why a server's data is missing.
 pub const MISSING: &str = "missing.txt";
@@ -161,23 +160,16 @@ impl App {
         since: WallTime,
         reader: &Reader,
     ) -> Result<(), ReaderClosed> {
-        let mut masking = Masking::new(Secrets::of(&self.applied()));
-        let mut files = self.files(by, since);
-        loop {
-            let found = files.next().await;
-            let is_last = found.is_none();
-            for FileChunk { file, data } in masking.feed(found) {
-                // An empty file still needs one chunk.
-                let pieces =
-                    data.chunks(MAX_CHUNK_BYTES).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
-                for data in pieces {
-                    reader.send_chunk(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
-                }
-            }
-            if is_last {
-                return Ok(());
+        let mut files = self.files(by, since).await;
+        while let Some(FileChunk { file, data }) = files.next().await {
+            // An empty file still needs one chunk.
+            let pieces =
+                data.chunks(MAX_CHUNK_BYTES).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
+            for data in pieces {
+                reader.send_chunk(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
             }
         }
+        Ok(())
     }
 }
 

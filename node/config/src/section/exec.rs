@@ -7,7 +7,8 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::{CheckConfig, ExecConfig, HIDDEN, ProgramLimits, is_secret, lacks_passwords},
+    config::{CheckConfig, ExecConfig, HIDDEN, ProgramLimits, lacks_passwords},
+    secrets::is_hidden_variable,
     types::{self, BuiltIn, Preset, ROOT},
 };
 use toml::Spanned;
@@ -333,18 +334,23 @@ fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, Stri
             section.reading.add(problem);
             continue;
         }
-        if is_secret(key) && value.get_ref() == HIDDEN {
-            let message = format!("{label} is missing: it was redacted when the file was exported");
-            let problem = section
-                .reading
-                .problem(Code::BadValue, &name.span(), message)
-                .found(format!("{HIDDEN:?}"))
-                .expected("the secret itself")
-                .remedy("enter the secret, or get the file with `config show` as an administrator");
-            section.reading.add(problem);
+        if is_hidden_variable(key, value.get_ref()) {
+            refuse_redacted(section, &name.span(), &label);
             continue;
         }
         environment.insert(name.into_inner(), value.into_inner());
     }
     Some(environment)
+}
+
+/// Keeps a file that a viewer has exported from replacing a secret with its placeholder.
+pub(super) fn refuse_redacted(section: &Section<'_>, span: &crate::source::Span, label: &str) {
+    let message = format!("{label} is missing: it was redacted when the file was exported");
+    let problem = section
+        .reading
+        .problem(Code::BadValue, span, message)
+        .found(format!("{HIDDEN:?}"))
+        .expected("the secret itself")
+        .remedy("enter the secret, or get the file with `config show` as an administrator");
+    section.reading.add(problem);
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tasuki_core::{
     config::{TypedConfig, Value},
     ids::ServerName,
+    secrets::is_hidden_variable,
     types::{AttributeKind, BuiltIn, LSB, OCF, PARAMETER, POSTGRESQL, ResourceType},
 };
 use toml::{Spanned, de::DeValue};
@@ -116,6 +117,10 @@ fn parameters(section: &Section<'_>, key: &str, of: &str) -> Vec<(String, Value)
             let _: Option<()> = table.wrong_type(given, &label, "text in quotes, a whole number, or `true`");
             continue;
         };
+        if matches!(&value, Value::String(text) if is_hidden_variable(parameter, text)) {
+            super::exec::refuse_redacted(section, &name.span(), &label);
+            continue;
+        }
         // The settings of PostgreSQL's extensions have a dot, and are no variables of the environment.
         let plain =
             |c: char| c.is_ascii_alphanumeric() || c == '_' || c == if of == POSTGRESQL { '.' } else { '-' };

@@ -377,6 +377,10 @@ async fn no_error_shows_a_secret() {
         .unwrap();
     assert!(why.starts_with("400 Bad Request") && why.contains("cannot POST"), "{why}");
     assert!(["T0KEN", "s3cr3t", ROUTING_KEY].iter().all(|secret| !why.contains(secret)), "{why}");
+    let template =
+        [("format", "webhook"), ("body", body.as_str()), ("template", r#"{"routing_key": "t0ken-4711"}"#)];
+    let why = service.ask(&template).await.unwrap().problems().unwrap();
+    assert!(why.contains("cannot POST") && !why.contains("t0ken"), "{why}");
     for (headers, expected) in
         [("A: b\ns3cr3t", "line 2 of /h is not a header"), ("Content-Length: 1", "line 1 of /h sets")]
     {

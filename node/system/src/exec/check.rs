@@ -22,6 +22,7 @@ use super::{
     spawn::{Run, RunScope, SpawnedChild, describe},
 };
 use crate::{
+    captured::CapturedOutput,
     process::{ProcessId, stat},
     running_timeout::within,
 };
@@ -73,14 +74,15 @@ pub async fn run_check(
     run(check, base, permit, &mut OutputBuffer::with_limit(MAX_OUTPUT_BYTES)).await
 }
 
-/// Runs a program to its end; its exit code, and the first `most` bytes of what it printed.
+/// Runs a program to its end; its exit code, and the first `most` bytes of what it printed, with its secrets
+/// masked.
 ///
 /// # Errors
 /// When it could not be run, took too long, or was killed by a signal.
 pub async fn read_all(check: CheckProgram<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
     let mut printed = OutputBuffer::with_limit(most);
     let seen = run(check, base, (), &mut printed).await?;
-    Ok((seen.code, String::from_utf8_lossy(&printed.bytes).into_owned()))
+    Ok((seen.code, printed.masked()))
 }
 
 async fn run(
@@ -243,7 +245,7 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::
     let mut buffer = [0; 1024];
     loop {
         match output.read(&mut buffer).await {
-            Ok(length @ 1..) => printed.append(&buffer[..length]),
+            Ok(length @ 1..) => printed.output.append(&buffer[..length]),
             Ok(0) | Err(_) => std::future::pending().await,
         }
     }
@@ -253,33 +255,31 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::
 /// last output as readable.
 fn read_remaining(output: &pipe::Receiver, printed: &mut OutputBuffer) {
     let mut buffer = [0; MAX_OUTPUT_BYTES];
-    while printed.bytes.len() < printed.max_bytes
+    while !printed.output.is_cut()
         && let Ok(length @ 1..) = rustix::io::read(output, &mut buffer)
     {
-        printed.append(&buffer[..length]);
+        printed.output.append(&buffer[..length]);
     }
 }
 
 /// Captured output, up to `most` bytes.
 struct OutputBuffer {
-    bytes: Vec<u8>,
-    max_bytes: usize,
+    output: CapturedOutput,
     secrets: ProgramSecrets,
 }
 
 impl OutputBuffer {
     fn with_limit(most: usize) -> Self {
-        Self { bytes: Vec::new(), max_bytes: most, secrets: ProgramSecrets::default() }
+        Self { output: CapturedOutput::head(most), secrets: ProgramSecrets::default() }
     }
 
-    fn append(&mut self, bytes: &[u8]) {
-        let room = self.max_bytes.saturating_sub(self.bytes.len());
-        self.bytes.extend_from_slice(&bytes[..bytes.len().min(room)]);
+    fn masked(&self) -> String {
+        self.secrets.mask(&self.output)
     }
 }
 
 fn first_line(printed: &OutputBuffer) -> String {
-    let text = printed.secrets.mask(&printed.bytes);
+    let text = printed.masked();
     let first = || text.lines().map(str::trim).find(|line| !line.is_empty());
     reason(&text).or_else(first).unwrap_or_default().to_owned()
 }

@@ -55,7 +55,6 @@ use crate::{
     layout::Layout,
     process::ProcessId,
     records::{ExecRecord, Phase, Records},
-    sanitise::harmless,
 };
 
 /// Resolves with a description when a program exits by itself.
@@ -521,7 +520,7 @@ fn describe_timeout(what: &str, cell: &Cell, output: &Output) -> String {
         .filter_map(|member| {
             let line = fs::read(format!("/proc/{}/cmdline", member.pid)).ok()?;
             let args: Vec<_> = line.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
-            let command = harmless(&without_secrets(args.iter().map(|arg| &**arg)), false);
+            let command = output.mask(&without_secrets(args.iter().map(|arg| &**arg)));
             Some(format!("{} {}", member.pid, command.trim()))
         })
         .collect();

@@ -35,7 +35,7 @@ use super::{
     output_log::{Line, OutputLog},
     secrets::ProgramSecrets,
 };
-use crate::records;
+use crate::{captured::CapturedOutput, records};
 
 /// A file is rotated at this size. One older file is kept.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -46,7 +46,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(2);
 /// Milliseconds between the thread's checks whether it is still needed.
 const IDLE_CHECK_INTERVAL_MS: u16 = 1000;
 /// How much of the end of the output goes into an error message.
-const TAIL_BYTES: u64 = 2048;
+const TAIL_BYTES: usize = 2048;
 const TAIL_LINES: usize = 5;
 /// Prefixes with which agents and action scripts mark their failure reason.
 const REASON_PREFIXES: [&str; 2] = [REASON, "CRS_ERROR:"];
@@ -249,7 +249,7 @@ impl PipeCopier {
 impl Output {
     /// The last lines of this run, prefixed with `; last output: `. Empty if it printed nothing.
     pub(super) fn last_output(&self) -> String {
-        let text = self.secrets.mask(&self.read_tail().unwrap_or_default());
+        let text = self.read_tail().map(|tail| self.secrets.mask(&tail)).unwrap_or_default();
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         if lines.is_empty() {
             return String::new();
@@ -261,16 +261,26 @@ impl Output {
         format!("; last output: {}", last.join(" | "))
     }
 
-    fn read_tail(&self) -> io::Result<Vec<u8>> {
+    /// Masks other text that this run has produced.
+    pub(super) fn mask(&self, text: &str) -> String {
+        let mut captured = CapturedOutput::head(text.len());
+        captured.append(text.as_bytes());
+        self.secrets.mask(&captured)
+    }
+
+    fn read_tail(&self) -> io::Result<CapturedOutput> {
         let mut stream = locked(&self.stream);
         let length = stream.catch_up();
         let mut file = File::open(&stream.path)?;
         // After a rotation, the file is shorter than this run's start offset.
         let from = if length < self.start_offset { 0 } else { self.start_offset };
-        file.seek(SeekFrom::Start(from.max(length.saturating_sub(TAIL_BYTES))))?;
-        let mut bytes = Vec::new();
-        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-        Ok(bytes)
+        // One more byte tells the tail that it is cut.
+        let most = TAIL_BYTES as u64 + 1;
+        file.seek(SeekFrom::Start(from.max(length.saturating_sub(most))))?;
+        let (mut bytes, mut tail) = (Vec::new(), CapturedOutput::tail(TAIL_BYTES));
+        file.take(most).read_to_end(&mut bytes)?;
+        tail.append(&bytes);
+        Ok(tail)
     }
 }
 

@@ -32,7 +32,7 @@ pub async fn metadata(program: &Path, limit: Duration) -> Result<Option<AgentMet
     if ended.code.is_none() {
         return Err(FenceError::Failed { what: run.what, how: ended.how, output: ended.output });
     }
-    Ok(agent_metadata::parse(&String::from_utf8_lossy(&printed)).ok())
+    Ok(agent_metadata::parse(&printed).ok())
 }
 
 /// Powers `target` off and verifies that, within the device's timeout.

@@ -11,6 +11,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
+use tasuki_core::secrets::SecretValues;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
@@ -18,7 +19,7 @@ use tokio::{
 };
 
 use super::FenceError;
-use crate::sanitise::harmless;
+use crate::captured::CapturedOutput;
 
 /// Searched after `PATH`, because fence agents are system programs.
 const SYSTEM_PROGRAM_DIRS: [&str; 6] =
@@ -91,23 +92,22 @@ impl Run<'_> {
         &self,
         limit: Duration,
         most: usize,
-    ) -> Result<(ProgramExit, Vec<u8>), FenceError> {
-        let mut printed = Vec::new();
-        match timeout(limit, self.run(&mut printed, most)).await {
-            Ok(ended) => {
-                let status =
-                    ended.map_err(|source| FenceError::NotRun { what: self.what.clone(), source })?;
-                let output = self.masked_tail(&printed);
+    ) -> Result<(ProgramExit, String), FenceError> {
+        let mut streams = [CapturedOutput::tail(most), CapturedOutput::tail(most)];
+        let ended = timeout(limit, self.run(&mut streams)).await;
+        let secrets = SecretValues::exactly(self.secrets.iter().copied());
+        let printed = streams.map(|stream| stream.masked(&secrets)).concat();
+        let (what, output) = (self.what.clone(), last_lines(&printed));
+        match ended {
+            Ok(Ok(status)) => {
                 Ok((ProgramExit { code: status.code(), how: describe(status), output }, printed))
             }
-            Err(_) => {
-                let output = self.masked_tail(&printed);
-                Err(FenceError::Timeout { what: self.what.clone(), limit, output })
-            }
+            Ok(Err(source)) => Err(FenceError::NotRun { what, source }),
+            Err(_) => Err(FenceError::Timeout { what, limit, output }),
         }
     }
 
-    async fn run(&self, printed: &mut Vec<u8>, most: usize) -> std::io::Result<ExitStatus> {
+    async fn run(&self, [output, errors]: &mut [CapturedOutput; 2]) -> std::io::Result<ExitStatus> {
         let mut child: Child = Command::new(self.program)
             .args(self.arguments)
             .envs(self.environment)
@@ -121,7 +121,6 @@ impl Run<'_> {
         let mut kill_on_drop = KillOnDrop(pid);
         let mut stdin = child.stdin.take();
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let mut stderr_bytes = Vec::new();
         let status = {
             let write = async {
                 if let Some(mut stdin) = stdin.take() {
@@ -129,13 +128,7 @@ impl Run<'_> {
                     let _ = stdin.write_all(self.input.as_bytes()).await;
                 }
             };
-            let pipe_io = async {
-                tokio::join!(
-                    write,
-                    read_all(stdout, printed, most),
-                    read_all(stderr, &mut stderr_bytes, most)
-                )
-            };
+            let pipe_io = async { tokio::join!(write, read_all(stdout, output), read_all(stderr, errors)) };
             tokio::pin!(pipe_io);
             tokio::select! {
                 status = child.wait() => {
@@ -147,22 +140,16 @@ impl Run<'_> {
             }
         };
         kill_on_drop.0 = None; // reaped: its pid may be reused
-        printed.extend_from_slice(&stderr_bytes);
         Ok(status)
     }
+}
 
-    /// The last lines of output, with secrets masked.
-    fn masked_tail(&self, printed: &[u8]) -> String {
-        let mut text = harmless(&String::from_utf8_lossy(printed), false);
-        for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
-            text = text.replace(secret, "***");
-        }
-        let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        if lines.is_empty() {
-            return String::new();
-        }
-        format!("; it printed: {}", lines[lines.len().saturating_sub(TAIL_LINES)..].join(" | "))
+fn last_lines(text: &str) -> String {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    if lines.is_empty() {
+        return String::new();
     }
+    format!("; it printed: {}", lines[lines.len().saturating_sub(TAIL_LINES)..].join(" | "))
 }
 
 fn describe(status: ExitStatus) -> String {
@@ -174,12 +161,10 @@ fn describe(status: ExitStatus) -> String {
 }
 
 /// Reads to the end, and keeps the last part.
-async fn read_all(stream: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>, most: usize) {
+async fn read_all(stream: Option<impl AsyncRead + Unpin>, kept: &mut CapturedOutput) {
     let Some(mut stream) = stream else { return };
     let mut buffer = [0; 1024];
     while let Ok(length @ 1..) = stream.read(&mut buffer).await {
-        kept.extend_from_slice(&buffer[..length]);
-        let surplus = kept.len().saturating_sub(most);
-        kept.drain(..surplus);
+        kept.append(&buffer[..length]);
     }
 }

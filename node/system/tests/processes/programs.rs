@@ -16,7 +16,10 @@ use tasuki_core::{
 };
 use tasuki_system::{
     confinement::Part,
-    exec::{CheckOutput, CheckProgram, ExecError, ExitReceiver, Launcher, Program, ProgramStatus, run_check},
+    exec::{
+        CheckOutput, CheckProgram, ExecError, ExitReceiver, Launcher, Program, ProgramStatus, read_all,
+        run_check,
+    },
 };
 use tokio::sync::oneshot;
 
@@ -133,13 +136,15 @@ fn failed_start() {
 fn start_timeout() {
     each_confinement(|marked| {
         let dirs = ServerDirs::new(marked);
-        let mut config = config(&dirs.script("start.sh", "echo waiting for the disk; sleep 4321"), true);
+        let script = dirs.script("start.sh", "echo waiting for the disk; sleep 4321 $PASSCODE");
+        let mut config = config(&script, true);
+        config.environment.insert("PASSCODE".to_owned(), "908070605".to_owned());
         config.start_timeout = Duration::from_millis(700);
         let resource = Resource::new(config);
         let error = resource.start(&dirs.launcher()).unwrap_err();
         assert!(matches!(error, ExecError::Timeout { .. }), "{error}");
         let text = error.to_string();
-        assert!(text.contains("sleep 4321") && text.contains("waiting for the disk"), "{text}");
+        assert!(text.contains("sleep 4321 ***") && text.contains("waiting for the disk"), "{text}");
         assert!(resource.members(&dirs).is_empty());
     });
 }
@@ -521,6 +526,11 @@ fn probe_output() {
     assert_eq!(seen, CheckOutput { code: 4, first_line: "half of START".into() });
     assert!(began.elapsed() < LONG / 2);
     eventually("what it left is gone", || (!runs(&sleep(7654))).then_some(()));
+
+    let secret = [("OCF_RESKEY_passwd".to_owned(), "hunter2".to_owned())].into();
+    let script = command(&dirs.script("agent.sh", "echo a; echo not $OCF_RESKEY_passwd"));
+    let (_, all) = block_on(read_all(looking(&script, &secret, LONG), dirs.path(), 100)).unwrap();
+    assert_eq!(all, "a\nnot ***\n");
 
     // More than a pipe holds.
     let script =

@@ -11,7 +11,8 @@ use tasuki_core::{
     },
     config::{MailNotice, NotifyChannel, PingNotice, Receiver},
     monitor::{ProbeOutput, ProbeRequest},
-    registry::{Author, Command},
+    registry::{Author, Command, State},
+    secrets::SecretValues,
 };
 use tokio::{sync::watch, task::JoinSet};
 
@@ -70,7 +71,9 @@ pub(super) async fn perform(
     let unconfirmed = || Err("no quorum confirms this server's registry".to_owned());
     match job {
         Job::Registry(sender) => {
-            let Some(registry) = confirmed(sender).await else { return unconfirmed() };
+            let Some(registry) = confirmed(sender).await.as_deref().map(redacted) else {
+                return unconfirmed();
+            };
             let schedule = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall());
             let Some((Some(due), receiver)) = schedule.map(|schedule| (schedule.due(), schedule.receiver))
             else {
@@ -98,7 +101,9 @@ pub(super) async fn perform(
             deliver(context, outbox, lane, &receiver, &notification).await
         }
         Job::Refresh(sender) => {
-            let Some(registry) = confirmed(sender).await else { return unconfirmed() };
+            let Some(registry) = confirmed(sender).await.as_deref().map(redacted) else {
+                return unconfirmed();
+            };
             let Some(schedule) = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall())
             else {
                 return Ok(());
@@ -128,6 +133,10 @@ pub(super) async fn perform(
                 .map_err(|failure| failure.why)
         }
     }
+}
+
+fn redacted(registry: &State) -> State {
+    SecretValues::configured(registry).sparing_names(registry).redact(registry)
 }
 
 /// Succeeds if the notification needs no retry, except for the recipients that it puts in the outbox.

@@ -167,6 +167,18 @@ async fn the_leader_reports_a_lost_server_once_even_after_a_mail_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_secret_in_a_stored_alert_is_not_sent() {
+    let servers = Arc::new(Servers::default());
+    let chat = receivers(&[("http://chat/hunter2token", HttpFormat::Webhook)]);
+    let context = cluster(Notify { mail: mail(&["ops"]), ..chat }, &servers).await;
+    mock::start(NoticeActor, context.clone()).await;
+    mock::lead(&context, &["kiki"]);
+    raise(&context, "it printed: hunter2token").await;
+    sleep(GATHER * 10).await;
+    assert_eq!(servers.seen().mails, ["ops: [mock] it printed: ***"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_deferred_recipient_gets_the_mail_later_and_a_refused_one_is_reported() {
     let servers = Arc::new(Servers::default());
     servers.seen().is_full = true;
