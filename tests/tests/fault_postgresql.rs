@@ -1,6 +1,8 @@
 //! A DBA's work on PostgreSQL with streaming replication. `TASUKI_PG_BINDIR` selects another version.
 
+mod adoption;
 mod damage;
+mod forced;
 mod maintenance;
 mod stage;
 mod upgrade;
@@ -422,54 +424,4 @@ fn pgbackrest_builds_a_standby() {
     stage.check_rows();
     let log = stage.sh(standby, "cat log/agent.log");
     assert!(log.contains("running create_standby") && !log.contains("copying the database"), "{log}");
-}
-
-#[test]
-fn debians_layout_with_a_tablespace_linked_wal_and_tls_is_taken_over() {
-    let Some(stage) = Stage::form() else { return };
-    let space = stage.private_directory("tablespace");
-    for server in ALL {
-        stage.sh(
-            server,
-            "initdb -N -D main -X $PWD/wal -A peer --locale=C.UTF-8 && mkdir etc && mv main/pg_*.conf main/postgresql.conf etc
-             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout etc/key -out etc/crt
-             printf \"%s = '%s'\\n\" hba_file $PWD/etc/pg_hba.conf ident_file $PWD/etc/pg_ident.conf listen_addresses '*' \
-                 data_directory $PWD/main ssl on ssl_key_file $PWD/etc/key ssl_cert_file $PWD/etc/crt wal_keep_size 1GB cluster_name 15/main \
-                 >>etc/postgresql.conf",
-        );
-    }
-    let create = format!("CREATE TABLESPACE big LOCATION '{}'", space.display());
-    stage.sh(
-        1,
-        &format!(
-            "pg_ctl -w -D etc -l old.log -o \"-k $PWD\" start && psql -c \"{create}\" postgres
-             psql -c 'CREATE TABLE t (n int) TABLESPACE big' postgres && pg_ctl -w -D etc stop"
-        ),
-    );
-    stage.configure_servers("sslmode = \"require\"", |server| {
-        let own = stage.directory(server).display().to_string();
-        format!("data_directory = \"{own}/main\", config_directory = \"{own}/etc\",")
-    });
-    stage.await_status(1, "there is a database on");
-    stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[1]));
-    assert_eq!(stage.primary(), 1);
-    assert!(
-        !stage.tasuki("postgresql status pg").contains("pending restart"),
-        "`cluster_name` is overridden"
-    );
-    stage.write();
-    assert_eq!(
-        stage.sql(1, "SELECT count(*) FROM pg_stat_ssl JOIN pg_stat_replication USING (pid) WHERE ssl"),
-        "2"
-    );
-    stage.switch_over(0);
-    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[1]));
-    until("the new copy", || stage.directory(1).join("kept").exists());
-    stage.switch_over(1);
-    stage.check_rows();
-    assert_eq!(
-        stage.sql(1, "SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 'big'"),
-        space.display().to_string()
-    );
-    stage.sh(1, "test -L main/pg_wal && ls kept/*-data/pg_wal/0* kept/*-data/pg_tblspc/*/PG_*");
 }

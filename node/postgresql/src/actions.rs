@@ -26,7 +26,7 @@ use tasuki_core::{
 use crate::{
     Error, Result, fail, files,
     parameters::{Environment, Parameters},
-    postgres::{Marker, Postgres},
+    postgres::{InData, Marker, Postgres},
     programs,
     promote::promote,
     registry::Registry,
@@ -129,6 +129,11 @@ impl Call<'_> {
         }
         let password = parameters.password()?;
         self.with_postgres(|postgres| {
+            // An operator has restored a backup in place of the inconsistent data.
+            if postgres.file(InData::RecoverySignal).exists() {
+                files::remove(&postgres.marker(Marker::Rewinding))?;
+            }
+            postgres.check_no_foreign_server()?;
             let log = parameters.directory.join("log");
             fs::create_dir_all(&log).map_err(files::at(&log))?;
             postgres.set_password(&password)?;
@@ -195,7 +200,7 @@ impl Call<'_> {
         self.with_postgres(|postgres| {
             let (status, mut is_primary) = (self.runtime.status(), postgres.is_primary());
             let failure = if !is_supervised {
-                if !postgres.has_live_processes() {
+                if !postgres.has_live_processes() || postgres.is_foreign() {
                     writeln!(io::stdout(), "{}", status.strip_prefix(FAILED).unwrap_or_default())?;
                     return Ok(NOT_RUNNING);
                 }
@@ -285,6 +290,11 @@ fn validate(parameters: &Parameters, environment: &Environment) -> Result<()> {
             data.display(),
             directory.display()
         ));
+    }
+    let entries = files::names(data);
+    let is_of_database = |name: &String| ["PG_VERSION", "global", "tasuki.origin"].contains(&name.as_str());
+    if !entries.is_empty() && !entries.iter().any(is_of_database) {
+        return unfit(format!("{} has files, but no database; move them away", data.display()));
     }
     let has_config = config_directory.join("postgresql.conf").exists();
     if !has_config && (config_directory != data || data.join("PG_VERSION").exists()) {

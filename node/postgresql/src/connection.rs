@@ -104,8 +104,7 @@ impl Connection {
         self.stream.write_all(&message).map_err(|_| Error::NotReady)
     }
 
-    /// `None` if the answer is not complete in time. A warning is an error: it is all that tells a commit whose wait for
-    /// the standbys was cancelled.
+    /// `None` if the answer is not complete in time.
     pub fn poll(&mut self, limit: Duration) -> Result<Option<Rows>> {
         let mut waited = Stopwatch::default();
         loop {
@@ -118,7 +117,8 @@ impl Connection {
                     (b'K', Some(backend)) => self.backend = i32::from_be_bytes(*backend),
                     (b'D', _) => self.rows.push(columns(&body)),
                     (b'E', _) => self.error = Some(error(&body)),
-                    (b'N', _) if self.backend != 0 => self.error = self.error.take().or(Some(error(&body))),
+                    // Only this warning tells of a commit whose wait for the standbys was cancelled.
+                    (b'N', _) if field(&body, b'F') == "syncrep.c" => self.error = Some(error(&body)),
                     (b'Z', _) => {
                         let rows = std::mem::take(&mut self.rows);
                         return self.error.take().map_or(Ok(Some(rows)), Err);
@@ -188,14 +188,15 @@ fn columns(row: &[u8]) -> Vec<String> {
     columns
 }
 
+fn field(body: &[u8], kind: u8) -> String {
+    let found = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
+    String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
+}
+
 fn error(body: &[u8]) -> Error {
-    let field = |kind: u8| {
-        let found = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
-        String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
-    };
-    match field(b'C') {
+    match field(body, b'C') {
         code if code == CANNOT_CONNECT_NOW => Error::NotReady,
-        code => Error::Sql { code, message: field(b'M') },
+        code => Error::Sql { code, message: field(body, b'M') },
     }
 }
 

@@ -6,6 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Marks an unfinished file or directory, which may be deleted. An operator may use `.new`.
+pub(crate) const UNFINISHED: &str = ".tasuki-new";
+
 pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
@@ -29,10 +32,15 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<bool> {
     if read(path)?.as_deref() == Some(text) {
         return Ok(false);
     }
-    let temporary = with_suffix(path, ".new");
+    let temporary = with_suffix(path, UNFINISHED);
     let replace = || {
+        // One that an interruption has left may be read-only.
+        remove(&temporary)?;
         let mut file = File::create(&temporary)?;
         file.write_all(&text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect::<Vec<_>>())?;
+        if let Ok(old) = fs::metadata(path) {
+            file.set_permissions(old.permissions())?;
+        }
         file.sync_all()?;
         fs::rename(&temporary, path)
     };
@@ -60,7 +68,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 pub(crate) fn copy_into(file: &Path, directory: &Path) -> io::Result<()> {
     let copy = directory.join(file.file_name().unwrap_or_default());
-    let temporary = with_suffix(&copy, ".new");
+    let temporary = with_suffix(&copy, UNFINISHED);
     fs::create_dir_all(directory).map_err(at(directory))?;
     fs::copy(file, &temporary).and_then(|_| File::open(&temporary)?.sync_all()).map_err(at(&temporary))?;
     rename(&temporary, &copy).and_then(|()| sync_parent(directory))

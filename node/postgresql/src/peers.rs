@@ -23,7 +23,7 @@ use tasuki_core::{
 use crate::{
     Error, Result,
     connection::{SESSION_OPTIONS, json},
-    fail,
+    fail, files,
     parameters::Parameters,
     programs::{finish, spawn},
     registry::Members,
@@ -48,6 +48,7 @@ SELECT json_build_object(
         'pg_wal/' || upper(lpad(to_hex(:timeline), 8, '0')) || '.history', 0, 100000000, true), 'escape'),
     'oldest', (SELECT min(right(name, 16)) FROM pg_ls_dir('pg_wal', true, false) name WHERE name ~ '^[0-9A-F]{24}$'),
     'segment_bytes', (pg_control_init()).bytes_per_wal_segment,
+    'catalog_version', (pg_control_system()).catalog_version_no,
     'checkpoint_timeline', (pg_control_checkpoint()).timeline_id,
     'tablespaces', (SELECT json_object_agg(oid, pg_tablespace_location(oid)) FROM pg_tablespace
                     WHERE pg_tablespace_location(oid) LIKE '/%'));
@@ -63,6 +64,7 @@ struct Answer {
     history: Option<String>,
     oldest: String,
     segment_bytes: u64,
+    catalog_version: u32,
     checkpoint_timeline: u32,
     tablespaces: Option<BTreeMap<String, PathBuf>>,
 }
@@ -77,6 +79,19 @@ pub(crate) struct Peer {
     pub upstream: Upstream,
     /// Their locations by object id.
     pub tablespaces: BTreeMap<String, PathBuf>,
+    catalog_version: u32,
+}
+
+impl Peer {
+    /// The local directories that have files, and that a copy of its tablespaces would replace.
+    pub fn occupied_tablespaces(&self) -> Vec<PathBuf> {
+        let suffix = format!("_{}", self.catalog_version);
+        let is_this_version = |name: &String| name.starts_with("PG_") && name.ends_with(&suffix);
+        let directories = self.tablespaces.values().filter_map(|location| {
+            Some(location.join(files::names(location).into_iter().find(is_this_version)?))
+        });
+        directories.filter(|directory| !files::names(directory).is_empty()).collect()
+    }
 }
 
 pub(crate) fn ask(
@@ -137,6 +152,7 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
         is_primary: answer.is_primary,
         replica,
         upstream: Upstream { history, oldest: oldest.lsn, checkpoint_timeline: answer.checkpoint_timeline },
+        catalog_version: answer.catalog_version,
         tablespaces: answer.tablespaces.unwrap_or_default(),
     })
 }

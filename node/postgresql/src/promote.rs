@@ -29,6 +29,8 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
             before.epoch
         ));
     }
+    postgres.check_no_foreign_server()?;
+    postgres.review_permission(before)?;
     // What no replay can change is checked before anything is touched.
     let identity = postgres.identity()?;
     if let Some(why) = check(&identity).err().filter(|why| *why != promotion::Objection::Recovering) {
@@ -69,7 +71,8 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
     record.timeline = Some(postgres.promote(received.end.timeline, timeline)?);
     record.standbys = parameters.policy.choose(retained, &record.standbys);
     record.sequence = registry.next_sequence(Some(&record));
-    registry.commit(&record)?;
+    let newest = registry.commit(&record)?;
+    registry.delete_requests(&newest.promotion_requests)?;
     finish(postgres, &record, &members)
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct Snapshot {
     pub health: Option<Health>,
     pub checkpoint: u64,
     pub has_data: BTreeMap<ServerName, bool>,
+    /// The servers that have yet to take a permission to be promoted.
+    pub promotion_requests: Vec<ServerName>,
     /// Of this server.
     pub score: Option<i64>,
     pub request: Option<Request>,
@@ -154,7 +156,10 @@ impl<'a> Registry<'a> {
             records.filter(|(of, _)| of == resource).map(|(_, record)| record).collect();
         records.sort_by_key(Record::order);
         let reports = all.get(&data_name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
+        let requests = all.get(&Request::name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
+        let promotions = requests.filter(|(_, request)| request.value == Request::Promote.encode());
         Ok(Snapshot {
+            promotion_requests: promotions.map(|(server, _)| server.clone()).collect(),
             records,
             health: of_cluster(Health::name(resource)).and_then(Health::decode),
             checkpoint: of_cluster(checkpoint_name(resource)).and_then(|text| text.parse().ok()).unwrap_or(0),
@@ -255,8 +260,11 @@ impl<'a> Registry<'a> {
         self.set_of_server(data_name(&self.parameters.resource), value)
     }
 
-    pub fn delete_request(&mut self) -> Result<()> {
-        self.set_of_server(Request::name(&self.parameters.resource), None)
+    pub fn delete_requests(&mut self, servers: &[ServerName]) -> Result<()> {
+        servers.iter().try_for_each(|server| {
+            let (name, server) = (Request::name(&self.parameters.resource), Some(server.clone()));
+            self.call(async move |client| client.agent_note(name, server, None, true).await).map(drop)
+        })
     }
 
     fn set_of_cluster(&mut self, name: String, value: Option<String>) -> Result<()> {

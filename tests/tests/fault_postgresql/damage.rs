@@ -58,3 +58,19 @@ fn a_standby_that_cannot_start_is_rebuilt_only_on_request() {
     stage.check_rows();
     stage.sh(broken, "ls kept/*-data/PG_VERSION");
 }
+
+#[test]
+fn a_rewind_keeps_the_logs_and_the_files_of_the_operator() {
+    let Some(mut stage) = Stage::start("") else { return };
+    let old = stage.primary();
+    stage.sh(old, "cd data && mkdir log conf.d && echo own | tee log/crash conf.d/a.conf server.key");
+    // The standbys never get this row.
+    let senders = stage.sql(old, "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication");
+    stage.sh(old, &format!("kill -STOP {senders}"));
+    stage.sql(old, "SET synchronous_commit = local; INSERT INTO public.t VALUES (0)");
+    stage.power_off(old);
+    stage.write();
+    stage.power_on(old);
+    stage.check_rows();
+    assert_eq!(stage.sh(old, "cd kept/*-rewound && cat log/crash conf.d/a.conf server.key"), "own\nown\nown");
+}

@@ -47,6 +47,8 @@ impl fmt::Display for Obstacle {
 pub struct Symptoms {
     /// The time since a test commit was first tried without success.
     pub without_commit: Duration,
+    /// The part of that time until a commit was last refused, or seen to wait for a standby.
+    pub excused: Duration,
     pub waits_for_standby: bool,
     pub was_refused: bool,
     /// How long no connection has been free for ordinary users.
@@ -71,7 +73,9 @@ impl Symptoms {
     /// database's own state follow the primary.
     #[must_use]
     pub fn needs_failover(&self, max_delay: Duration, disk_timeout: Duration, has_standby: bool) -> bool {
-        has_standby && self.without_commit >= disk_timeout && self.obstacle(max_delay) == Some(Obstacle::Disk)
+        has_standby
+            && self.without_commit >= self.excused + disk_timeout
+            && self.obstacle(max_delay) == Some(Obstacle::Disk)
     }
 }
 

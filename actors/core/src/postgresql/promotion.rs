@@ -4,7 +4,10 @@
 //! [`begin`]'s record, promotes PostgreSQL, and commits a record with the standbys of [`retained`]. No commit is
 //! acknowledged before the last step, so the other servers stay eligible until then.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     Record, join,
@@ -34,6 +37,8 @@ pub struct Replica {
     pub is_restored: bool,
     /// The operator accepts the loss of whatever it lacks.
     pub is_forced: bool,
+    /// It last ran with `wal_level = minimal`, so it cannot start as a standby.
+    pub has_minimal_wal: bool,
     /// The latest recorded position that it was seen to contain.
     pub acknowledged: Option<Position>,
 }
@@ -51,6 +56,7 @@ impl Replica {
             is_replaying: false,
             is_restored: false,
             is_forced: false,
+            has_minimal_wal: false,
             acknowledged: None,
         }
     }
@@ -93,6 +99,41 @@ pub enum Objection {
     Unreported { reported: usize, servers: usize },
     #[error("there is a database on {0} (TSK-1964)")]
     OtherDatabases(String),
+    #[error("it last ran with wal_level = minimal (TSK-1964)")]
+    MinimalWal,
+}
+
+/// An operator's permission to promote a replica. It gives up only the commits that existed when it was granted.
+#[derive(Clone, Copy, Debug)]
+pub struct Permission<'a> {
+    scope: &'a str,
+    granted: Duration,
+}
+
+impl<'a> Permission<'a> {
+    /// `scope` is empty if the operator has touched the file. `granted` counts from the Unix epoch.
+    #[must_use]
+    pub fn new(scope: &'a str, granted: Duration) -> Self {
+        Self { scope, granted }
+    }
+
+    /// The scope of a permission that is granted under this record.
+    #[must_use]
+    pub fn scope(record: Option<&Record>) -> String {
+        let position = record.and_then(|record| record.position).map(Position::encode).unwrap_or_default();
+        format!("term={} position={position}", record.map_or(0, |record| record.term))
+    }
+
+    #[must_use]
+    pub fn holds(&self, record: Option<&Record>, server: &ServerName) -> bool {
+        let Some(record) = record else { return true };
+        if self.scope.is_empty() {
+            // A term is at least the time at which it began, in milliseconds.
+            return self.granted.as_millis() >= record.term.into();
+        }
+        // Its own promotion may have begun and failed.
+        self.scope == Self::scope(Some(record)) || record.primary == *server && !record.is_confirmed()
+    }
 }
 
 /// Checks that a replica has every acknowledged commit.
@@ -131,6 +172,14 @@ pub struct Census<'a> {
 /// # Errors
 /// If its promotion could lose a commit, and the operator has not accepted that.
 pub fn eligible(record: Option<&Record>, replica: &Replica, census: Census<'_>) -> Result<(), Objection> {
+    check_loss(record, replica, census)?;
+    if replica.has_minimal_wal { Err(Objection::MinimalWal) } else { Ok(()) }
+}
+
+fn check_loss(record: Option<&Record>, replica: &Replica, census: Census<'_>) -> Result<(), Objection> {
+    if replica.is_forced && !replica.has_data && record.is_some() {
+        return Err(Objection::OtherData);
+    }
     if replica.is_forced && replica.has_data {
         // A restore must first reach its target.
         return if replica.is_restored && replica.is_replaying { Err(Objection::Recovering) } else { Ok(()) };

@@ -70,6 +70,15 @@ pub fn next(record: &Record, replica: &Replica, recovery: Recovery, upstream: &U
             record.primary
         ));
     }
+    // The standbys of an adopted database have no origin either, but they have its system identifier.
+    if replica.has_data
+        && replica.origin.is_none()
+        && record.system.is_some_and(|it| replica.system != Some(it))
+    {
+        return Step::Ask(
+            "it has another database, which `tasuki postgresql rebuild` replaces (TSK-1965)".to_owned(),
+        );
+    }
     if !replica.belongs_to(record) {
         return Step::Rebuild("it has no copy of this database".to_owned());
     }

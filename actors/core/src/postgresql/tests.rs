@@ -13,7 +13,7 @@ use super::{
     Record, Replica,
     hba::{self, Access},
     health::{Health, Obstacle, Symptoms},
-    promotion::{self, Census, Objection},
+    promotion::{self, Census, Objection, Permission},
     rejoin::{self, Recovery, Step, Upstream},
     settings::{self, Installation, Purpose},
     synchronous::{NOBODY, Policy, Sample, Sender, awaited_by},
@@ -293,6 +293,26 @@ fn lost_standbys_stay_recorded_while_no_commit_can_be_acknowledged() {
 }
 
 #[test]
+fn r54_a_permission_covers_no_commit_that_came_after_it() {
+    let (scope, momo) = (Permission::scope(Some(&record())), ServerName::from("momo"));
+    let holds = |record: Record| Permission::new(&scope, Duration::MAX).holds(Some(&record), &momo);
+    assert!(holds(record()) && holds(Record { sequence: 10, ..record() }));
+    assert!(!holds(Record { position: Some(at(2, 300)), ..record() }));
+    let next = Record { term: TERM + 1, timeline: Some(3), ..record() };
+    assert!(!holds(next.clone()));
+    assert!(holds(Record { primary: momo.clone(), ..next.clone() }));
+    assert!(!holds(Record { primary: momo.clone(), position: Some(at(3, 300)), ..next }));
+    let touched = |millis| Permission::new("", Duration::from_millis(millis)).holds(Some(&record()), &momo);
+    assert!(touched(TERM + 1) && !touched(TERM - 1));
+}
+
+#[test]
+fn r55_data_without_an_origin_is_replaced_only_if_it_is_a_copy_of_this_database() {
+    let step = |system| rejoin(&Replica { origin: None, system, ..current("momo", 150) }, |_, _, _| ());
+    assert!(matches!([Some(5), Some(6), None].map(step), [Step::Rebuild(_), Step::Ask(_), Step::Ask(_)]));
+}
+
+#[test]
 fn only_a_hung_disk_with_a_standby_makes_a_primary_fail() {
     let (delay, timeout) = (Duration::from_secs(2), Duration::from_secs(30));
     let waits = |seconds| Symptoms { without_commit: Duration::from_secs(seconds), ..Symptoms::default() };
@@ -302,6 +322,7 @@ fn only_a_hung_disk_with_a_standby_makes_a_primary_fail() {
         !waits(29).needs_failover(delay, timeout, true) && !waits(30).needs_failover(delay, timeout, false)
     );
     for (symptoms, obstacle) in [
+        (Symptoms { excused: Duration::from_secs(59), ..waits(60) }, Obstacle::Disk),
         (Symptoms { waits_for_standby: true, ..waits(60) }, Obstacle::Standby),
         (Symptoms { was_refused: true, ..waits(60) }, Obstacle::Refused),
         (Symptoms { without_connections: timeout, ..waits(0) }, Obstacle::Connections),

@@ -29,7 +29,7 @@ impl Postgres<'_> {
         for name in ready.into_iter().filter(|name| wal.join(name).exists()) {
             // A backlog may be what has filled the disk, and that must not prevent the start.
             if files::copy_into(&wal.join(name), &spool).is_err() {
-                files::remove(&spool.join(format!("{name}.new")))?;
+                files::remove(&files::with_suffix(&spool.join(name), files::UNFINISHED))?;
                 break;
             }
             files::rename(&status.join(format!("{name}.ready")), &status.join(format!("{name}.done")))?;
@@ -43,7 +43,10 @@ impl Postgres<'_> {
 }
 
 fn leftovers(parameters: &Parameters) -> Vec<String> {
-    files::names(&spool(parameters)).into_iter().filter(|name| !name.ends_with(".new")).collect()
+    // Earlier versions used `.new`.
+    let is_finished =
+        |name: &String| ![files::UNFINISHED, ".new"].iter().any(|suffix| name.ends_with(suffix));
+    files::names(&spool(parameters)).into_iter().filter(is_finished).collect()
 }
 
 /// Runs `archive_command` for each file, however long it takes. One that fails does not hold back the others.

@@ -16,7 +16,7 @@ use super::Postgres;
 use crate::{Error, Result, connection::first, files, registry::Members};
 
 /// Holds the settings of the cluster's file.
-const SETTINGS_FILE: &str = "tasuki.conf";
+pub(super) const SETTINGS_FILE: &str = "tasuki.conf";
 const CONNINFO: &str = "primary_conninfo";
 /// A restart changes nothing that is on the command line, unless the files raise a limit further.
 const PENDING_RESTART: &str = "SELECT name FROM pg_settings running WHERE pending_restart AND (source <> 'command line'

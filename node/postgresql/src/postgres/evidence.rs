@@ -123,6 +123,12 @@ impl Postgres<'_> {
             replica.is_restored = self.file(InData::RecoverySignal).exists();
             replica.acknowledged =
                 files::read(&self.file(InData::Acknowledged))?.as_deref().and_then(Position::decode);
+            if (replica.origin.is_none() || replica.is_forced)
+                && let Ok(control) = self.parameters.control(&self.parameters.data)
+            {
+                replica.system = control.system();
+                replica.has_minimal_wal = control.text("wal_level setting") == "minimal";
+            }
         }
         Ok(replica)
     }
@@ -160,7 +166,9 @@ impl Postgres<'_> {
                 }
                 Err(error) => return Err(error),
             };
-        (seen.replica.system, seen.replica.history) = found.unzip();
+        if let Some((system, history)) = found {
+            (seen.replica.system, seen.replica.history) = (Some(system), Some(history));
+        }
         Ok(seen)
     }
 
@@ -234,7 +242,7 @@ impl Postgres<'_> {
             return Ok(());
         }
         match self.query(END_CONFLICTS) {
-            // A warning says that one had already ended.
+            // The conflict may have cancelled this query.
             Ok(_) | Err(Error::Sql { .. }) => Ok(()),
             Err(error) => Err(error),
         }

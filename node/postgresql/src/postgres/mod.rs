@@ -3,7 +3,7 @@
 //! | in `directory` | holds |
 //! |---|---|
 //! | `data/` | the database, with the files of [`InData`] |
-//! | `data.new/` | an unfinished `initdb` or base backup |
+//! | `data.tasuki-new/` | an unfinished `initdb` or base backup |
 //! | `kept/TIME-WHAT/` | whatever a rewind or a base backup replaced; never deleted by the agent |
 //! | `unarchived/` | WAL that a former primary has yet to archive |
 //! | `log/`, `pgpass`, and the files of [`Marker`] | |
@@ -11,6 +11,7 @@
 mod archive;
 mod configuration;
 mod evidence;
+mod permission;
 mod process;
 mod replace;
 mod slots;
@@ -26,11 +27,12 @@ pub(crate) use self::{
 use crate::{
     Error, Result,
     connection::{Connection, Rows, first, json},
+    fail,
     parameters::Parameters,
     runtime::Runtime,
 };
 
-/// An empty file beside the data.
+/// A file beside the data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
     /// The operator's requests.
@@ -88,8 +90,32 @@ impl<'a> Postgres<'a> {
         self.parameters.data.join("PG_VERSION").exists() && !self.marker(Marker::Rewinding).exists()
     }
 
-    /// Also if it has crashed. The signal is missing for a moment while the data is replaced, so it is checked twice.
+    /// Whether Tasuki has never run this database. It stays as it is until it is promoted or replaced.
+    pub fn is_foreign(&self) -> bool {
+        // A disk that fails does not make it foreign.
+        let is_missing = |file: PathBuf| file.try_exists().is_ok_and(|exists| !exists);
+        is_missing(self.file(InData::Origin))
+            && is_missing(self.parameters.config_directory.join(configuration::SETTINGS_FILE))
+            && self.has_data()
+    }
+
+    pub fn check_no_foreign_server(&self) -> Result<()> {
+        if !self.is_foreign() || self.processes().is_empty() {
+            return Ok(());
+        }
+        let data = self.parameters.data.display();
+        fail(format!(
+            "a PostgreSQL that Tasuki has not started runs in {data}; stop it, or use another directory (TSK-1966)"
+        ))
+    }
+
+    /// Also if it has crashed.
     pub fn is_primary(&self) -> bool {
+        self.starts_writable() && !self.is_foreign()
+    }
+
+    /// The signal is missing for a moment while the data is replaced, so it is checked twice.
+    fn starts_writable(&self) -> bool {
         let is_standby = || self.file(InData::StandbySignal).exists();
         !is_standby() && self.has_data() && !is_standby()
     }

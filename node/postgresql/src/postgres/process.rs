@@ -65,8 +65,9 @@ impl Postgres<'_> {
     fn own_process(&self, name: &str) -> Option<Pid> {
         let pid: i32 = name.parse().ok()?;
         let identity = |path: PathBuf| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
-        let is_own = fs::read(format!("/proc/{pid}/comm")).ok()? == b"postgres\n"
-            && identity(format!("/proc/{pid}/cwd").into())? == identity(self.parameters.data.clone())?;
+        let is_own =
+            matches!(&fs::read(format!("/proc/{pid}/comm")).ok()?[..], b"postgres\n" | b"postmaster\n")
+                && identity(format!("/proc/{pid}/cwd").into())? == identity(self.parameters.data.clone())?;
         is_own.then(|| Pid::from_raw(pid))
     }
 
@@ -111,7 +112,9 @@ impl Postgres<'_> {
 
     /// Only a promotion makes it accept writes. Does not wait for its recovery.
     pub fn start_for(&mut self, purpose: Purpose) -> Result<()> {
+        self.check_no_foreign_server()?;
         self.stop_for_restart()?;
+        self.make_standby()?;
         // No commit may be acknowledged between a promotion and its record.
         self.configure(&[("synchronous_standby_names", NOBODY)])?;
         self.hold_logical_slots_for(&BTreeSet::new())?;
@@ -160,10 +163,14 @@ impl Postgres<'_> {
     }
 
     /// A fast shutdown, then an immediate one. Leaves no process, and the data ready to start as a standby.
+    /// A foreign database is left alone.
     pub fn stop(&mut self, limit: Duration) -> Result<()> {
         self.disconnect();
         (self.hba_file, self.progress) = Default::default();
         self.runtime.set_started(None)?;
+        if self.is_foreign() {
+            return Ok(files::remove(&self.marker(Marker::Promoting))?);
+        }
         if self.postmaster().is_some() {
             self.shut_down(limit);
         }
@@ -171,15 +178,21 @@ impl Postgres<'_> {
             return fail("processes of PostgreSQL have survived SIGKILL");
         }
         if self.has_data() {
-            // Its process id may have been reused.
-            files::remove(&self.parameters.data.join("postmaster.pid"))?;
-            if self.is_primary() {
-                self.detach()?;
-                files::write(&self.file(InData::Demoted), "")?;
-                files::write(&self.file(InData::StandbySignal), "")?;
-            }
+            self.make_standby()?;
         }
         Ok(files::remove(&self.marker(Marker::Promoting))?)
+    }
+
+    /// For a stopped server.
+    fn make_standby(&mut self) -> Result<()> {
+        // Its process id may have been reused.
+        files::remove(&self.parameters.data.join("postmaster.pid"))?;
+        if self.starts_writable() {
+            self.detach()?;
+            files::write(&self.file(InData::Demoted), "")?;
+            files::write(&self.file(InData::StandbySignal), "")?;
+        }
+        Ok(())
     }
 
     fn shut_down(&self, limit: Duration) {

@@ -29,6 +29,9 @@ log_truncate_on_rotation = on
 ";
 /// The directory inside a tablespace that receives its base backup.
 const NEW_TABLESPACE: &str = "tasuki.new";
+/// The error of a rewind that has not begun, since version 14 and before.
+const NOT_CONNECTED: [&str; 2] =
+    ["pg_rewind: connection to server at", "pg_rewind: could not connect to server"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
@@ -97,7 +100,7 @@ impl Postgres<'_> {
         self.install(&new)
     }
 
-    /// Keeps the WAL from `fork` to `end`, and the configuration files, which `pg_rewind` replaces too. Leaves PostgreSQL
+    /// Keeps the WAL from `fork` to `end`, and the operator's files, which `pg_rewind` replaces too. Leaves PostgreSQL
     /// stopped.
     pub fn rewind(&mut self, primary: &Peer, fork: Position, end: Lsn) -> Result<()> {
         self.stop_for_restart()?;
@@ -109,10 +112,10 @@ impl Postgres<'_> {
                 segment.timeline == fork.timeline && fork.lsn.0 < segment.lsn.0 + size && segment.lsn <= end
             })
         };
-        let segments = files::names(&wal).into_iter().filter(is_lost).map(|name| wal.join(name));
-        let settings =
-            files::names(data).into_iter().filter(|name| name.ends_with(".conf")).map(|name| data.join(name));
-        segments.chain(settings).try_for_each(|file| files::copy_into(&file, &kept))?;
+        self.keep_operators_files(&kept)?;
+        for name in files::names(&wal).into_iter().filter(is_lost) {
+            files::copy_into(&wal.join(name), &kept)?;
+        }
 
         let mut rewind = parameters.program("pg_rewind");
         rewind.arg("-D").arg(data).arg("--source-server").arg(parameters.conninfo(primary.address));
@@ -125,7 +128,13 @@ impl Postgres<'_> {
             }
         }
         files::write(&self.marker(Marker::Rewinding), "")?;
-        run(&mut rewind)?;
+        if let Err(error) = run(&mut rewind) {
+            // The data is intact, and may be the last copy.
+            if NOT_CONNECTED.iter().any(|text| error.to_string().starts_with(text)) {
+                files::remove(&self.marker(Marker::Rewinding))?;
+            }
+            return Err(error);
+        }
         if !data.join("backup_label").exists() {
             return fail("pg_rewind found nothing to rewind");
         }
@@ -135,8 +144,39 @@ impl Postgres<'_> {
         Ok(files::remove(&self.marker(Marker::Rewinding))?)
     }
 
+    fn keep_operators_files(&self, kept: &Path) -> Result<()> {
+        fs::create_dir_all(kept).map_err(at(kept))?;
+        for name in files::names(&self.parameters.data) {
+            let path = self.parameters.data.join(&name);
+            match name.as_str() {
+                // The logs may be too large to copy.
+                "log" | "pg_log" if !path.is_symlink() => files::rename(&path, &kept.join(&name))?,
+                "base" | "global" => {}
+                name if name.starts_with("pg_") && path.is_dir() => {}
+                _ if run(self.parameters.command("cp").arg("-a").arg(&path).arg(kept)).is_ok() => {}
+                // It belongs to another user.
+                _ if !path.is_dir() && fs::File::open(&path).is_err() => {
+                    files::rename(&path, &kept.join(&name))?
+                }
+                _ => return fail(format!("{} cannot be copied to kept/ (TSK-1965)", path.display())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the data, or data that an interrupted copy has replaced, links to a tablespace's directory.
+    pub fn owns_tablespace(&self, directory: &Path) -> bool {
+        let kept = self.parameters.directory.join("kept");
+        let replaced = files::names(&kept).pop().filter(|_| self.marker(Marker::Rewinding).exists());
+        let location = directory.parent().and_then(|location| location.canonicalize().ok());
+        replaced.map(|name| kept.join(name)).iter().chain([&self.parameters.data]).any(|data| {
+            let links = data.join("pg_tblspc");
+            files::names(&links).iter().any(|id| links.join(id).canonicalize().ok() == location)
+        })
+    }
+
     fn staging(&self) -> Result<PathBuf> {
-        let new = files::with_suffix(&self.parameters.data, ".new");
+        let new = files::with_suffix(&self.parameters.data, files::UNFINISHED);
         files::remove_tree(&new)?;
         Ok(new)
     }
@@ -144,6 +184,7 @@ impl Postgres<'_> {
     fn install(&mut self, new: &Path) -> Result<()> {
         let data = &self.parameters.data;
         files::write(&new.join(InData::StandbySignal.name()), "")?;
+        self.check_no_foreign_server()?;
         self.stop_for_restart()?;
         // An interruption leaves no data, rather than a mixture.
         files::write(&self.marker(Marker::Rewinding), "")?;
@@ -210,7 +251,7 @@ fn install_tablespace(link: &Path, kept: Option<&Path>) -> Result<()> {
     let links =
         old_link.iter().filter(|link| link.is_symlink()).map(|link| (link.as_path(), aside.as_path()));
     for (link, target) in links.chain([(link, location)]) {
-        let temporary = files::with_suffix(link, ".new");
+        let temporary = files::with_suffix(link, files::UNFINISHED);
         symlink(target, &temporary).map_err(at(&temporary))?;
         files::rename(&temporary, link)?;
     }

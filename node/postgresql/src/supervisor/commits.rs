@@ -24,6 +24,7 @@ pub(super) struct TestCommits {
     is_pending: bool,
     next: Timer,
     without_commit: Stopwatch,
+    excused: Duration,
     has_failed: bool,
     last_transaction: u64,
     /// A position before the end of the last one, which every synchronous standby has therefore flushed.
@@ -46,7 +47,17 @@ impl TestCommits {
                 Err(_) => (self.session, self.is_pending, self.has_failed) = (None, false, true),
             }
         }
-        self.without_commit.observe(self.is_pending || self.has_failed)
+        let waited = self.without_commit.observe(self.is_pending || self.has_failed);
+        self.excuse(!self.is_pending);
+        waited
+    }
+
+    /// Returns the part of that time for which the disk is not to blame.
+    pub fn excuse(&mut self, has_other_cause: bool) -> Duration {
+        if has_other_cause {
+            self.excused = self.without_commit.elapsed;
+        }
+        self.excused
     }
 
     fn try_commit(&mut self, parameters: &Parameters) -> Result<Option<(u64, u64)>> {

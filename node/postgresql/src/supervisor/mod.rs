@@ -235,6 +235,9 @@ impl Supervisor<'_> {
             instance.postgres.stop_for_restart()?;
             instance.report("its promotion was interrupted");
         }
+        if let Err(why) = instance.postgres.check_no_foreign_server() {
+            return Ok(format!("{FAILED}{why}"));
+        }
         let postmaster = instance.postgres.postmaster();
         match (instance.runtime.started(), postmaster) {
             (Some(_), None) => {
@@ -329,11 +332,13 @@ impl Instance<'_> {
             self.password = password;
         }
         if let Some(request) = self.snapshot.request.take() {
-            let marker =
-                if request == Request::Promote { Marker::ForcePromotion } else { Marker::ForceRebuild };
-            files::write(&self.postgres.marker(marker), "")?;
-            self.registry.delete_request()?;
+            match request {
+                Request::Promote => self.postgres.permit_promotion(self.snapshot.record())?,
+                _ => files::write(&self.postgres.marker(Marker::ForceRebuild), "").map(drop)?,
+            }
+            self.registry.delete_requests(std::slice::from_ref(&self.parameters.server))?;
         }
+        self.postgres.review_permission(self.snapshot.record())?;
         let is_own =
             |record: &Record| self.postgres.identity().is_ok_and(|replica| replica.belongs_to(record));
         if self.postgres.postmaster().is_some() && self.snapshot.record().is_some_and(is_own) {

@@ -135,6 +135,7 @@ impl Primary {
         let activity: Activity = instance.postgres.sample(ACTIVITY_QUERY)?;
         symptoms.waits_for_standby =
             self.commits.waiting_backend().is_some_and(|pid| activity.waiting.contains(&pid));
+        symptoms.excused = self.commits.excuse(symptoms.waits_for_standby);
         symptoms.was_refused = self.commits.was_refused();
         symptoms.without_connections = self.without_connections.observe(activity.is_full);
         if symptoms.needs_failover(parameters.max_delay, parameters.disk_timeout, !record.standbys.is_empty())
@@ -293,6 +294,7 @@ impl Primary {
 fn tidy(instance: &mut Instance<'_>) -> Result<()> {
     instance.set_score(PRIMARY_SCORE)?;
     instance.report_data(None)?;
+    instance.registry.delete_requests(&std::mem::take(&mut instance.snapshot.promotion_requests))?;
     while instance.snapshot.records.len() > 1 {
         instance.registry.delete(&instance.snapshot.records.remove(0))?;
     }

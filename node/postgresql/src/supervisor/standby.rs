@@ -54,9 +54,9 @@ impl Follower {
                 (record.term, Background::default(), "connecting".to_owned());
         }
         let identity = instance.postgres.identity()?;
-        if instance.runtime.started().is_none()
-            && let Some(record) = record.filter(|record| identity.belongs_to(record))
-        {
+        // A backup may be older than this history, or than the adoption.
+        let is_startable = identity.is_restored || record.is_some_and(|record| identity.belongs_to(record));
+        if instance.runtime.started().is_none() && is_startable {
             return self.begin(instance, record);
         }
         let seen = instance.postgres.observe()?;
@@ -87,7 +87,7 @@ impl Follower {
         instance.readable.set(address.is_some() && lag <= instance.parameters.read_max_lag_bytes);
         let is_requested = instance.postgres.marker(Marker::ForceRebuild).exists();
         let (primary, lag) = (&record.primary, lag >> 20);
-        if let Some(address) = address.filter(|_| !is_requested) {
+        if let Some(address) = address.filter(|_| !is_requested && !seen.replica.is_forced) {
             let route = self.keep_streaming(instance, record, &seen, address)?;
             let paused = if seen.is_paused() { ", replay paused" } else { "" };
             return Ok(match objection {
@@ -115,10 +115,11 @@ impl Follower {
     }
 
     /// Starts PostgreSQL. A requested copy comes first if a primary answers, because the old data may not start.
-    fn begin(&mut self, instance: &mut Instance<'_>, record: &Record) -> Result<String> {
+    fn begin(&mut self, instance: &mut Instance<'_>, record: Option<&Record>) -> Result<String> {
         self.reads_archive = false;
         if instance.postgres.marker(Marker::ForceRebuild).exists()
             && self.rebuild_failure.1.is_due()
+            && let Some(record) = record
             && let Some(member) = instance.members.get(&record.primary)
             && let Ok(peer) = peers::ask(instance.parameters, &record.primary, &member.addresses, FOR_REJOIN)
             && peer.is_primary
@@ -164,7 +165,6 @@ impl Follower {
     ) -> Result<String> {
         (self.has_fresh_copy, self.has_tried_archive) = (false, false);
         "connecting".clone_into(&mut self.last_outcome);
-        files::remove(&instance.postgres.marker(Marker::ForcePromotion))?;
         files::remove(&instance.postgres.file(InData::FromBackup))?;
         if self.reads_archive && !instance.registry.is_unmanaged()? {
             // A slow archive must not delay its promotion.
@@ -206,6 +206,7 @@ impl Follower {
                 return Ok("waiting for a primary".to_owned());
             }
             files::remove(&postgres.marker(Marker::ForcePromotion))?;
+            return Ok("connecting".to_owned());
         }
         // After a restore, the operator has chosen another primary, so this is an ordinary standby. A paused replay
         // would not connect to the primary, and commits may be waiting for that.
@@ -299,7 +300,15 @@ impl Follower {
         if !self.rebuild_failure.1.is_due() {
             return Ok(format!("{} (TSK-1965)", self.rebuild_failure.0));
         }
-        let has_command = !instance.parameters.create_standby.is_empty();
+        let occupied = primary.occupied_tablespaces();
+        if let Some(path) = occupied.iter().find(|path| !instance.postgres.owns_tablespace(path)) {
+            self.rebuild_failure.0 =
+                format!("{} may belong to another database; move it away", path.display());
+            self.rebuild_failure.1.set(SLOW_INTERVAL);
+            return Ok(format!("{} (TSK-1965)", self.rebuild_failure.0));
+        }
+        // The command would write into the tablespaces of the old data.
+        let has_command = !instance.parameters.create_standby.is_empty() && occupied.is_empty();
         let mut method = Method::BaseBackup;
         if has_command && !instance.postgres.file(InData::FromBackup).exists() {
             begin_replacing(instance, record, &format!("running create_standby, because {why}"))?;
