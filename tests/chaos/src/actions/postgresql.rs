@@ -9,7 +9,7 @@ use crate::{
 
 pub const ACTIONS: &[Action] = &[
     Action::new("postgresql-restart", Operation, restart)
-        .variants(&["60", "100", "150"])
+        .variants(&["60", "100", "150", "hung-archive"])
         .at_once()
         .only(is_replicated),
     Action::new("postgresql-rebuild", Operation, rebuild).on(&[Role::Standby]).at_once().only(is_replicated),
@@ -28,19 +28,27 @@ pub const ACTIONS: &[Action] = &[
         .at_once()
         .only(is_replicated),
     Action::new("postgresql-report", Operation, report).on(&[Role::Standby]).only(is_replicated),
+    Action::new("postgresql-slot", Operation, forget_slot).on(&[Role::Owner]).at_once().only(is_replicated),
 ];
 
 fn is_replicated(_: &Layout, service: &Service) -> bool {
     service.protocol == Protocol::Postgres && service.instances.is_some()
 }
 
-/// A new `max_connections` in the cluster's file, and the rolling restart that applies it.
+/// A new `max_connections` or archive in the cluster's file, and the rolling restart that applies it.
 fn restart(step: &Context<'_>) {
     let Some(resource) = &step.service.instances else { return };
     step.on_group(Impact::Moves);
     step.on_every_server(Impact::Weakened);
     step.on_group(Impact::Restarts);
-    let setting = format!("parameters = {{ max_connections = {} }}", step.how);
+    let values = match step.how {
+        "hung-archive" => {
+            r#"archive_mode = "on", archive_command = "sleep 600", restore_command = "sleep 5; false""#
+                .to_owned()
+        }
+        limit => format!("max_connections = {limit}"),
+    };
+    let setting = format!("parameters = {{ {values} }}");
     let push = push_through(&format!("sed -e '/^parameters = /d' -e '/^bindir = /a{setting}'"));
     step.admin(&format!("{push} && timeout 60 tasuki postgresql restart {resource}"));
 }
@@ -53,6 +61,12 @@ fn rebuild(step: &Context<'_>) {
     if step.admin(&format!("tasuki postgresql rebuild {resource} --server {}", step.machine.name())) {
         step.here("timeout 30 sh -c 'until ls /var/lib/postgresql/*/kept/*; do sleep 0.5; done'");
     }
+}
+
+/// A slot without a consumer, which a former primary has to drop.
+fn forget_slot(step: &Context<'_>) {
+    let create = "SELECT pg_create_physical_replication_slot(current_user, true)";
+    step.here(&format!("timeout 10 su - postgres -c \"psql -c '{create}'\""));
 }
 
 /// A setting that would lose commits or pause the standbys, on one server.
