@@ -30,7 +30,7 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
         ));
     }
     postgres.check_no_foreign_server()?;
-    postgres.review_permission(before)?;
+    postgres.review_permission(&snapshot)?;
     // What no replay can change is checked before anything is touched.
     let identity = postgres.identity()?;
     if let Some(why) = check(&identity).err().filter(|why| *why != promotion::Objection::Recovering) {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use tasuki_app::{AppError, error::Exit, plan::read_snapshot};
+use tasuki_app::{AppError, error::Exit, plan::read_snapshot, registry::ItemView};
 use tasuki_core::{
     config::ServerConfig,
     ids::ServerName,
@@ -44,6 +44,8 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshot {
     /// Oldest first. From feature level 18 there is only one.
     pub records: Vec<Record>,
+    /// When a record was last written.
+    pub recorded_at: WallTime,
     pub health: Option<Health>,
     pub checkpoint: u64,
     pub has_data: BTreeMap<ServerName, bool>,
@@ -136,18 +138,20 @@ impl<'a> Registry<'a> {
         fail(format!("the registry is not available: {}", why.split(": code: ").next().unwrap_or_default()))
     }
 
-    fn list(&mut self, prefix: &'static str) -> Result<BTreeMap<String, serde_json::Value>> {
-        let (items, _) = self.call(async move |client| client.registry_list(prefix.to_owned()).await)?;
-        Ok(items.into_iter().map(|item| (item.key, item.value)).collect())
+    fn list(&mut self, prefix: &'static str) -> Result<Vec<ItemView>> {
+        Ok(self.call(async move |client| client.registry_list(prefix.to_owned()).await)?.0)
     }
 
     pub fn read(&mut self) -> Result<Snapshot> {
         let Parameters { resource, server, .. } = self.parameters;
-        let parse = |(key, value): (String, _)| {
-            Some((key.strip_prefix("notes/")?.to_owned(), serde_json::from_value(value).ok()?))
+        let items = self.list("notes")?;
+        let parse = |item: &ItemView| {
+            Some((
+                item.key.strip_prefix("notes/")?.to_owned(),
+                serde_json::from_value(item.value.clone()).ok()?,
+            ))
         };
-        let all: BTreeMap<String, AgentAttribute> =
-            self.list("notes")?.into_iter().filter_map(parse).collect();
+        let all: BTreeMap<String, AgentAttribute> = items.iter().filter_map(parse).collect();
         let of_cluster = |name: String| all.get(&name)?.cluster.as_deref();
         let of_server = |name: String| Some(all.get(&name)?.servers.get(server)?.value.as_str());
         let records =
@@ -158,7 +162,12 @@ impl<'a> Registry<'a> {
         let reports = all.get(&data_name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
         let requests = all.get(&Request::name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
         let promotions = requests.filter(|(_, request)| request.value == Request::Promote.encode());
+        let newest = records.last().map(|record| format!("notes/{}", record.name(resource)));
         Ok(Snapshot {
+            recorded_at: items
+                .iter()
+                .find(|it| Some(&it.key) == newest.as_ref())
+                .map_or(WallTime(0), |it| it.at),
             promotion_requests: promotions.map(|(server, _)| server.clone()).collect(),
             records,
             health: of_cluster(Health::name(resource)).and_then(Health::decode),
@@ -171,7 +180,9 @@ impl<'a> Registry<'a> {
 
     pub fn members(&mut self) -> Result<Members> {
         let Parameters { network, server: me, .. } = self.parameters;
-        let (all, mut members) = (self.list("servers")?, Members::new());
+        let all: BTreeMap<_, _> =
+            self.list("servers")?.into_iter().map(|item| (item.key, item.value)).collect();
+        let mut members = Members::new();
         for (key, value) in &all {
             let Some(name) = key.strip_prefix("servers/").and_then(|rest| rest.strip_suffix("/config"))
             else {

@@ -1,6 +1,9 @@
 //! Replicas whose files a failure has left incomplete.
 
-use std::{fs::File, os::unix::fs::FileExt as _};
+use std::{
+    fs::{DirBuilder, File},
+    os::unix::fs::{DirBuilderExt as _, FileExt as _},
+};
 
 use tasuki_tests::hosts::SERVERS;
 
@@ -59,18 +62,28 @@ fn a_standby_that_cannot_start_is_rebuilt_only_on_request() {
     stage.sh(broken, "ls kept/*-data/PG_VERSION");
 }
 
-#[test]
-fn a_rewind_keeps_the_logs_and_the_files_of_the_operator() {
-    let Some(mut stage) = Stage::start("") else { return };
-    let old = stage.primary();
-    stage.sh(old, "cd data && mkdir log conf.d && echo own | tee log/crash conf.d/a.conf server.key");
-    // The standbys never get this row.
-    let senders = stage.sql(old, "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication");
-    stage.sh(old, &format!("kill -STOP {senders}"));
-    stage.sql(old, "SET synchronous_commit = local; INSERT INTO public.t VALUES (0)");
-    stage.power_off(old);
+/// The primary fails with a row that the standbys never get, and rejoins.
+fn diverge(stage: &mut Stage, primary: usize) {
+    let stop = "kill -STOP $(psql -XAtc 'SELECT pid FROM pg_stat_replication' postgres)";
+    let insert = "SET synchronous_commit = local; INSERT INTO public.t VALUES (0)";
+    stage.sh(primary, &format!("{stop}; psql -Xc '{insert}' postgres"));
+    stage.power_off(primary);
     stage.write();
-    stage.power_on(old);
+    stage.power_on(primary);
     stage.check_rows();
-    assert_eq!(stage.sh(old, "cd kept/*-rewound && cat log/crash conf.d/a.conf server.key"), "own\nown\nown");
+}
+
+#[test]
+fn a_rewind_keeps_the_files_of_the_operator_or_gives_way_to_a_base_backup() {
+    // The standbys must stay in the record while their senders are stopped.
+    let Some(mut stage) = Stage::start("max_delay = \"15s\"") else { return };
+    let (first, files) = (stage.primary(), "log/crash pg_backup/dump server.key");
+    stage.sh(first, &format!("cd data && mkdir log pg_backup && echo own | tee {files}"));
+    diverge(&mut stage, first);
+    assert_eq!(stage.sh(first, &format!("cd kept/*-rewound && cat {files}")), "own\nown\nown");
+
+    let second = stage.primary();
+    DirBuilder::new().mode(0o700).create(stage.directory(second).join("data/unreadable")).unwrap();
+    diverge(&mut stage, second);
+    assert_eq!(stage.sh(second, "ls -d kept/*-data/unreadable >/dev/null && ls kept | wc -l"), "1");
 }

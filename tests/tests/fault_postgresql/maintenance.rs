@@ -58,4 +58,10 @@ fn work_by_hand_on_a_suspended_cluster_is_left_alone() {
     assert_eq!((stage.primary(), stage.sql(primary, STARTED)), (primary, started));
     let cgroup = stage.sh(primary, "cat /proc/$(head -n 1 data/postmaster.pid)/cgroup");
     assert!(cgroup.contains("pg"), "the guard could not freeze it on {}: {cgroup}", SERVERS[primary]);
+
+    // Without these files it looks like a foreign database, which a demotion would leave running.
+    stage.tasuki(&format!("group maintenance pg#{}", primary + 1));
+    stage.sh(primary, "rm data/tasuki.*");
+    stage.tasuki("group stop db");
+    assert!(stage.directory(primary).join("data/standby.signal").exists());
 }

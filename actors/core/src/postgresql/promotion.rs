@@ -4,10 +4,7 @@
 //! [`begin`]'s record, promotes PostgreSQL, and commits a record with the standbys of [`retained`]. No commit is
 //! acknowledged before the last step, so the other servers stay eligible until then.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Record, join,
@@ -103,37 +100,22 @@ pub enum Objection {
     MinimalWal,
 }
 
-/// An operator's permission to promote a replica. It gives up only the commits that existed when it was granted.
-#[derive(Clone, Copy, Debug)]
-pub struct Permission<'a> {
-    scope: &'a str,
-    granted: Duration,
+/// The scope of a permission to promote that is granted under this record.
+#[must_use]
+pub fn permission_scope(record: Option<&Record>) -> String {
+    let position = record.and_then(|record| record.position).map(Position::encode).unwrap_or_default();
+    format!("term={} position={position}", record.map_or(0, |record| record.term))
 }
 
-impl<'a> Permission<'a> {
-    /// `scope` is empty if the operator has touched the file. `granted` counts from the Unix epoch.
-    #[must_use]
-    pub fn new(scope: &'a str, granted: Duration) -> Self {
-        Self { scope, granted }
+/// Whether an operator's permission to promote `server` still holds. It gives up only the commits that existed when it was
+/// granted. A file that the operator wrote has no scope, so its time must be later than the record's.
+#[must_use]
+pub fn permission_holds(record: &Record, server: &ServerName, scope: &str, is_later: bool) -> bool {
+    if !scope.starts_with("term=") {
+        return is_later;
     }
-
-    /// The scope of a permission that is granted under this record.
-    #[must_use]
-    pub fn scope(record: Option<&Record>) -> String {
-        let position = record.and_then(|record| record.position).map(Position::encode).unwrap_or_default();
-        format!("term={} position={position}", record.map_or(0, |record| record.term))
-    }
-
-    #[must_use]
-    pub fn holds(&self, record: Option<&Record>, server: &ServerName) -> bool {
-        let Some(record) = record else { return true };
-        if self.scope.is_empty() {
-            // A term is at least the time at which it began, in milliseconds.
-            return self.granted.as_millis() >= record.term.into();
-        }
-        // Its own promotion may have begun and failed.
-        self.scope == Self::scope(Some(record)) || record.primary == *server && !record.is_confirmed()
-    }
+    // Its own promotion may have begun and failed.
+    scope == permission_scope(Some(record)) || record.primary == *server && !record.is_confirmed()
 }
 
 /// Checks that a replica has every acknowledged commit.

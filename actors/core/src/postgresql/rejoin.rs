@@ -33,6 +33,8 @@ pub struct Recovery {
     pub follows: bool,
     /// It has a `restore_command` that has not been tried for the missing WAL.
     pub has_untried_archive: bool,
+    /// Each attempt keeps WAL, so repeating it would fill the disk. A base backup also needs no free connection.
+    pub has_failed_rewind: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +120,9 @@ fn compare(own: &History, recovery: Recovery, upstream: &Upstream) -> Step {
     let lacks_wal = own.end.lsn.min(fork) < upstream.oldest;
     if lacks_wal && !recovery.has_untried_archive {
         return Step::Rebuild("the primary no longer has the WAL that it needs".to_owned());
+    }
+    if has_diverged && recovery.has_failed_rewind {
+        return Step::Rebuild("its rewind has failed".to_owned());
     }
     if has_diverged {
         return match upstream.checkpoint_timeline == primary.end.timeline {

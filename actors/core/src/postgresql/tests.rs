@@ -13,7 +13,7 @@ use super::{
     Record, Replica,
     hba::{self, Access},
     health::{Health, Obstacle, Symptoms},
-    promotion::{self, Census, Objection, Permission},
+    promotion::{self, Census, Objection},
     rejoin::{self, Recovery, Step, Upstream},
     settings::{self, Installation, Purpose},
     synchronous::{NOBODY, Policy, Sample, Sender, awaited_by},
@@ -184,6 +184,10 @@ fn a_standby_follows_is_rewound_or_is_rebuilt() {
     };
     assert_eq!((half_a_record(0), half_a_record(3)), (Step::Wait("behind"), Step::Follow));
     assert_eq!(rejoin(&old(40), |_, recovery, _| recovery.has_untried_archive = true), Step::Restore);
+    assert!(matches!(
+        rejoin(&old(130), |_, recovery, _| recovery.has_failed_rewind = true),
+        Step::Rebuild(_)
+    ));
     let other_fork = replica("momo", &[(1, 90)], at(2, 150));
     let abandoned = replica("momo", &[(1, 100)], at(3, 150));
     for replica in [old(40), current("momo", 301), other_fork, abandoned, Replica::empty("momo".into())] {
@@ -294,16 +298,16 @@ fn lost_standbys_stay_recorded_while_no_commit_can_be_acknowledged() {
 
 #[test]
 fn r54_a_permission_covers_no_commit_that_came_after_it() {
-    let (scope, momo) = (Permission::scope(Some(&record())), ServerName::from("momo"));
-    let holds = |record: Record| Permission::new(&scope, Duration::MAX).holds(Some(&record), &momo);
+    let (scope, momo) = (promotion::permission_scope(Some(&record())), ServerName::from("momo"));
+    let holds = |record: Record| promotion::permission_holds(&record, &momo, &scope, true);
     assert!(holds(record()) && holds(Record { sequence: 10, ..record() }));
     assert!(!holds(Record { position: Some(at(2, 300)), ..record() }));
     let next = Record { term: TERM + 1, timeline: Some(3), ..record() };
     assert!(!holds(next.clone()));
     assert!(holds(Record { primary: momo.clone(), ..next.clone() }));
     assert!(!holds(Record { primary: momo.clone(), position: Some(at(3, 300)), ..next }));
-    let touched = |millis| Permission::new("", Duration::from_millis(millis)).holds(Some(&record()), &momo);
-    assert!(touched(TERM + 1) && !touched(TERM - 1));
+    let by_hand = |text, is_later| promotion::permission_holds(&record(), &momo, text, is_later);
+    assert!(by_hand("", true) && by_hand("yes\n", true) && !by_hand("", false));
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) use self::{
 use crate::{
     Error, Result,
     connection::{Connection, Rows, first, json},
-    fail,
+    fail, files,
     parameters::Parameters,
     runtime::Runtime,
 };
@@ -97,6 +97,20 @@ impl<'a> Postgres<'a> {
         is_missing(self.file(InData::Origin))
             && is_missing(self.parameters.config_directory.join(configuration::SETTINGS_FILE))
             && self.has_data()
+            && self.runtime.started().is_none()
+            && !self.has_own_options()
+    }
+
+    /// Whether its last start had the command line of this server's agent.
+    fn has_own_options(&self) -> bool {
+        let options =
+            files::read(&self.parameters.data.join("postmaster.opts")).ok().flatten().unwrap_or_default();
+        let name = format!("--cluster_name={}", self.parameters.server);
+        self.parameters
+            .locations()
+            .iter()
+            .chain([&name])
+            .all(|option| options.contains(&format!("\"{option}\"")))
     }
 
     pub fn check_no_foreign_server(&self) -> Result<()> {

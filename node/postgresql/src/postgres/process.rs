@@ -167,10 +167,10 @@ impl Postgres<'_> {
     pub fn stop(&mut self, limit: Duration) -> Result<()> {
         self.disconnect();
         (self.hba_file, self.progress) = Default::default();
-        self.runtime.set_started(None)?;
         if self.is_foreign() {
             return Ok(files::remove(&self.marker(Marker::Promoting))?);
         }
+        self.runtime.set_started(None)?;
         if self.postmaster().is_some() {
             self.shut_down(limit);
         }

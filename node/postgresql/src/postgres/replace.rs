@@ -29,6 +29,9 @@ log_truncate_on_rotation = on
 ";
 /// The directory inside a tablespace that receives its base backup.
 const NEW_TABLESPACE: &str = "tasuki.new";
+const DATABASE_DIRECTORIES: &str =
+    "base global pg_commit_ts pg_dynshmem pg_logical pg_multixact pg_notify pg_replslot
+    pg_serial pg_snapshots pg_stat pg_stat_tmp pg_subtrans pg_tblspc pg_twophase pg_wal pg_xact";
 /// The error of a rewind that has not begun, since version 14 and before.
 const NOT_CONNECTED: [&str; 2] =
     ["pg_rewind: connection to server at", "pg_rewind: could not connect to server"];
@@ -145,31 +148,31 @@ impl Postgres<'_> {
     }
 
     fn keep_operators_files(&self, kept: &Path) -> Result<()> {
-        fs::create_dir_all(kept).map_err(at(kept))?;
-        for name in files::names(&self.parameters.data) {
-            let path = self.parameters.data.join(&name);
-            match name.as_str() {
-                // The logs may be too large to copy.
-                "log" | "pg_log" if !path.is_symlink() => files::rename(&path, &kept.join(&name))?,
-                "base" | "global" => {}
-                name if name.starts_with("pg_") && path.is_dir() => {}
-                _ if run(self.parameters.command("cp").arg("-a").arg(&path).arg(kept)).is_ok() => {}
-                // It belongs to another user.
-                _ if !path.is_dir() && fs::File::open(&path).is_err() => {
-                    files::rename(&path, &kept.join(&name))?
-                }
-                _ => return fail(format!("{} cannot be copied to kept/ (TSK-1965)", path.display())),
-            }
+        let data = &self.parameters.data;
+        let mut names = files::names(data);
+        names.retain(|name| !DATABASE_DIRECTORIES.split_whitespace().any(|own| own == name));
+        // The logs may be too large to copy.
+        let (logs, others): (Vec<_>, Vec<_>) = names
+            .into_iter()
+            .partition(|name| matches!(name.as_str(), "log" | "pg_log") && !data.join(name).is_symlink());
+        fs::create_dir(kept).map_err(at(kept))?;
+        let mut copy = self.parameters.command("cp");
+        if let Err(error) = run(copy.arg("-a").args(others.iter().map(|name| data.join(name))).arg(kept)) {
+            files::remove_tree(kept)?;
+            return Err(error);
         }
-        Ok(())
+        logs.iter().try_for_each(|name| files::rename(&data.join(name), &kept.join(name)))?;
+        let flush = ["-type", "d,f", "-exec", "sync", "{}", "+"];
+        run(self.parameters.command("find").arg(kept).args(flush)).map(drop)
     }
 
-    /// Whether the data, or data that an interrupted copy has replaced, links to a tablespace's directory.
+    /// Whether the data links to a tablespace's directory, or a copy of it that was interrupted.
     pub fn owns_tablespace(&self, directory: &Path) -> bool {
-        let kept = self.parameters.directory.join("kept");
+        let (data, kept) = (&self.parameters.data, self.parameters.directory.join("kept"));
         let replaced = files::names(&kept).pop().filter(|_| self.marker(Marker::Rewinding).exists());
         let location = directory.parent().and_then(|location| location.canonicalize().ok());
-        replaced.map(|name| kept.join(name)).iter().chain([&self.parameters.data]).any(|data| {
+        let staged = files::with_suffix(data, files::UNFINISHED);
+        replaced.map(|name| kept.join(name)).iter().chain([data, &staged]).any(|data| {
             let links = data.join("pg_tblspc");
             files::names(&links).iter().any(|id| links.join(id).canonicalize().ok() == location)
         })

@@ -63,7 +63,7 @@ pub(crate) fn run(parameters: &Parameters, runtime: &Runtime, environment: &Envi
     }
     parameters.as_user(move || {
         let postgres = Postgres::new(parameters, runtime);
-        if postgres.postmaster().is_some() {
+        if postgres.postmaster().is_some() && !postgres.is_foreign() {
             postgres.publish_role()?;
         }
         let instance = Instance {
@@ -338,7 +338,7 @@ impl Instance<'_> {
             }
             self.registry.delete_requests(std::slice::from_ref(&self.parameters.server))?;
         }
-        self.postgres.review_permission(self.snapshot.record())?;
+        self.postgres.review_permission(&self.snapshot)?;
         let is_own =
             |record: &Record| self.postgres.identity().is_ok_and(|replica| replica.belongs_to(record));
         if self.postgres.postmaster().is_some() && self.snapshot.record().is_some_and(is_own) {

@@ -36,6 +36,7 @@ pub(super) struct Follower {
     /// It was started to read from the archive.
     reads_archive: bool,
     has_tried_archive: bool,
+    has_failed_rewind: bool,
     /// It has not streamed since its base backup.
     has_fresh_copy: bool,
     rebuild_failure: (String, Timer),
@@ -163,7 +164,7 @@ impl Follower {
         seen: &Observation,
         address: IpAddr,
     ) -> Result<String> {
-        (self.has_fresh_copy, self.has_tried_archive) = (false, false);
+        (self.has_fresh_copy, self.has_tried_archive, self.has_failed_rewind) = (false, false, false);
         "connecting".clone_into(&mut self.last_outcome);
         files::remove(&instance.postgres.file(InData::FromBackup))?;
         if self.reads_archive && !instance.registry.is_unmanaged()? {
@@ -221,6 +222,7 @@ impl Follower {
         let mut recovery = Recovery::default();
         (recovery.replayed, recovery.unchanged, recovery.follows) =
             (seen.replayed, seen.unchanged, followed.is_some());
+        recovery.has_failed_rewind = self.has_failed_rewind;
         let is_behind =
             seen.replica.history.as_ref().is_some_and(|own| own.end.lsn < primary.upstream.oldest);
         recovery.has_untried_archive = is_behind
@@ -276,7 +278,10 @@ impl Follower {
                     record,
                     "rewinding, because it has WAL that the primary never received",
                 )?;
-                instance.postgres.rewind(primary, fork, seen.replayed)?;
+                instance
+                    .postgres
+                    .rewind(primary, fork, seen.replayed)
+                    .inspect_err(|_| self.has_failed_rewind = true)?;
                 instance.postgres.follow(primary.address, record.term)?;
                 start(instance, None)
             }
