@@ -87,3 +87,22 @@ fn a_rewind_keeps_the_files_of_the_operator_or_gives_way_to_a_base_backup() {
     diverge(&mut stage, second);
     assert_eq!(stage.sh(second, "ls -d kept/*-data/unreadable >/dev/null && ls kept | wc -l"), "1");
 }
+
+#[test]
+fn r54_a_standby_keeps_its_data_if_the_primary_is_lost_during_its_rebuild() {
+    let Some(mut stage) = Stage::form() else { return };
+    let shared = stage.shared_directory("restore").display().to_string();
+    let restore = format!("until test -e {shared}/go; do sleep 0.1; done; cp -a {shared}/backup/. $PGDATA");
+    stage.begin(&format!("create_standby = \"{restore}\""));
+    let primary = stage.primary();
+    let [rebuilt, other] = Stage::others(primary);
+    stage.sh(primary, &format!("pg_basebackup -c fast -D {shared}/backup"));
+    stage.tasuki(&format!("resource stop pg --on {}", SERVERS[other]));
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[rebuilt]));
+    stage.await_status(rebuilt, "running create_standby");
+    stage.write();
+    stage.power_off(primary);
+    stage.sh(rebuilt, &format!("touch {shared}/go"));
+    assert_eq!(stage.await_commit(), rebuilt);
+    stage.check_rows_on(rebuilt);
+}

@@ -38,6 +38,8 @@ pub struct Replica {
     pub has_minimal_wal: bool,
     /// The latest recorded position that it was seen to contain.
     pub acknowledged: Option<Position>,
+    /// The primary's position when this copy replaced another, which may have confirmed commits up to there.
+    pub inherited: Option<Position>,
 }
 
 impl Replica {
@@ -55,6 +57,7 @@ impl Replica {
             is_forced: false,
             has_minimal_wal: false,
             acknowledged: None,
+            inherited: None,
         }
     }
 
@@ -71,6 +74,15 @@ impl Replica {
     pub fn contains(&self, record: &Record) -> bool {
         let contains = |history: &History| record.position.is_none_or(|position| history.contains(position));
         self.belongs_to(record) && self.history.as_ref().is_some_and(contains)
+    }
+
+    /// Its inherited position, until it has reached that or a later timeline. A promotion keeps every acknowledged
+    /// commit, but not all WAL.
+    fn unreached(&self) -> Option<Position> {
+        self.inherited.filter(|position| {
+            let has_reached = |own: &History| own.contains(*position) || own.end.timeline > position.timeline;
+            !self.history.as_ref().is_some_and(has_reached)
+        })
     }
 }
 
@@ -133,8 +145,8 @@ pub fn up_to_date(record: &Record, replica: &Replica) -> Result<(), Objection> {
     if replica.is_restored {
         return Err(Objection::Restored);
     }
-    match (&replica.history, record.position) {
-        _ if replica.contains(record) => Ok(()),
+    match (&replica.history, replica.unreached().max(record.position)) {
+        _ if replica.contains(record) && replica.unreached().is_none() => Ok(()),
         (Some(history), Some(recorded)) if !replica.is_replaying => {
             Err(Objection::Outdated { found: history.end, recorded })
         }

@@ -56,6 +56,18 @@ fn eligible(record: Option<&Record>, replica: &Replica, reports: &[(&str, bool)]
 }
 
 #[test]
+fn r54_a_new_copy_is_promoted_only_with_the_commits_that_its_predecessor_confirmed() {
+    let found = |replica| eligible(Some(&record()), &Replica { inherited: Some(at(2, 300)), ..replica }, &[]);
+    assert_eq!(
+        found(current("lala", 250)),
+        Err(Objection::Outdated { found: at(2, 250), recorded: at(2, 300) })
+    );
+    assert_eq!(found(Replica { is_forced: true, ..current("lala", 250) }), Ok(()));
+    assert_eq!(found(current("lala", 300)), Ok(()));
+    assert_eq!(found(replica("lala", &[(1, 100), (2, 280)], at(3, 290))), Ok(()));
+}
+
+#[test]
 fn records_of_earlier_and_later_versions_are_read() {
     let old = "primary=kiki standbys= term=5 origin=kiki-5";
     let (resource, found) = Record::decode("a-sync:1-sync:2:6", old).unwrap();

@@ -123,6 +123,8 @@ impl Postgres<'_> {
             replica.is_restored = self.file(InData::RecoverySignal).exists();
             replica.acknowledged =
                 files::read(&self.file(InData::Acknowledged))?.as_deref().and_then(Position::decode);
+            replica.inherited =
+                files::read(&self.file(InData::Inherited))?.as_deref().and_then(Position::decode);
             if (replica.origin.is_none() || replica.is_forced)
                 && let Ok(control) = self.parameters.control(&self.parameters.data)
             {

@@ -51,6 +51,8 @@ pub(crate) enum InData {
     RecoverySignal,
     Origin,
     Acknowledged,
+    /// The position that a new copy must reach before its promotion.
+    Inherited,
     /// It was the primary, and has followed no other since.
     Demoted,
     /// `create_standby` made it, and it has not streamed since.
@@ -180,6 +182,7 @@ impl InData {
             Self::RecoverySignal => "recovery.signal",
             Self::Origin => "tasuki.origin",
             Self::Acknowledged => "tasuki.acknowledged",
+            Self::Inherited => "tasuki.inherited",
             Self::Demoted => "tasuki.demoted",
             Self::FromBackup => "tasuki.from-backup",
             Self::Slots => "tasuki.slots",

@@ -12,7 +12,7 @@ use super::{InData, Marker, Postgres};
 use crate::{
     Result, fail,
     files::{self, at},
-    peers::Peer,
+    peers::{self, FOR_REJOIN, Peer},
     programs::run,
     registry::now,
 };
@@ -84,7 +84,7 @@ impl Postgres<'_> {
             for file in [InData::Acknowledged, InData::RecoverySignal, InData::Demoted] {
                 files::remove(&new.join(file.name()))?;
             }
-            return self.install(&new);
+            return self.replace_with(&new, primary);
         }
         let mut backup = parameters.program("pg_basebackup");
         backup.args([
@@ -100,7 +100,24 @@ impl Postgres<'_> {
             backup.arg(format!("--tablespace-mapping={location}={location}/{NEW_TABLESPACE}"));
         }
         run(backup.arg("-D").arg(&new))?;
-        self.install(&new)
+        self.replace_with(&new, primary)
+    }
+
+    /// The old data has confirmed commits that the copy lacks (R54). So it gives way only while the primary still has
+    /// them, and the copy notes how far it must get.
+    fn replace_with(&mut self, new: &Path, primary: &Peer) -> Result<()> {
+        if self.has_data() {
+            self.check_no_foreign_server()?;
+            self.stop_for_restart()?;
+            let timeline = primary.upstream.history.end.timeline;
+            let now = peers::ask(self.parameters, &primary.replica.server, &[primary.address], FOR_REJOIN)?;
+            let end = now.upstream.history.end;
+            if !now.is_primary || end.timeline != timeline {
+                return fail("the primary has changed during the copy");
+            }
+            files::write(&new.join(InData::Inherited.name()), &end.encode())?;
+        }
+        self.install(new)
     }
 
     /// Keeps the WAL from `fork` to `end`, and the operator's files, which `pg_rewind` replaces too. Leaves PostgreSQL

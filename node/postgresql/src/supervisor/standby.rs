@@ -357,7 +357,7 @@ fn publish(
     instance.set_score(score)?;
     if let Some(record) = record.filter(|record| replica.contains(record) && !replica.is_restored) {
         instance.acknowledge(replica.acknowledged, record.position);
-        if record.names(&replica.server) {
+        if promotion::up_to_date(record, replica).is_ok() {
             files::remove(&instance.postgres.marker(Marker::ForcePromotion))?;
         }
     }
