@@ -62,7 +62,33 @@ tests:
         alertname: TasukiGroupDown
         exp_alerts:
           - exp_labels: {severity: critical, cluster: shop, group: db}
-            exp_annotations: {summary: "db should run, but is not known to be online on any server"}
+            exp_annotations: {summary: "db should run, but is not known to serve on any server"}
+
+  - name: a missing instance only degrades, a failed check is down, and an isolated server is not believed
+    interval: 1m
+    input_series:
+      - {series: 'tasuki_quorate{cluster="shop",server="kiki"}', values: 0x9}
+      - {series: 'tasuki_quorate{cluster="shop",server="lala"}', values: 1x9}
+      - {series: 'tasuki_losses_survived{cluster="shop",server="lala"}', values: 1x9}
+      - {series: 'tasuki_group_wanted{cluster="shop",server="lala",group="proxy#1"}', values: 1x9}
+      - {series: 'tasuki_group_wanted{cluster="shop",server="lala",group="proxy#2"}', values: 1x9}
+      - {series: 'tasuki_group_state{cluster="shop",server="lala",group="proxy#1",on="",state="online"}', values: 0x9}
+      - {series: 'tasuki_group_state{cluster="shop",server="lala",group="proxy#2",on="lala",state="online"}', values: 1x9}
+      - {series: 'tasuki_service_state{cluster="shop",server="kiki",service="web",state="down"}', values: 1x9}
+      - {series: 'tasuki_service_state{cluster="shop",server="lala",service="web",state="degraded"}', values: 1x5 0x3}
+      - {series: 'tasuki_service_state{cluster="shop",server="lala",service="web",state="down"}', values: 0x5 1x3}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TasukiGroupDown}
+      - eval_time: 5m
+        alertname: TasukiServiceDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: shop, service: web}
+            exp_annotations: {summary: "web serves, but is degraded; `tasuki check` says why"}
+      - eval_time: 7m
+        alertname: TasukiGroupDown
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: shop, group: web}
+            exp_annotations: {summary: "web should run, but is not known to serve on any server"}
 
   - name: a move between two scrapes is not two owners
     interval: 1m

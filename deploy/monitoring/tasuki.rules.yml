@@ -18,15 +18,36 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} has no leader"
 
+      # The second part covers a service whose verdict is unknown. A resource's instances count as one.
       - alert: TasukiGroupDown
         expr: |
-          max by (cluster, group) (tasuki_group_wanted) == 1
-          unless max by (cluster, group) (tasuki_group_state{state="online"}) == 1
+          max by (cluster, group) (
+            label_replace(tasuki_service_state{state="down"}, "group", "$1", "service", "(.*)")
+            and on (cluster, server) tasuki_quorate == 1
+          ) == 1
+          or max by (cluster, group) (label_replace(
+            max by (cluster, name) (label_replace(tasuki_group_wanted, "name", "$1", "group", "([^#]*).*")) == 1
+            unless max by (cluster, name) (
+              label_replace(tasuki_group_state{state="online"}, "name", "$1", "group", "([^#]*).*")
+            ) == 1,
+            "group", "$1", "name", "(.*)"
+          ))
           unless on (cluster) max by (cluster) (tasuki_quorate) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} should run, but is not known to be online on any server"
+          summary: "{{ $labels.group }} should run, but is not known to serve on any server"
+
+      # TasukiNoRedundancy stands for all services.
+      - alert: TasukiServiceDegraded
+        expr: |
+          max by (cluster, service) (
+            tasuki_service_state{state="degraded"} and on (cluster, server) tasuki_losses_survived > 0
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} serves, but is degraded; `tasuki check` says why"
 
       # Servers are scraped at different times, so for one scrape interval every move looks like this.
       - alert: TasukiGroupOnTwoServers

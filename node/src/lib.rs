@@ -14,6 +14,7 @@ mod drill;
 mod level;
 pub mod mirror_process;
 pub mod ports;
+mod readiness;
 mod renewal;
 mod threads;
 pub mod wiring;

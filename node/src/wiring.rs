@@ -282,6 +282,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), listen_addresses, port));
     let mut uds = handles.faces.spawn(serve_uds(local, api_routes, shutdown.clone()));
     let clone_defence = handles.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
+    let port_probes =
+        handles.work.spawn(crate::readiness::probe_ports(node.clone(), identity.server().clone()));
     let event_node = node.clone();
     let emit_event = move |kind: &str, text: &str| event_node.tell(kind, "registry", text);
     let backups =
@@ -315,6 +317,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     shutdown.cancel();
     follow.abort();
     clone_defence.abort();
+    port_probes.abort();
     drills.abort();
     backups.abort();
     keys.abort();

@@ -37,5 +37,6 @@ mod resource_log;
 mod secrets;
 mod status_golden;
 mod surface_parity;
+mod verdict;
 mod web;
 mod what_if;

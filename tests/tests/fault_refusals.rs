@@ -130,5 +130,5 @@ fn r22_one_of_two_servers_is_shut_down_only_while_the_witness_answers() {
     await_status("one more server? yes");
     let (code, output) = shut_down(1 - owner);
     assert_eq!(code, Some(0), "{output}");
-    await_status("1 of 1 voters are up");
+    await_status("only one server has a vote");
 }

@@ -30,6 +30,7 @@ mod fault_paf;
 mod fault_partitions;
 mod fault_paused;
 mod fault_postgresql;
+mod fault_readiness;
 mod fault_recover;
 mod fault_refusals;
 mod fault_roles;

@@ -21,6 +21,7 @@
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
 //! | [`incidents`] | faults and the outages that they cause |
+//! | [`verdict`] | whether each service works |
 //! | [`drill`] | whether a drill may run, and when it aborts |
 //! | [`measure`] | histograms and trends, for metrics and charts |
 //! | [`login_throttle`] | login throttling |
@@ -56,6 +57,7 @@ pub mod secrets;
 pub mod time;
 pub mod timing;
 pub mod types;
+pub mod verdict;
 pub mod wall_clock;
 
 // Former names.

@@ -2,6 +2,7 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -9,7 +10,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::ServerName,
     registry::{
-        Command,
+        Command, State,
         state::{AfterStop, ClusterMode},
     },
     time::WallTime,
@@ -18,7 +19,7 @@ use tasuki_core::{
 use super::{
     App, AppError, Caller, Role,
     membership::MembershipError,
-    status::{self, ClusterStatus},
+    status::{self, ClusterReport, ClusterStatus},
     wall_now,
 };
 
@@ -46,6 +47,21 @@ impl App {
     /// # Errors
     /// Not allowed.
     pub async fn cluster_status(&self, by: &Caller) -> Result<ClusterStatus, AppError> {
+        Ok(self.read_status(by).await?.1)
+    }
+
+    /// Like [`App::cluster_status`], with the verdict on each service.
+    ///
+    /// # Errors
+    /// Not allowed.
+    pub async fn cluster_report(&self, by: &Caller) -> Result<ClusterReport, AppError> {
+        let (state, status) = self.read_status(by).await?;
+        let services =
+            status::services(&state, &self.node.view(), &self.node.status(), &status.survival, wall_now());
+        Ok(ClusterReport::new(status, services))
+    }
+
+    async fn read_status(&self, by: &Caller) -> Result<(Arc<State>, ClusterStatus), AppError> {
         by.must_be(Role::Viewer)?;
         let read = tokio::time::timeout(QUORUM_READ_TIMEOUT, self.node.read()).await;
         let (state, confirmed) = match read {
@@ -53,7 +69,8 @@ impl App {
             Ok(Err(_)) | Err(_) => (self.state_for_display(), false),
         };
         let last = confirmed.then_some(&*self.stranded);
-        Ok(status::cluster_with_cache(&state, &self.node.view(), &self.node.status(), last))
+        let status = status::cluster_with_cache(&state, &self.node.view(), &self.node.status(), last);
+        Ok((state, status))
     }
 
     /// Enters maintenance mode: groups keep running, unmanaged.

@@ -1,19 +1,28 @@
 //! Summarises the cluster's health for monitoring systems, as a level with reasons.
 
-use serde::Serialize;
-use tasuki_core::registry::state::{GroupState, MonitorState, Target};
+use std::collections::BTreeMap;
 
-use super::status::{ClusterStatus, GroupStatus, ModeName, ServerState, ServerStatus};
+use serde::Serialize;
+use tasuki_core::{
+    ids::GroupName,
+    registry::state::{GroupState, MonitorState, Target},
+    verdict::{EvidenceKind, Verdict},
+};
+
+use super::status::{
+    ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus, ServiceStatus,
+    count_verdicts,
+};
 
 /// The values are the exit codes of a Nagios-style check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthLevel {
-    /// Everything that should run is running, with full redundancy.
+    /// Every service works, with full redundancy.
     Ok = 0,
-    /// Everything that should run is running or about to, but redundancy is reduced.
+    /// Every service works or is about to, but redundancy is reduced.
     Warning = 1,
-    /// Something that should run is not running, something runs where it should not, or the state is unknown.
+    /// A service is down, something runs where it should not, or the state is unknown.
     Critical = 2,
 }
 
@@ -33,14 +42,20 @@ impl Health {
     }
 }
 
+/// The health without verdicts, in which each group counts as a service.
 #[must_use]
 pub fn health(status: &ClusterStatus) -> Health {
+    health_with(status, &[])
+}
+
+#[must_use]
+pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health {
     let mut found = Vec::new();
     if !status.confirmed {
         let answer = status.survival.sentence(false);
         found.push((HealthLevel::Critical, answer.trim_start_matches("no: ").to_owned()));
     }
-    found.extend(status.groups.iter().filter_map(group_problem));
+    found.extend(service_problems(status, services));
     found.extend(
         status.servers.iter().filter(|server| server.name != status.seen_from).filter_map(server_problem),
     );
@@ -57,7 +72,7 @@ pub fn health(status: &ClusterStatus) -> Health {
     found.extend(
         bad.map(|monitor| (HealthLevel::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
     );
-    // The stranded groups play no part here.
+    // A busy forecast is no fault.
     let warnings =
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
     found.extend(warnings.map(|warning| {
@@ -69,13 +84,15 @@ pub fn health(status: &ClusterStatus) -> Health {
         (level, warning.clone())
     }));
     // Two servers without a tie-break never survive a loss, so do not warn about that.
-    let less = status.survival.voters_up < status.survival.voters;
-    if status.confirmed && less && !status.survival.survives {
+    let is_built_to = status.survival.voters_up < status.survival.voters
+        || status.servers.len() > 2
+        || services.iter().any(|service| service.kind == EvidenceKind::NoSpareVote);
+    if status.confirmed && is_built_to && !status.survival.survives {
         found.push((HealthLevel::Warning, "the cluster cannot lose one more server".to_owned()));
     }
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     let Some((level, _)) = found.first() else {
-        return Health::only(HealthLevel::Ok, healthy_summary(status));
+        return Health::only(HealthLevel::Ok, healthy_summary(status, services));
     };
     Health { level: *level, because: found.iter().map(|(_, why)| why.clone()).collect() }
 }
@@ -88,15 +105,59 @@ fn open_ended(status: &ClusterStatus) -> impl Iterator<Item = String> {
     servers.chain(groups.map(|group| format!("{} is in maintenance without an end", group.name)))
 }
 
-fn healthy_summary(status: &ClusterStatus) -> String {
+fn healthy_summary(status: &ClusterStatus, services: &[ServiceStatus]) -> String {
+    let counted =
+        |count: usize, one: &str, many: &str| format!("{count} {}", if count == 1 { one } else { many });
+    let servers = status.servers.iter().filter(|server| server.kind == MemberKind::Server).count();
+    let mut members = counted(servers, "server", "servers");
+    if status.servers.len() > servers {
+        members =
+            format!("{members} and {}", counted(status.servers.len() - servers, "witness", "witnesses"));
+    }
+    if !services.is_empty() {
+        return format!("cluster {}: {members} up; services: {}", status.cluster, count_verdicts(services));
+    }
     let online = status.groups.iter().filter(|group| group.state == GroupState::Online).count();
-    let counted = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
-    format!(
-        "cluster {}: {} up, {} online",
-        status.cluster,
-        counted(status.servers.len(), "server"),
-        counted(online, "group")
-    )
+    format!("cluster {}: {members} up, {} online", status.cluster, counted(online, "group", "groups"))
+}
+
+/// What a service's verdict means to a monitoring system.
+#[must_use]
+pub fn level_of(service: &ServiceStatus) -> HealthLevel {
+    match (service.verdict, service.kind) {
+        (Verdict::Serving | Verdict::Stopped, _)
+        | (_, EvidenceKind::AwaitsCheck | EvidenceKind::Maintenance) => HealthLevel::Ok,
+        (_, EvidenceKind::Changing) => HealthLevel::Warning,
+        (Verdict::Down, _) | (_, EvidenceKind::Unreachable | EvidenceKind::NoQuorum) => HealthLevel::Critical,
+        (Verdict::Degraded | Verdict::Unknown, _) => HealthLevel::Warning,
+    }
+}
+
+/// Each group that is not online, at the level of its service, and each verdict that no other finding explains.
+fn service_problems(status: &ClusterStatus, services: &[ServiceStatus]) -> Vec<(HealthLevel, String)> {
+    let mut groups: BTreeMap<&GroupName, _> =
+        status.groups.iter().filter_map(|group| Some((&group.name, group_problem(group)?))).collect();
+    for group in services.iter().flat_map(|service| &service.groups) {
+        groups.entry(group).and_modify(|(level, _)| *level = HealthLevel::Warning);
+    }
+    let mut verdicts = Vec::new();
+    for service in services.iter().filter(|service| level_of(service) > HealthLevel::Ok) {
+        match (groups.get_mut(&service.group), service.kind) {
+            (_, EvidenceKind::InstancesMissing) => verdicts.push((level_of(service), service.sentence())),
+            (Some((level, _)), _) => *level = level_of(service).max(*level),
+            // These have a line about the monitor, the database or the quorum.
+            (
+                None,
+                EvidenceKind::CheckWarns
+                | EvidenceKind::CommitsWait
+                | EvidenceKind::NoSpareVote
+                | EvidenceKind::NoQuorum,
+            ) => {}
+            (None, _) => verdicts.push((level_of(service), service.sentence())),
+        }
+    }
+    verdicts.extend(groups.into_values());
+    verdicts
 }
 
 fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {

@@ -7,7 +7,8 @@ use tasuki_core::{ids::ServerName, membership::view::View, registry::State, time
 
 use super::{
     App,
-    status::{self, ServerStatus, Survival},
+    status::{self, ServerStatus, ServiceStatus, Survival},
+    wall_now,
 };
 
 pub struct Observation {
@@ -32,16 +33,13 @@ impl App {
     pub fn observe(&self) -> Observation {
         let (state, view, node) = (self.state_for_display(), self.node.view(), self.node.status());
         let quorate = node.lease_end.is_some_and(|end| end > node.now);
-        let servers = status::servers(&state, &view, &node, quorate).into_iter().map(|server| {
+        let servers = status::servers(&state, &view, &node, quorate);
+        let votes = status::votes(&state, &node, &servers, quorate);
+        let servers = servers.into_iter().map(|server| {
             let responds = status::is_responsive(&server);
             (server, responds)
         });
         let servers: Vec<(ServerStatus, bool)> = servers.collect();
-        let (voters, voters_up) = (servers.iter().filter(|(server, _)| server.voter))
-            .fold((0, 0), |(all, up), (_, responds)| (all + 1, up + u32::from(*responds)));
-        let needed = voters / 2 + 1;
-        let tie_break = status::tie_break(&state, &node).filter(|_| voters == 2 && voters_up == 2);
-        let survives = quorate && (voters_up > needed || tie_break.is_some());
         // An isolated server still names the last leader that it knew, which may be itself.
         let has_leader = node.raft.leader.as_ref().is_some_and(|leader| {
             quorate || view.peers.get(leader).is_some_and(|leader| !leader.is_silent())
@@ -53,11 +51,20 @@ impl App {
             state,
             view,
             servers,
-            votes: Survival { survives, voters, voters_up, needed, stranded: Vec::new(), tie_break },
+            votes,
             replicas: self.mirrors.iter().flat_map(|mirrors| mirrors.list()).collect(),
             measurements: self.node.measurements().unwrap_or_default(),
             certificate_expiry: self.authority.identity().and_then(|identity| identity.ends().ok()),
         }
+    }
+
+    /// The verdict on each service in an observation. It may wait briefly for a forecast.
+    #[must_use]
+    pub fn observe_services(&self, seen: &Observation) -> Vec<ServiceStatus> {
+        let (state, view, node) = (&*seen.state, &*seen.view, self.node.status());
+        let stranded =
+            if seen.quorate { self.stranded.get_or_compute(state, view, &node).0 } else { Vec::new() };
+        status::services(state, view, &node, &Survival { stranded, ..seen.votes.clone() }, wall_now())
     }
 }
 

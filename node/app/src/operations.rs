@@ -18,6 +18,7 @@ pub struct Operation {
 /// Methods whose commands have other names.
 const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("Cluster/Status", &["cluster status", "check"]),
+    ("Verdict/Report", &["cluster status", "check"]),
     ("Access/List", &["cluster certificate"]),
     ("Access/Note", &["cluster certificate"]),
     ("Access/Revoke", &["cluster certificate"]),

@@ -25,16 +25,18 @@ use super::{
 mod groups;
 mod lease_expiry;
 mod no_quorum;
+mod services;
 mod survival;
 
 pub(crate) use self::lease_expiry::SilentServers;
 pub(super) use self::{
     groups::{current_report, group_state, unmet_requirement},
     no_quorum::lacks_quorum,
-    survival::{OUTDATED_FORECAST, StrandedCache, tie_break},
+    survival::{OUTDATED_FORECAST, StrandedCache, tie_break, votes},
 };
 pub use self::{
     groups::{group, group_in, group_with_monitors},
+    services::{ClusterReport, ServiceStatus, count_verdicts, services},
     survival::Survival,
 };
 
@@ -309,6 +311,7 @@ pub(super) fn cluster_with_cache(
             .flat_map(|server| &server.paths)
             .filter_map(|p| p.too_tight.clone())
             .chain(one_way_warnings(state, view))
+            .chain(blocked_port_warnings(state))
             .chain(latency_warnings(state, view))
             .chain(feature_level_warning(state))
             .chain(missing_record_warning(state, node))
@@ -373,6 +376,12 @@ fn one_way_warnings(state: &State, view: &View) -> Vec<String> {
         view.peers.iter().flat_map(|(server, peer)| peer.paths.iter().map(move |path| (server, path)));
     let one_way = paths.filter(|(_, (_, path))| path.one_way);
     one_way.map(|(server, (network, _))| one_way_sentence(server, network, port)).collect()
+}
+
+/// One warning for each server that cannot open a connection which a failover needs.
+fn blocked_port_warnings(state: &State) -> impl Iterator<Item = String> {
+    let texts = state.servers.keys().filter_map(|server| state.blocked_ports_text(server));
+    texts.map(|text| format!("TSK-1794: {text}"))
 }
 
 /// Warnings for voters whose latency on every path is too high for `detect`.

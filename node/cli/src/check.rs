@@ -20,21 +20,21 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 const UNKNOWN: u8 = 3;
 
 pub(super) async fn perform(context: &Context, nagios: bool) -> Result<ExitCode, AppError> {
-    let asked = timeout(CHECK_TIMEOUT, async { context.connect().await?.cluster_status().await });
-    let status = match asked.await {
-        Ok(Ok(status)) => Ok(status),
+    let asked = timeout(CHECK_TIMEOUT, async { context.connect().await?.cluster_report().await });
+    let report = match asked.await {
+        Ok(Ok(report)) => Ok(report),
         Ok(Err(error)) => Err(format!("{error} ({})", error.code())),
         Err(_) => Err(format!("the node did not answer within {CHECK_TIMEOUT:?}")),
     };
     let out = context.out;
-    let health = match &status {
-        Ok(status) => tasuki_render::health(status, out.json),
+    let health = match &report {
+        Ok(report) => tasuki_render::health_with(&report.status, &report.services, out.json),
         Err(why) => Health::only(HealthLevel::Critical, why.clone()),
     };
-    match status {
+    match report {
         _ if !nagios => out.line(&health, |health| line(health, out.color))?,
-        Ok(status) => {
-            let data = performance_data(&status);
+        Ok(report) => {
+            let data = performance_data(&report.status);
             let values: serde_json::Map<_, _> =
                 data.iter().map(|(label, value, _)| ((*label).to_owned(), json!(value))).collect();
             let value = json!({ "level": health.level, "because": health.because, "performance": values });

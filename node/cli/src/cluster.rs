@@ -126,10 +126,10 @@ pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<Exit
         ClusterVerb::Token { server, expires } => token(context, server, expires).await?,
         ClusterVerb::Certificate(arguments) => certificate::perform(context, arguments).await?,
         ClusterVerb::Status => {
-            let status = context.connect().await?.cluster_status().await?;
-            context
-                .out
-                .show(&status, |status| tasuki_render::cluster(status, wall_now(), context.out.color))?;
+            let report = context.connect().await?.cluster_report().await?;
+            context.out.show(&report, |it| {
+                tasuki_render::cluster_with(&it.status, &it.services, wall_now(), context.out.color)
+            })?;
         }
         ClusterVerb::Suspend => {
             let accepted = context.connect().await?.cluster_suspend().await?;

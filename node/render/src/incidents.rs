@@ -54,7 +54,7 @@ pub fn show(incident: &IncidentReport, now: WallTime, color: bool) -> String {
     lines.extend(incident.resolved.map(|at| ("Resolved", since(at, now))));
     lines.extend(
         (incident.reopened > 0)
-            .then(|| ("Reopened", crate::stored_text::times(&incident.reopened.to_string()))),
+            .then(|| ("Recurred", crate::stored_text::times(&incident.reopened.to_string()))),
     );
     lines.push(("Cause", format!("{} ({})", incident.cause, incident.code)));
     lines.extend((!incident.did.is_empty()).then(|| ("Done", incident.did.join("; "))));

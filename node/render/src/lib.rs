@@ -16,9 +16,12 @@ use std::time::Duration;
 
 use tasuki_app::{
     explain::Explanation,
-    health::Health,
+    health::{Health, HealthLevel, level_of},
     monitors::{MonitorOnServer, MonitorStatus},
-    status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
+    status::{
+        ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus,
+        ServiceStatus, count_verdicts,
+    },
 };
 use tasuki_core::{
     config::{AtLeaseEnd, HeartbeatPath},
@@ -28,6 +31,7 @@ use tasuki_core::{
         state::{GroupState, MonitorState, ResourceState, Target},
     },
     time::WallTime,
+    verdict::Verdict,
 };
 
 use crate::table::{Cell, Style, table};
@@ -50,6 +54,17 @@ pub fn cluster_mode(status: &ClusterStatus) -> (&'static str, Style) {
 /// Renders the cluster overview. `now` is the client's wall clock.
 #[must_use]
 pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
+    cluster_with(status, &[], now, color)
+}
+
+/// Like [`cluster`], with the verdict on each service.
+#[must_use]
+pub fn cluster_with(
+    status: &ClusterStatus,
+    verdicts: &[ServiceStatus],
+    now: WallTime,
+    color: bool,
+) -> String {
     let (mode, style) = cluster_mode(status);
     let leader = match &status.leader {
         Some(leader) => format!("led by {leader} (term {})", status.term),
@@ -69,7 +84,9 @@ pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
     ));
     let survival = status.survival.sentence(status.confirmed);
     let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
-    text.push_str(&format!("Can the cluster lose one more server? {}\n\n", style.paint(&survival, color)));
+    text.push_str(&format!("Can the cluster lose one more server? {}\n", style.paint(&survival, color)));
+    text.push_str(&services(verdicts, now, color));
+    text.push('\n');
     text.push_str(&servers(&status.servers, &status.seen_from, color));
     for warning in stored_text::warnings(&status.warnings) {
         text.push_str(&format!("{}\n", Style::Warn.paint(&warning, color)));
@@ -81,6 +98,23 @@ pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
     if !status.monitors.is_empty() {
         text.push('\n');
         text.push_str(&monitors(&status.monitors, color));
+    }
+    text
+}
+
+/// Counts the verdicts, and gives the evidence for each service that neither serves nor is stopped.
+fn services(services: &[ServiceStatus], now: WallTime, color: bool) -> String {
+    if services.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("Services: {}\n", count_verdicts(services));
+    for service in services.iter().filter(|it| !matches!(it.verdict, Verdict::Serving | Verdict::Stopped)) {
+        let style = if level_of(service) == HealthLevel::Critical { Style::Bad } else { Style::Warn };
+        let sentence = style.paint(&service.sentence().replace(char::is_control, " "), color);
+        match now.0.saturating_sub(service.since.0) / 1000 {
+            0 => text.push_str(&format!("  {sentence}\n")),
+            seconds => text.push_str(&format!("  {sentence} (for {})\n", format_duration(seconds))),
+        }
     }
     text
 }
@@ -251,6 +285,12 @@ fn silent_server_note(group: &GroupStatus) -> Option<String> {
 /// The cluster's health, with its findings reworded. `for_json` selects the fixed wording of `check --json`.
 #[must_use]
 pub fn health(status: &ClusterStatus, for_json: bool) -> Health {
+    health_with(status, &[], for_json)
+}
+
+/// Like [`health`], with the verdict on each service.
+#[must_use]
+pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus], for_json: bool) -> Health {
     let mut status = status.clone();
     status.warnings = stored_text::warnings(&status.warnings);
     for group in &mut status.groups {
@@ -262,7 +302,7 @@ pub fn health(status: &ClusterStatus, for_json: bool) -> Health {
         };
         group.reason = Some(reworded);
     }
-    tasuki_app::health::health(&status)
+    tasuki_app::health::health_with(&status, services)
 }
 
 /// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.

@@ -21,6 +21,8 @@ const SERVER_STATES: [&str; 5] = ["up", "leaving", "unreachable", "down", "not_j
 /// `clock_offsets` says how many seconds each peer's clock is ahead.
 pub use mirrors::collect_replica_io;
 
+pub use self::groups::collect_services;
+
 pub fn collect(seen: &Observation, totals: &Totals, clock_offsets: &BTreeMap<ServerName, f64>) -> Exposition {
     let mut out = Exposition::default();
     let level = seen.state.level().to_string();

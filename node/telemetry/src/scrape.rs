@@ -60,6 +60,7 @@ impl Scraper {
         let totals = lock(&self.totals).clone();
         let cluster = seen.state.settings.as_ref().map_or("", |settings| settings.value.name.as_str());
         let mut out = metrics::collect(&seen, &totals, &offsets);
+        metrics::collect_services(&mut out, &self.app.observe_services(&seen));
         let io =
             seen.replicas.iter().filter_map(|it| Some((it.volume.as_str(), self.app.local_io(&it.volume)?)));
         metrics::collect_replica_io(&mut out, &io.collect::<Vec<_>>());

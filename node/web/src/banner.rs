@@ -1,11 +1,13 @@
 //! The top of every page. It answers "is it up?", and says first when there is no quorum.
 
 use maud::{Markup, html};
-use tasuki_app::{health::HealthLevel, status::ClusterStatus};
-use tasuki_core::{ids::GroupName, incidents::Incidents};
+use tasuki_app::{
+    health::HealthLevel,
+    status::{ClusterStatus, ServiceStatus},
+};
+use tasuki_core::verdict::{EvidenceKind, Verdict};
 
 use crate::{
-    condition::{Condition, worst_first},
     language::{self, t, t_html},
     page::{Badge, PageContext, group_link},
 };
@@ -16,9 +18,9 @@ const MAX_PROBLEMS: usize = 30;
 
 pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
-    let health = tasuki_render::health(status, false);
+    let health = tasuki_render::health_with(status, &seen.services, false);
     let state = seen.app.applied();
-    let (badge, answer) = verdict(status, &state.incidents, health.level);
+    let (badge, answer) = verdict(status, &seen.services, health.level);
     // The list includes this server's own loss of quorum, which the registry lacks.
     let incidents = seen.app.incident_list(seen.by, true, None).map_or(0, |open| open.len());
     let alerts = state.alerts.unseen();
@@ -56,16 +58,16 @@ pub fn top(seen: &PageContext<'_>) -> Markup {
     }
 }
 
-/// How many groups run, or which ones are down.
-fn verdict(status: &ClusterStatus, incidents: &Incidents, level: HealthLevel) -> (Badge, Markup) {
-    let groups = worst_first(status);
-    let total = groups.len();
-    // A group stays down while the cluster tries to start it again.
-    let has_outage = |group: &GroupName| incidents.down.get(group).is_some_and(|one| one.incident.is_some());
-    let down = groups.iter().filter(|(condition, group)| condition.is_down() || has_outage(&group.name));
-    let down: Vec<Markup> = down.map(|(_, group)| group_link(&group.name)).collect();
-    let runs = |condition: &Condition| matches!(condition, Condition::Running | Condition::Impaired);
-    let running = groups.iter().filter(|(condition, _)| runs(condition)).count();
+/// How many services run, or which ones are down.
+fn verdict(status: &ClusterStatus, services: &[ServiceStatus], level: HealthLevel) -> (Badge, Markup) {
+    let total = services.len();
+    let link = |service: &ServiceStatus| match service.groups.first() {
+        Some(group) if group.as_str() == service.name => group_link(group),
+        _ => group_link(&service.group),
+    };
+    let down = services.iter().filter(|it| it.verdict == Verdict::Down && it.kind != EvidenceKind::Changing);
+    let down: Vec<Markup> = down.map(link).collect();
+    let running = services.iter().filter(|service| service.verdict <= Verdict::Degraded).count();
     let badge = match level {
         _ if !status.confirmed || !down.is_empty() => Badge::Bad,
         HealthLevel::Critical => Badge::Bad,
@@ -75,12 +77,12 @@ fn verdict(status: &ClusterStatus, incidents: &Incidents, level: HealthLevel) ->
     let answer = html! {
         @match (down.len(), total) {
             (0, 0) => { (t!("No groups are configured.")) },
-            (0, 1) if running == 1 => { (t_html!("{group} is running", group = group_link(&groups[0].1.name))) },
-            (0, _) if running == total => { (t!("All {total} groups are running", total)) },
-            (0, _) => { (t!("Groups running: {running} of {total}", running, total)) },
+            (0, 1) if running == 1 => { (t_html!("{group} is running", group = link(&services[0]))) },
+            (0, _) if running == total => { (t!("All {total} services are running", total)) },
+            (0, _) => { (t!("Services running: {running} of {total}", running, total)) },
             (1, _) => { (t_html!("{group} is down", group = some_of(&down))) },
             (count, _) => {
-                (t_html!("{count} of {total} groups are down: {groups}", count, total, groups = some_of(&down)))
+                (t_html!("{count} of {total} services are down: {groups}", count, total, groups = some_of(&down)))
             },
         }
     };

@@ -3,7 +3,7 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    status::{ClusterStatus, MemberKind, ServerStatus},
+    status::{ClusterStatus, MemberKind, ServerStatus, ServiceStatus},
 };
 use tasuki_core::{
     config::instances::resource_of,
@@ -93,11 +93,13 @@ pub struct PageContext<'a> {
     pub app: &'a App,
     pub by: &'a Caller,
     pub status: ClusterStatus,
+    pub services: Vec<ServiceStatus>,
 }
 
 impl<'a> PageContext<'a> {
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
-        Ok(Self { app, by, status: app.cluster_status(by).await? })
+        let report = app.cluster_report(by).await?;
+        Ok(Self { app, by, status: report.status, services: report.services })
     }
 
     /// Whether actions are offered.

@@ -7,7 +7,7 @@ use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
     ids::{Revision, ServerName},
     incidents::local::Gap,
-    membership::fencing::is_guarded,
+    membership::{fencing::is_guarded, readiness},
     postgresql::health::Health,
     reason::Reason,
     registry::{
@@ -186,6 +186,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 FencingState::Requested => return,
             };
             emit("fence-failed", server, format!("server/{server}"), text);
+        }
+        Key::Note(name) if name == readiness::ATTRIBUTE && state.level() >= Level::VERDICTS => {
+            for server in state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up))
+            {
+                let text =
+                    state.blocked_ports_text(server).ok_or_else(|| format!("{server} has no blocked port"));
+                emit("port-blocked", server, format!("server/{server}"), text);
+            }
         }
         Key::Note(name) if state.level() >= Level::POSTGRESQL => {
             let Some(resource) = state.database_of(name) else { return };

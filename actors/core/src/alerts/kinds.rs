@@ -94,6 +94,7 @@ pub const KINDS: &[Kind] = &[
     registry_condition("commits-wait", Error, "TSK-1968", true),
     registry_condition("fence-failed", Error, "TSK-1736", true),
     registry_condition("leftover", Error, "TSK-1506", true),
+    registry_condition("port-blocked", Warning, "TSK-1794", true),
     path_condition("path-lost", "path-normal", "TSK-1907"),
     path_condition("path-one-way", "path-both-ways", "TSK-1791"),
     path_condition("path-far", "path-near", "TSK-1792"),

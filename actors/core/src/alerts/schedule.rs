@@ -212,7 +212,9 @@ impl<'a> Schedule<'a> {
             && !incident.groups.iter().any(|group| self.state.incidents.has_failed(group));
         let is_steady = || !self.is_within(self.last_change(incident), GATHER);
         let Some(open) = known.and_then(|known| known.open.as_ref()) else {
-            let reopenings = incident.reopened.saturating_sub(known.map_or(0, |known| known.reopened));
+            let reopenings = incident
+                .reopened
+                .saturating_sub(known.map_or(incident.earlier_recurrences(), |known| known.reopened));
             if known.is_some() && reopenings == 0 && incident.resolved.is_some() {
                 return None;
             }

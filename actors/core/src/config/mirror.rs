@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    FinalAction, GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget,
-    ResourceKind,
+    ClusterSettings, FinalAction, GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, NetworkUse,
+    RecoveryConfig, RecoveryTarget, ResourceKind,
 };
 use crate::{
     ids::{GroupName, MonitorName, NetworkName, ResourceName, ServerName},
@@ -201,6 +201,17 @@ pub enum DeviceBackend {
 }
 
 impl MirrorDiskConfig {
+    /// Its replication network: the one that it names, else the first mirror network, else the first interconnect,
+    /// else the first network.
+    #[must_use]
+    pub fn network_in(&self, settings: &ClusterSettings) -> Option<NetworkName> {
+        let first_for = |wanted: NetworkUse| {
+            settings.networks.iter().find(|(_, network)| network.uses.contains(&wanted)).map(|(name, _)| name)
+        };
+        let default = || first_for(NetworkUse::Mirror).or_else(|| first_for(NetworkUse::Interconnect));
+        self.network.as_ref().or_else(default).or_else(|| settings.networks.keys().next()).cloned()
+    }
+
     /// A volume with these areas and everything else at its default.
     #[must_use]
     pub fn of(data: PathBuf, metadata: PathBuf) -> Self {

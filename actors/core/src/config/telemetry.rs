@@ -35,6 +35,14 @@ pub struct MetricsConfig {
 /// The OpenTelemetry collector that gets a trace of each failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TracesConfig {
-    /// An `http://` URL without credentials.
+    /// An `http://` or `https://` URL without credentials.
     pub url: String,
+}
+
+impl TracesConfig {
+    /// Needs feature level 21.
+    #[must_use]
+    pub fn uses_tls(&self) -> bool {
+        self.url.starts_with("https://")
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Cause, Incident, Incidents, groups::SEARCHED_OUTAGES, later};
 use crate::{
     ids::{GroupName, ServerName},
-    registry::alerts::{Alert, Alerts},
+    registry::{Level, State, alerts::Alert},
     time::WallTime,
 };
 
@@ -34,7 +34,7 @@ impl Incidents {
         self.all().rev().find(|one| one.cause == Cause::QuorumLost && one.servers.contains_key(server))
     }
 
-    fn find_for(&self, alert: &Alert) -> Option<u64> {
+    fn find_for(&self, state: &State, alert: &Alert) -> Option<u64> {
         if alert.kind == "quorum-lost" {
             return self.quorum_loss_of(&alert.server).map(|incident| incident.id);
         }
@@ -51,8 +51,11 @@ impl Incidents {
                 }
                 if let Some(pending) = self.pending.get(&group).filter(|pending| pending.counted == alert.at)
                 {
-                    return self
-                        .newest(|one| one.cause.is_same_failure(&pending.cause) && one.is_recent(alert.at));
+                    let may_join = |one: &Incident| {
+                        one.is_recent(alert.at)
+                            && (state.level() < Level::VERDICTS || !one.is_closed(alert.at, false))
+                    };
+                    return self.newest(|one| one.cause.is_same_failure(&pending.cause) && may_join(one));
                 }
                 let last =
                     self.ended.iter().rev().take(SEARCHED_OUTAGES).find(|outage| outage.group == group);
@@ -65,6 +68,11 @@ impl Incidents {
                     is_during(one) && one.servers.get(&server).is_some_and(|a| a.back.is_none_or(is_near))
                 })
             }
+            "commits-wait" if state.level() >= Level::VERDICTS => {
+                let group = state.promoter(name)?;
+                let mut outages = self.outages().rev().filter(|outage| outage.group == *group);
+                outages.next().filter(|outage| outage.until.is_none_or(is_near))?.incident
+            }
             "monitor-error" => self.newest(|one| {
                 matches!(&one.cause, Cause::CheckFailed { monitor, .. } if monitor.as_str() == name)
                     && if alert.over { one.is_recent(alert.at) } else { is_during(one) }
@@ -74,8 +82,9 @@ impl Incidents {
     }
 
     /// Whether a new alert about a single event adds nothing to its incident.
-    pub(crate) fn has_alert_like(&self, alert: &Alert, alerts: &Alerts) -> bool {
-        let id = self.find_for(alert).filter(|_| alert.lasting().is_none());
+    pub(crate) fn has_alert_like(&self, state: &State, alert: &Alert) -> bool {
+        let alerts = &state.alerts;
+        let id = self.find_for(state, alert).filter(|_| alert.lasting().is_none());
         let Some(id) = id else { return false };
         let first = alerts.kept.front().map_or(0, |oldest| oldest.id);
         let attached = self.alerts.iter().filter(|(_, of)| **of == id);
@@ -91,11 +100,12 @@ impl Incidents {
     }
 
     /// Attaches the newest alerts, and forgets those that are no longer kept.
-    pub(crate) fn attach(&mut self, alerts: &Alerts, now: WallTime) {
+    pub(crate) fn attach(&mut self, state: &State, now: WallTime) {
+        let alerts = &state.alerts;
         for alert in alerts.kept.iter().rev().take(SEARCHED_ALERTS) {
             if later(alert.at, ATTACH_TIME) >= now
                 && !self.alerts.contains_key(&alert.id)
-                && let Some(id) = self.find_for(alert)
+                && let Some(id) = self.find_for(state, alert)
             {
                 self.alerts.insert(alert.id, id);
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailure, tracker::Tracker};
 use crate::{
-    config::{MonitorConfig, MonitorKind, RecoveryTarget},
+    config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     reason::Reason,
     registry::{
@@ -18,12 +18,13 @@ use crate::{
         },
     },
     time::WallTime,
+    verdict::services::{Watched, tests_service},
 };
 
 /// The longest output of a program in a cause, in characters.
 const MAX_DETAIL_CHARS: usize = 300;
 /// The longest delay between a failure and the changes that follow from it.
-const CONSEQUENCE_DELAY: Duration = Duration::from_secs(10);
+pub(super) const CONSEQUENCE_DELAY: Duration = Duration::from_secs(10);
 /// The finished outages that one change may search.
 pub(super) const SEARCHED_OUTAGES: usize = 64;
 /// The longest chain of dependencies that is followed to a fault.
@@ -48,11 +49,11 @@ fn vacate_of(entry: &GroupEntry) -> Option<&Vacate> {
     entry.ownership.value.release.as_ref().or(entry.ownership.value.vacated.as_ref())
 }
 
-fn last_server(entry: &GroupEntry) -> Option<&ServerName> {
+pub(super) fn last_server(entry: &GroupEntry) -> Option<&ServerName> {
     entry.ownership.value.owner.as_ref().or(entry.ownership.value.previous.as_ref())
 }
 
-fn shorten(detail: &str) -> String {
+pub(super) fn shorten(detail: &str) -> String {
     detail.chars().take(MAX_DETAIL_CHARS).collect()
 }
 
@@ -76,6 +77,7 @@ impl Tracker<'_> {
                 until: None,
             };
             self.log.down.insert(group.clone(), outage.into());
+            self.touch(group);
         }
         true
     }
@@ -87,16 +89,32 @@ impl Tracker<'_> {
         };
         // A long planned stop, such as a shutdown, is not the fault's outage.
         let since = if later(outage.since, FLAP_WINDOW) < since { since } else { since.min(outage.since) };
-        self.log.join(id, group, since);
+        self.log.join(id, group, since, self.interrupts(group, id));
+        self.touch(group);
         self.changed.insert(id);
     }
 
     pub(super) fn end_outage(&mut self, group: &GroupName, online: Option<Phase>) {
         self.changed.extend(self.log.end(group, online, self.now));
+        self.touch(group);
     }
 
-    fn incident_of(&self, group: &GroupName) -> Option<u64> {
+    pub(super) fn incident_of(&self, group: &GroupName) -> Option<u64> {
         self.log.down.get(group)?.incident
+    }
+
+    /// `id`, or a new incident that follows it if it was closed `at` that time.
+    pub(super) fn unless_closed(
+        &mut self,
+        id: u64,
+        at: WallTime,
+        is_drilled: bool,
+        cause: Cause,
+        since: WallTime,
+    ) -> u64 {
+        let is_closed =
+            self.follows_services() && self.log.get(id).is_some_and(|it| it.is_closed(at, is_drilled));
+        if is_closed { self.log.add_after(id, is_drilled, (cause, since, self.now)) } else { id }
     }
 
     fn incident_for(&mut self, cause: Cause, since: WallTime) -> u64 {
@@ -106,7 +124,10 @@ impl Tracker<'_> {
             }
             _ => false,
         };
-        let id = self.log.for_failure(cause, since, self.now);
+        let id = self.log.for_failure(cause.clone(), since, self.now);
+        let cause =
+            if self.log.get(id).is_some_and(|it| it.cause == Cause::Many) { Cause::Many } else { cause };
+        let id = self.unless_closed(id, self.now, is_drilled, cause, since);
         if let Some(incident) = self.log.get_mut(id) {
             incident.note_fault(is_drilled);
         }
@@ -114,9 +135,14 @@ impl Tracker<'_> {
     }
 
     /// Records a failure of a group, and returns its incident.
-    fn fail(&mut self, group: &GroupName, cause: Cause, since: WallTime) -> Option<u64> {
+    pub(super) fn fail(&mut self, group: &GroupName, cause: Cause, since: WallTime) -> Option<u64> {
         if !self.begin_outage(group, self.state.groups.get(group).and_then(last_server)) {
             return None;
+        }
+        if let Cause::CheckFailed { monitor, .. } = &cause
+            && self.follows_services()
+        {
+            self.log.failed_checks.insert(group.clone(), monitor.clone());
         }
         if self.incident_of(group).is_none() {
             let id = self.incident_for(cause, since);
@@ -141,7 +167,8 @@ impl Tracker<'_> {
             self.count_restart(id);
         }
         match current_report(entry) {
-            Some(GroupReport { state: GroupState::Online, .. }) if self.has_passed(group) == Some(false) => {}
+            Some(GroupReport { state: GroupState::Online, .. })
+                if self.log.has_failed(group) && !self.works(group) => {}
             Some(GroupReport { state: GroupState::Online, server, .. }) => {
                 self.end_outage(group, Some(Phase { at: self.now, server: server.clone() }));
             }
@@ -154,30 +181,27 @@ impl Tracker<'_> {
 
     /// For an outage that a health check of the group began: whether that check no longer objects on its owner. A
     /// restart alone does not show that the service works.
-    fn has_passed(&self, group: &GroupName) -> Option<bool> {
+    pub(super) fn has_passed(&self, group: &GroupName) -> Option<bool> {
         let state = Some(self.state).filter(|state| state.level() >= Level::PAGING)?;
-        let Cause::CheckFailed { monitor, .. } = &self.log.get(self.incident_of(group)?)?.cause else {
-            return None;
-        };
+        let monitor =
+            match (self.log.failed_checks.get(group), &self.log.get(self.incident_of(group)?)?.cause) {
+                (Some(monitor), _) | (None, Cause::CheckFailed { monitor, .. }) => monitor,
+                (None, _) => return None,
+            };
         let Some(entry) = state.monitors.get(monitor) else { return Some(true) };
         let (config, owner) = (&entry.config.value, state.groups.get(group)?.ownership.value.owner.as_ref()?);
-        // A start proves as much as a `pid` monitor does.
-        let kind = &config.kind;
-        let checks_service = self.watches(config, group)
-            && !(*kind == MonitorKind::Pid || kind.is_of_mirror() || kind.is_outside());
-        let runs = (config.servers.is_empty() || config.servers.contains(owner))
-            && entry.suspended.is_none()
-            && !state.pauses_monitor(config, owner);
+        let checks_service = self.watches(config, group) && tests_service(config);
         let passes =
             entry.reports.get(owner).is_some_and(|report| report.value.state == MonitorState::Normal);
-        Some(passes || !runs || !checks_service)
+        Some(passes || !state.runs_monitor(entry, owner) || !checks_service)
     }
 
     /// Ends the outages of the online groups whose check has now passed, or will not run.
     pub(super) fn on_monitors_changed(&mut self) {
         let passed =
             self.log.down.keys().filter(|group| self.has_passed(group) == Some(true)).filter_map(|group| {
-                let entry = self.state.groups.get(group).filter(|entry| is_serving(entry))?;
+                let entry =
+                    self.state.groups.get(group).filter(|entry| is_serving(entry) && self.works(group))?;
                 let owner = last_server(entry).filter(|owner| !self.log.is_away(owner))?;
                 Some((group.clone(), Phase { at: self.now, server: owner.clone() }))
             });
@@ -245,7 +269,7 @@ impl Tracker<'_> {
             Some((_, Some(id), _)) => Some(id),
             Some((index, None, began)) => {
                 let id = self.incident_for(cause, since);
-                self.log.join_ended(id, index, since.min(began));
+                self.log.join_ended(id, index, since.min(began), self.interrupts(group, id));
                 self.changed.insert(id);
                 Some(id)
             }
@@ -258,7 +282,7 @@ impl Tracker<'_> {
     }
 
     /// The cause, and the time of the first failed check. A monitor reports only after its retries.
-    fn check_failure(
+    pub(super) fn check_failure(
         &self,
         group: &GroupName,
         monitor: &MonitorName,
@@ -290,20 +314,19 @@ impl Tracker<'_> {
         )
     }
 
-    fn last_outage(&self, group: &GroupName) -> Option<&Outage> {
+    pub(super) fn last_outage(&self, group: &GroupName) -> Option<&Outage> {
         let mut recent = self.log.ended.iter().rev().take(SEARCHED_OUTAGES);
         recent.find(|outage| outage.group == *group).map(|outage| &**outage)
     }
 
-    fn watches(&self, monitor: &MonitorConfig, name: &GroupName) -> bool {
+    pub(super) fn watches(&self, monitor: &MonitorConfig, name: &GroupName) -> bool {
         let group = self.state.groups.get(name).and_then(|entry| entry.config.as_ref());
-        match (&monitor.target, &monitor.recovery.target) {
-            (Some(resource), _) | (None, RecoveryTarget::Resource(resource)) => {
+        Watched::by(monitor).is_some_and(|watched| match watched {
+            Watched::Resource(resource) => {
                 group.is_some_and(|group| group.value.resources.contains_key(resource))
             }
-            (None, RecoveryTarget::Group(group)) => group == name,
-            (None, RecoveryTarget::Cluster) => false,
-        }
+            Watched::Group(group) => group == name,
+        })
     }
 
     /// Notes the first good check of a group that has come back.
@@ -340,10 +363,12 @@ impl Tracker<'_> {
             self.take_pending(group);
             return self.end_outage(group, None);
         };
+        self.follow_service(group);
         if self.incident_of(group).is_none() && !is_serving(entry) {
             if let Some((cause, since)) = self.own_failure(group, entry) {
                 self.fail(group, cause, since);
-            } else if let Some(id) = self.incident_behind(entry).filter(|_| self.log.down.contains_key(group))
+            } else if let Some(id) =
+                self.incident_behind(group, entry).filter(|_| self.log.down.contains_key(group))
             {
                 self.join(id, group, self.now);
             }
@@ -382,6 +407,11 @@ impl Tracker<'_> {
         let vacate = vacate_of(entry).filter(|_| self.log.down.contains_key(group))?;
         match &vacate.reason {
             Reason::Lacks { resource, .. } => of_resource(resource, ""),
+            Reason::RuleUnmet { .. }
+                if self.leaves_with_backend(group, self.log.down.get(group)?.from.as_ref()?) =>
+            {
+                None
+            }
             Reason::RuleUnmet { group, unmet } if vacate.event == StartEvent::Failover => {
                 let cause =
                     Cause::RuleUnmet { group: group.clone(), server: server.clone(), unmet: shorten(unmet) };
@@ -392,11 +422,12 @@ impl Tracker<'_> {
     }
 
     /// The incident of the dependency or the server that a group stops with.
-    fn incident_behind(&self, entry: &GroupEntry) -> Option<u64> {
+    fn incident_behind(&self, group: &GroupName, entry: &GroupEntry) -> Option<u64> {
         let mut reason = &vacate_of(entry)?.reason;
         for _ in 0..MAX_DEPTH {
             let on = match reason {
                 Reason::DependencyStopped { on } | Reason::InstanceStopped { on } => on,
+                Reason::RuleUnmet { .. } => return self.recent_backend_incident(group),
                 Reason::ServerLeaving { server } => {
                     return self.log.newest(|incident| incident.is_away(server));
                 }

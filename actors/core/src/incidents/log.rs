@@ -1,14 +1,18 @@
 //! The bounded store of incidents and outages.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::{Cause, Incident, Outage, Phase, later};
-use crate::{ids::GroupName, registry::Shared, time::WallTime};
+use crate::{
+    ids::{GroupName, MonitorName},
+    registry::Shared,
+    time::WallTime,
+};
 
 /// The incidents that are kept. Open ones are never discarded.
 pub const INCIDENTS_LIMIT: usize = 200;
@@ -36,6 +40,12 @@ pub struct Incidents {
     pub alerts: Shared<BTreeMap<u64, u64>>,
     /// Failures that were counted before the owner reported the group as down.
     pub(crate) pending: Shared<BTreeMap<GroupName, PendingFailure>>,
+    /// The instances in `down` whose incident does not count them, because their service goes on. Needs level 21.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) tolerated: BTreeSet<GroupName>,
+    /// The health check that must pass to end a group's outage. Needs level 21.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) failed_checks: BTreeMap<GroupName, MonitorName>,
 }
 
 /// A failure that the group's next report turns into an outage.
@@ -99,7 +109,24 @@ impl Incidents {
         self.last
     }
 
-    /// The incident of a group's failure: that of its last one, if that is recent, or a new one.
+    /// Adds an incident for the recurrence of a closed one. It inherits the count, so that flapping stays quiet.
+    pub(super) fn add_after(
+        &mut self,
+        earlier: u64,
+        is_drilled: bool,
+        (cause, since, now): (Cause, WallTime, WallTime),
+    ) -> u64 {
+        let is_real = |earlier: &&Incident| !is_drilled && !earlier.drill;
+        let recurrences = self.get(earlier).filter(is_real).map_or(0, |it| it.reopened.saturating_add(1));
+        let id = self.add(cause, since, now);
+        if let Some(incident) = self.get_mut(id) {
+            (incident.follows, incident.reopened, incident.earlier_recurrences) =
+                (Some(earlier), recurrences, recurrences);
+        }
+        id
+    }
+
+    /// The incident of a group's failure: that of its last one, if that is recent, or a new one. It may be closed.
     pub(super) fn for_failure(&mut self, cause: Cause, since: WallTime, now: WallTime) -> u64 {
         let has_room = self.open().count() < OPEN_LIMIT;
         let same = self.newest(|incident| {
@@ -128,21 +155,50 @@ impl Incidents {
         incident.begin_outage(since);
     }
 
-    /// Makes the outage in progress part of an incident.
-    pub(super) fn join(&mut self, id: u64, group: &GroupName, since: WallTime) {
+    /// Makes the outage in progress part of an incident. Unless it `interrupts` a service, it is tolerated.
+    pub(super) fn join(&mut self, id: u64, group: &GroupName, since: WallTime, interrupts: bool) {
         let Some(outage) = self.down.get_mut(group) else { return };
         (outage.incident, outage.since) = (Some(id), since);
-        self.count(id, group, since);
+        if interrupts {
+            return self.count(id, group, since);
+        }
+        self.tolerated.insert(group.clone());
+        if let Some(incident) = self.get_mut(id) {
+            incident.tolerated += 1;
+        }
+    }
+
+    fn incident_mut(&mut self, group: &GroupName) -> Option<&mut Incident> {
+        self.get_mut(self.down.get(group)?.incident?)
+    }
+
+    /// Another instance serves again.
+    pub(super) fn tolerate(&mut self, group: &GroupName, now: WallTime) {
+        let Some(incident) = self.incident_mut(group) else { return };
+        (incident.down, incident.tolerated) = (incident.down.saturating_sub(1), incident.tolerated + 1);
+        incident.last_up = incident.last_up.max(now);
+        self.tolerated.insert(group.clone());
+    }
+
+    /// The last other instance has stopped.
+    pub(super) fn stop_tolerating(&mut self, group: &GroupName, now: WallTime) {
+        let Some(incident) = self.incident_mut(group) else { return };
+        incident.tolerated = incident.tolerated.saturating_sub(1);
+        let id = incident.id;
+        self.tolerated.remove(group);
+        self.count(id, group, now);
     }
 
     /// Makes a finished outage part of an incident.
-    pub(super) fn join_ended(&mut self, id: u64, index: usize, since: WallTime) {
+    pub(super) fn join_ended(&mut self, id: u64, index: usize, since: WallTime, interrupts: bool) {
         let Some(group) = self.ended.get(index).map(|outage| outage.group.clone()) else { return };
-        self.count(id, &group, since);
+        if interrupts {
+            self.count(id, &group, since);
+        }
         let Some(outage) = self.ended.get_mut(index) else { return };
         (outage.incident, outage.since) = (Some(id), since);
         let outage = outage.clone();
-        if let Some(incident) = self.get_mut(id) {
+        if let Some(incident) = self.get_mut(id).filter(|_| interrupts) {
             incident.end_outage(&outage);
         }
     }
@@ -159,8 +215,11 @@ impl Incidents {
         outage.checked = online.clone().filter(|online| checked_on.as_ref() == Some(&online.server));
         outage.online = online;
         let id = outage.incident;
-        if let Some(incident) = id.and_then(|id| self.get_mut(id)) {
-            incident.end_outage(&outage);
+        self.failed_checks.remove(group);
+        match (self.tolerated.remove(group), id.and_then(|id| self.get_mut(id))) {
+            (true, Some(incident)) => incident.tolerated = incident.tolerated.saturating_sub(1),
+            (false, Some(incident)) => incident.end_outage(&outage),
+            (_, None) => {}
         }
         if self.ended.len() >= OUTAGES_LIMIT {
             self.ended.pop_front();
@@ -172,7 +231,10 @@ impl Incidents {
     /// Resolves or reopens an incident that has changed.
     pub(super) fn update_status(&mut self, id: u64, now: WallTime) {
         let Some(incident) = self.get_mut(id) else { return };
-        if incident.down == 0 && incident.servers.values().all(|absence| absence.back.is_some()) {
+        if incident.down == 0
+            && incident.tolerated == 0
+            && incident.servers.values().all(|absence| absence.back.is_some())
+        {
             // A fault that is recorded only after its end moves the resolution on.
             let ends = incident.servers.values().filter_map(|absence| absence.back);
             incident.resolved =
@@ -185,6 +247,9 @@ impl Incidents {
     pub(super) fn rename(&mut self, old: &GroupName, new: &GroupName) {
         if let Some(outage) = self.down.remove(old) {
             self.down.insert(new.clone(), outage);
+        }
+        if let Some(monitor) = self.failed_checks.remove(old) {
+            self.failed_checks.insert(new.clone(), monitor);
         }
         self.pending.remove(old);
         for outage in

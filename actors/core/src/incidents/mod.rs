@@ -5,15 +5,19 @@
 //! The texts are not stored, and may change.
 //!
 //! ```text
-//!   a group is down            all groups run, a server is away           neither
+//!  a service is down       a server or an instance is missing             neither
 //!        Down  <------------------------>  Degraded  ----------------->  Resolved
-//!          ^------------------ the same fault within five minutes ----------'
+//!          ^------------- the same fault before the resolution settles -----'
 //! ```
+//!
+//! Once its resolution has settled, an incident is closed, and a recurrence is a new one that is linked to it. Below
+//! level 21, a recurrence within five minutes reopens it.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `log` | the bounded store, and the accounting of outages |
 //! | `groups` | when an outage begins and ends, and whether it is planned |
+//! | `services` | the outages of instances, of their frontends, and of groups that are online |
 //! | `servers` | lost servers, and the gaps in their leases that they report afterwards |
 //! | `alerts` | which incident an alert belongs to |
 //! | [`local`] | what a server without a quorum knows by itself |
@@ -24,6 +28,7 @@ mod groups;
 pub mod local;
 mod log;
 mod servers;
+mod services;
 mod text;
 mod tracker;
 
@@ -43,7 +48,7 @@ use crate::{
     time::WallTime,
 };
 
-/// The same fault reopens an incident for this long after it was resolved.
+/// The same fault counts as a recurrence for this long after an incident was resolved.
 const FLAP_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// How long a resolution must last before it is announced, if the incident was never reopened.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
@@ -61,6 +66,7 @@ pub struct Incident {
     /// When the cluster recorded it.
     pub opened: WallTime,
     pub resolved: Option<WallTime>,
+    /// How often its fault has recurred, in this record or in those that it [follows](Self::follows).
     pub reopened: u32,
     /// The first few affected groups.
     pub groups: Vec<GroupName>,
@@ -86,14 +92,28 @@ pub struct Incident {
     last_up: WallTime,
     /// The time between its outages, in milliseconds.
     up_ms: u64,
+    /// Its outages in progress that interrupt no service. Needs level 21.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    tolerated: u32,
+    /// Needs level 21.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    follows: Option<u64>,
+    /// The value of `reopened` when it was opened. Needs level 21.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    earlier_recurrences: u32,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// A group that should run does not.
+    /// A service that should work does not.
     Down,
-    /// All groups run, but a server is still away.
+    /// All services work, but a server or an instance is still missing.
     Degraded,
     Resolved,
 }
@@ -262,7 +282,20 @@ impl Incident {
             first_down: None,
             last_up: WallTime(0),
             up_ms: 0,
+            tolerated: 0,
+            follows: None,
+            earlier_recurrences: 0,
         }
+    }
+
+    /// The incident of the same group or server that was resolved at most five minutes before this one.
+    #[must_use]
+    pub fn follows(&self) -> Option<u64> {
+        self.follows
+    }
+
+    pub(crate) fn earlier_recurrences(&self) -> u32 {
+        self.earlier_recurrences
     }
 
     #[must_use]
@@ -313,9 +346,16 @@ impl Incident {
         self.resolved.is_none_or(|at| later(at, FLAP_WINDOW) >= now)
     }
 
+    /// Whether a fault at `at` needs a record of its own (level 21). A drill never shares a resolved one.
+    fn is_closed(&self, at: WallTime, is_drilled: bool) -> bool {
+        let is_over = self.resolved.is_some_and(|resolved| resolved < at);
+        is_over && (is_drilled || self.drill || self.settles_at().is_some_and(|settles| settles <= at))
+    }
+
     /// Notes whether a fault that is about to join was injected by a drill.
     fn note_fault(&mut self, is_drilled: bool) {
-        let is_first = self.resolved.is_some() || self.affected == 0 && self.servers.is_empty();
+        let is_first =
+            self.resolved.is_some() || self.affected == 0 && self.tolerated == 0 && self.servers.is_empty();
         self.drill = is_drilled && (is_first || self.drill);
     }
 

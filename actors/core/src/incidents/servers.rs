@@ -121,12 +121,30 @@ impl Tracker<'_> {
             .or_else(|| self.log.newest(|incident| incident.servers.get(server).is_some_and(is_recent)))
     }
 
+    /// The incident of an absence. `cause` is that of a new one.
+    fn incident_of_absence(
+        &mut self,
+        server: &ServerName,
+        cause: Cause,
+        since: WallTime,
+        exact: bool,
+    ) -> u64 {
+        let is_drilled = self.state.is_drilled(server, None, self.now);
+        match self.continued_by(server, since, exact) {
+            Some(id) => self.unless_closed(id, since, is_drilled, cause, since),
+            None => self.log.add(cause, since, self.now),
+        }
+    }
+
     pub(super) fn on_loss(&mut self, loss: &Loss) {
         let Loss { server, heard, .. } = loss;
         let since = heard.unwrap_or(self.now);
-        let id = self
-            .continued_by(server, since, heard.is_some())
-            .unwrap_or_else(|| self.log.add(Cause::ServerLost { server: server.clone() }, since, self.now));
+        let id = self.incident_of_absence(
+            server,
+            Cause::ServerLost { server: server.clone() },
+            since,
+            heard.is_some(),
+        );
         self.add_loss(id, loss);
     }
 
@@ -191,7 +209,9 @@ impl Tracker<'_> {
         }
         let state = self.state;
         for (group, _) in state.owned_by(server).filter(|(_, entry)| is_serving(entry)) {
-            self.end_outage(group, Some(Phase { at, server: server.clone() }));
+            if !self.follows_services() || self.works(group) {
+                self.end_outage(group, Some(Phase { at, server: server.clone() }));
+            }
         }
     }
 
@@ -209,8 +229,7 @@ impl Tracker<'_> {
         // A node that restarts on the same boot may be back before it is declared dead.
         let cause =
             if gap.restarted { Cause::ServerLost { server: server.clone() } } else { Cause::QuorumLost };
-        let known = lost_in.or_else(|| self.continued_by(server, gap.since, true));
-        let id = known.unwrap_or_else(|| self.log.add(cause, gap.since, self.now));
+        let id = lost_in.unwrap_or_else(|| self.incident_of_absence(server, cause, gap.since, true));
         if self.state.presence(server).is_some_and(|presence| presence.up) {
             self.on_back(server, gap.until);
         }
@@ -265,7 +284,7 @@ impl Tracker<'_> {
         for outage in self.log.ended.iter_mut().chain(self.log.down.values_mut()).filter(is_moved) {
             (outage.since, any) = (gap.since, true);
         }
-        if let Some(incident) = self.log.get_mut(id).filter(|_| any) {
+        if let Some(incident) = self.log.get_mut(id).filter(|incident| any && incident.affected > 0) {
             incident.backdate(gap.since);
         }
     }
@@ -294,7 +313,7 @@ impl Tracker<'_> {
             match known.get(group) {
                 Some((_, outage)) if outage.incident.is_some() => {}
                 // The guard stopped some of its resources, and they have been started again.
-                Some((index, _)) => self.log.join_ended(id, *index, since),
+                Some((index, _)) => self.log.join_ended(id, *index, since, self.interrupts(group, id)),
                 None => unrecorded.push((group, is_serving(entry), since)),
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Absence, Cause, Incident, Outage, Status, between};
+use super::{Absence, Cause, Incident, Outage, Status, between, groups::is_serving};
 use crate::{
     config::Automatic,
     ids::{GroupName, ServerName},
@@ -37,14 +37,19 @@ pub fn describe(state: &State, incident: &Incident, now: WallTime) -> Descriptio
     {
         return describe_local(incident, me, now);
     }
-    let down: Vec<&Outage> =
-        state.incidents.outages_of(incident.id).filter(|one| one.until.is_none()).take(2).collect();
-    let headline = headline(state, incident, &down, now);
+    let lasting = state.incidents.outages_of(incident.id).filter(|one| one.until.is_none());
+    let (tolerated, down): (Vec<&Outage>, _) =
+        lasting.partition(|one| state.incidents.tolerated.contains(&one.group));
+    let missing = tolerated.first().map(|outage| &outage.group);
+    let headline = headline(state, incident, &down, missing, now);
+    let cause = cause(incident, now);
     Description {
         headline: if incident.drill { format!("drill: {headline}") } else { headline },
-        cause: cause(incident, now),
+        cause: incident
+            .follows
+            .map_or_else(|| cause.clone(), |id| format!("soon after incident {id}: {cause}")),
         did: did(state, incident),
-        next: next(state, incident, down.first().copied()),
+        next: next(state, incident, down.first().copied(), missing),
     }
 }
 
@@ -102,13 +107,24 @@ fn describe_local(incident: &Incident, me: &ServerName, now: WallTime) -> Descri
     }
 }
 
-fn headline(state: &State, incident: &Incident, down: &[&Outage], now: WallTime) -> String {
+fn headline(
+    state: &State,
+    incident: &Incident,
+    down: &[&Outage],
+    missing: Option<&GroupName>,
+    now: WallTime,
+) -> String {
     let outage = span(incident.outage(now));
     if incident.down > 0 {
         return format!("{}: down for {outage}", names(down.iter().map(|one| &one.group), incident.down));
     }
-    let Some(last) = &incident.last else { return headline_without_outage(state, incident, now) };
+    if incident.affected == 0 {
+        return headline_without_outage(state, incident, missing, now);
+    }
     let groups = names(incident.groups.iter(), incident.affected);
+    let Some(last) = &incident.last else {
+        return format!("{groups}: another instance serves, {outage} outage");
+    };
     match (&last.online, incident.affected) {
         (None, 1) => format!("{groups}: stopped after {outage} outage"),
         (Some(online), 1) if last.is_failover() => {
@@ -121,7 +137,21 @@ fn headline(state: &State, incident: &Incident, down: &[&Outage], now: WallTime)
     }
 }
 
-fn headline_without_outage(state: &State, incident: &Incident, now: WallTime) -> String {
+fn headline_without_outage(
+    state: &State,
+    incident: &Incident,
+    missing: Option<&GroupName>,
+    now: WallTime,
+) -> String {
+    match (missing, incident.cause.group()) {
+        (Some(instance), _) if away(incident).next().is_none() => {
+            return format!("{instance} is down; no service is affected");
+        }
+        (None, Some(instance)) if incident.servers.is_empty() => {
+            return format!("{instance} was down; no service was affected");
+        }
+        _ => {}
+    }
     let servers = list(incident.servers.keys());
     let length = incident.servers.values().map(|absence| length_of(absence, now)).max().unwrap_or_default();
     match (incident.status(), away(incident).count()) {
@@ -212,13 +242,15 @@ fn did(state: &State, incident: &Incident) -> Vec<String> {
     did
 }
 
-fn next(state: &State, incident: &Incident, down: Option<&Outage>) -> String {
+fn next(state: &State, incident: &Incident, down: Option<&Outage>, missing: Option<&GroupName>) -> String {
     match (down, away(incident).next()) {
         (Some(outage), _) => next_for_group(state, incident, &outage.group),
         (None, Some(server)) => {
             format!("start {server} again; if it is lost for good, run `tasuki server remove {server}`")
         }
-        (None, None) => "nothing".to_owned(),
+        (None, None) => {
+            missing.map_or_else(|| "nothing".to_owned(), |group| next_for_group(state, incident, group))
+        }
     }
 }
 
@@ -281,6 +313,9 @@ fn next_for_group(state: &State, incident: &Incident, group: &GroupName) -> Stri
         Some(_) => format!(
             "unless it can fail over, {group} stays failed: fix the cause, then run `tasuki group start {group}`"
         ),
+        None if is_serving(entry) => {
+            format!("{group} runs on {owner}, but does not serve; `tasuki check` says why")
+        }
         None => format!("{group} is starting on {owner}"),
     }
 }

@@ -8,7 +8,7 @@ use super::{
     servers::{Loss, lost_before},
 };
 use crate::{
-    ids::ServerName,
+    ids::{ResourceName, ServerName},
     registry::{Author, Command, Key, Level, Proposal, State},
     time::WallTime,
 };
@@ -42,12 +42,17 @@ pub(super) struct Tracker<'a> {
     pub by: Option<&'a ServerName>,
     /// The incidents whose status may have changed.
     pub changed: BTreeSet<u64>,
+    /// The standalone resources with an instance whose outage has begun, ended or become a fault.
+    pub touched: BTreeSet<ResourceName>,
 }
 
 fn track(state: &mut State, now: WallTime, by: Option<&ServerName>, work: impl FnOnce(&mut Tracker<'_>)) {
     let log = mem::take(&mut state.incidents);
-    let mut tracker = Tracker { state, log, now, by, changed: BTreeSet::new() };
+    let mut tracker = Tracker { state, log, now, by, changed: BTreeSet::new(), touched: BTreeSet::new() };
     work(&mut tracker);
+    for resource in mem::take(&mut tracker.touched) {
+        tracker.follow_instances(&resource);
+    }
     let Tracker { mut log, changed, .. } = tracker;
     for id in changed {
         log.update_status(id, now);
@@ -84,7 +89,10 @@ pub(crate) fn follow(state: &mut State, proposal: &Proposal, before: Before, key
             Command::CountRestart { group, monitor, server, .. } => {
                 tracker.on_restart(group, monitor, server)
             }
-            Command::MonitorReport { monitor, server, report } => tracker.on_check(monitor, server, report),
+            Command::MonitorReport { monitor, server, report } => {
+                tracker.on_check(monitor, server, report);
+                tracker.on_failed_check(monitor, server);
+            }
             Command::Finally { group, .. } => tracker.on_final_action(group),
             Command::ServerStarted { server, .. } | Command::RodeThrough { server, .. } => {
                 tracker.on_back(server, proposal.at);
@@ -100,6 +108,10 @@ pub(crate) fn follow(state: &mut State, proposal: &Proposal, before: Before, key
                 | Key::Ownership(group)
                 | Key::Report(group)
                 | Key::Facts(group) => tracker.follow_group(group),
+                Key::Note(name) => {
+                    let promoter = state.database_of(name).and_then(|resource| state.promoter(resource));
+                    promoter.into_iter().for_each(|group| tracker.follow_service(group));
+                }
                 Key::ServerConfig(server) => tracker.on_configured(server),
                 _ => {}
             }

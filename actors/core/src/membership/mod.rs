@@ -13,6 +13,7 @@ pub mod lease;
 pub mod lease_heartbeat;
 pub mod link;
 pub mod raft_admission;
+pub mod readiness;
 pub mod reset;
 pub mod roster;
 pub mod rtt;

@@ -242,7 +242,7 @@ pub(super) fn how_to_free(server: &ServerName) -> String {
     format!("if {server} is powered off, `tasuki fence confirm {server} --yes` frees it")
 }
 
-pub(super) fn current_report(entry: &GroupEntry) -> Option<&Item<GroupReport>> {
+pub(crate) fn current_report(entry: &GroupEntry) -> Option<&Item<GroupReport>> {
     entry.report.as_deref().filter(|report| report.value.epoch == entry.ownership.value.epoch)
 }
 

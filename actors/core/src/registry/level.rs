@@ -74,11 +74,14 @@ impl Level {
     pub const PAGING: Self = Self(19);
     /// A revocation marks its server as down, and the same incarnation may return to the groups that wait for it.
     pub const AWAITED: Self = Self(20);
+    /// Incidents count the outages of services, and a closed one is not reopened; the alert `port-blocked`; traces
+    /// over HTTPS.
+    pub const VERDICTS: Self = Self(21);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::AWAITED;
+pub const KNOWN: Level = Level::VERDICTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
@@ -232,6 +235,7 @@ pub fn of_config(config: &ClusterConfig) -> Level {
         .chain(config.uses_attributes().then_some(Level::MAINTENANCE))
         .chain(fences)
         .chain((!config.settings.telemetry.is_off()).then_some(Level::INCIDENTS))
+        .chain(config.settings.telemetry.traces.iter().filter(|it| it.uses_tls()).map(|_| Level::VERDICTS))
         .chain(notices)
         .chain(least);
     all.chain(isolates.map(|_| Level::ISOLATION)).fold(Level::BASE, Level::max)

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     config::{Cardinality, ResourceKind, TypedConfig, Value},
+    ids::NetworkName,
     postgresql::{hba, settings},
 };
 
@@ -62,7 +63,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
             .default(Preset::Text("/run/postgresql"))
             .per_server(),
         attribute("port", INTEGER, "The TCP port, the same on every server.")
-            .default(Preset::Number(5432))
+            .default(Preset::Number(DEFAULT_PORT as i64))
             .range(1, 65535),
         attribute("user", STRING, "The system user, and the database superuser.")
             .default(Preset::Text("postgres")),
@@ -161,6 +162,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
             .range(100, DAY_MS),
     ],
 };
+
+const DEFAULT_PORT: u16 = 5432;
 
 /// A change to any other parameter applies at the next start.
 const RELOADABLE: [&str; 14] = [
@@ -291,6 +294,18 @@ impl ResourceKind {
     #[must_use]
     pub fn is_postgresql(&self) -> bool {
         matches!(self.type_name(), POSTGRESQL | AGENT_TYPE)
+    }
+
+    /// The network and the port of a PostgreSQL resource's replication.
+    pub(crate) fn postgresql_port(&self) -> Option<(NetworkName, u16)> {
+        let agent = self.clone().into_agent();
+        let parameter = |wanted: &str| {
+            ocf::parameters(agent.typed(AGENT_TYPE)?)
+                .find(|(name, _)| *name == wanted)
+                .map(|(_, value)| value)
+        };
+        let port = parameter("port").map_or(Some(DEFAULT_PORT), |port| port.parse().ok())?;
+        Some((parameter("network")?.as_str().into(), port))
     }
 
     /// A `postgresql` resource as a resource of its agent, and any other as it is.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tasuki_core::{
-    config::{ClusterConfig, InitialCopy, MirrorDiskConfig, NetworkUse, OnDiskFailure, ResourceKind},
+    config::{ClusterConfig, InitialCopy, MirrorDiskConfig, OnDiskFailure, ResourceKind},
     ids::{GroupName, NetworkName, ServerName, VolumeName},
     mirror::state::Rules,
     registry::State,
@@ -78,19 +78,10 @@ fn rules(
     }
 }
 
-/// A volume's replication network: the one it names, else the first mirror network, else the first
-/// interconnect, else the first network.
+/// See [`MirrorDiskConfig::network_in`].
 #[must_use]
 pub fn network_of(config: &ClusterConfig, disk: &MirrorDiskConfig) -> Option<NetworkName> {
-    let networks = &config.settings.networks;
-    let first_for = |wanted: NetworkUse| {
-        networks.iter().find(|(_, network)| network.uses.contains(&wanted)).map(|(name, _)| name.clone())
-    };
-    disk.network
-        .clone()
-        .or_else(|| first_for(NetworkUse::Mirror))
-        .or_else(|| first_for(NetworkUse::Interconnect))
-        .or_else(|| networks.keys().next().cloned())
+    disk.network_in(&config.settings)
 }
 
 /// A server's listen addresses for a volume; empty if it has no address on the replication network.
@@ -111,6 +102,7 @@ pub fn listen_addresses(
 mod tests {
     use super::*;
     use crate::mock::config as cluster;
+    use tasuki_core::config::NetworkUse;
 
     #[test]
     fn mirror_data_goes_over_the_network_named_or_made_for_it() {

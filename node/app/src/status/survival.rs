@@ -13,6 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
+    config::TieBreak,
     ids::{GroupName, Lineage, NetworkName, Revision, ServerName},
     membership::{
         tie_break::Mode,
@@ -23,7 +24,7 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-use super::{ServerStatus, is_responsive, plan};
+use super::{MemberKind, ServerStatus, is_responsive, plan};
 
 /// Whether the loss of one more server would be survived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +107,7 @@ impl StrandedCache {
 
     /// Runs the simulation of `plan --matrix`, unless the cached result is valid. Also returns a warning if the
     /// result is outdated.
-    fn get_or_compute(
+    pub(crate) fn get_or_compute(
         &self,
         state: &State,
         view: &View,
@@ -195,22 +196,39 @@ pub(super) fn survival(
     servers: &[ServerStatus],
     last: Option<&StrandedCache>,
 ) -> (Survival, Option<String>) {
-    let confirmed = last.is_some();
-    let up = |server: &&ServerStatus| is_responsive(server);
-    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    let voters = count(servers.iter().filter(|s| s.voter).count());
-    let voters_up = count(servers.iter().filter(|s| s.voter).filter(up).count());
-    let needed = voters / 2 + 1;
     // Without quorum, no group can be placed.
     let (stranded, warning) = last.map(|last| last.get_or_compute(state, view, node)).unwrap_or_default();
-    let tie_break = tie_break(state, node).filter(|_| voters == 2 && voters_up == 2);
-    let survives = confirmed && (voters_up > needed || tie_break.is_some());
-    (Survival { survives, voters, voters_up, needed, stranded, tie_break }, warning)
+    (Survival { stranded, ..votes(state, node, servers, last.is_some()) }, warning)
 }
 
-/// The location of the tie-break record, if it is reachable and would let either of two voters continue alone
-/// (R14).
+/// The part of the answer that is about the quorum.
+pub(crate) fn votes(
+    state: &State,
+    node: &NodeStatus,
+    servers: &[ServerStatus],
+    has_quorum: bool,
+) -> Survival {
+    let voters = servers.iter().filter(|server| server.voter);
+    let up: Vec<&ServerName> = voters.clone().filter(|it| is_responsive(it)).map(|it| &it.name).collect();
+    let (voters, count) = (voters.count(), |n: usize| u32::try_from(n).unwrap_or(u32::MAX));
+    let needed = voters / 2 + 1;
+    let mut witnesses = servers.iter().filter(|server| server.kind == MemberKind::Register);
+    let reach_witness =
+        witnesses.all(|witness| up.iter().all(|voter| state.can_connect(voter, &witness.name)));
+    let tie_break = tie_break(state, node).filter(|_| voters == 2 && up.len() == 2 && reach_witness);
+    let survives =
+        has_quorum && (up.len() > needed && state.could_elect_after_loss(&up, needed) || tie_break.is_some());
+    let (voters, voters_up, needed) = (count(voters), count(up.len()), count(needed));
+    Survival { survives, voters, voters_up, needed, stranded: Vec::new(), tie_break }
+}
+
+/// The tie-break that would let either of two voters continue alone. A record must be reachable and name both (R14).
 pub(crate) fn tie_break(state: &State, node: &NodeStatus) -> Option<String> {
+    match state.settings.as_ref().map(|settings| &settings.value.votes.tie_break) {
+        Some(TieBreak::Fence) => return Some("fencing".to_owned()),
+        Some(TieBreak::UnsafePing { .. }) => return Some("a ping".to_owned()),
+        _ => {}
+    }
     let seen = node.tie_break.as_ref().filter(|seen| seen.problem.is_none() && seen.record.is_some())?;
     let both = state.tie_break.as_ref().is_some_and(|note| matches!(note.value.record.mode, Mode::Pair(..)));
     both.then(|| seen.place.clone())
@@ -235,6 +253,10 @@ impl Survival {
         }
         let voters = match &self.tie_break {
             Some(location) => format!("{voters_up} of {voters} voters are up, {location} breaks a tie"),
+            None if *voters == 1 => "only one server has a vote".to_owned(),
+            None if !self.survives && voters_up > needed => {
+                format!("{voters_up} of {voters} voters are up, but a port between them is blocked")
+            }
             None => format!("{voters_up} of {voters} voters are up, {needed} {is} needed"),
         };
         let names: Vec<&str> = self.stranded.iter().map(GroupName::as_str).collect();

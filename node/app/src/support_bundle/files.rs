@@ -86,7 +86,7 @@ impl App {
     /// This server's view of the cluster.
     async fn cluster_view_files(&self, by: &Caller, state: &State) -> Vec<FileChunk> {
         let mut files = vec![
-            json_file("state/status", self.cluster_status(by).await),
+            json_file("state/status", self.cluster_report(by).await),
             json_file("state/what-if", self.plan_matrix(by).await),
             json_file("state/plan", self.plan_picture(by).await),
             json_file("state/registry", Ok(registry::dump(state))),

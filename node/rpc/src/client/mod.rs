@@ -210,7 +210,7 @@ fn decode_response<M: prost::Message + Default>(answer: Bytes) -> Result<M, Stat
 
 /// The error for a response that this version cannot decode.
 #[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
-fn malformed_response(error: Malformed) -> AppError {
+pub(crate) fn malformed_response(error: Malformed) -> AppError {
     AppError::Failed(format!("the node's answer cannot be read ({error}): it may run another version"))
 }
 

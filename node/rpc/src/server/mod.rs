@@ -42,6 +42,7 @@ mod servers;
 mod stack;
 pub mod tie_break;
 mod type_;
+mod verdict;
 mod vote;
 mod web;
 
@@ -91,6 +92,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     servers::serve,
     stack::serve,
     type_::serve,
+    verdict::serve,
     vote::serve,
     web::serve,
     web::serve_links,

@@ -3,7 +3,7 @@
 use tasuki_app::{
     monitors,
     observation::Observation,
-    status::{self, GroupStatus},
+    status::{self, GroupStatus, ServiceStatus},
 };
 use tasuki_core::{
     ids::ServerName,
@@ -13,6 +13,7 @@ use tasuki_core::{
         drift::Drift,
         state::{ClusterMode, GroupState, MonitorState, ResourceState, Target},
     },
+    verdict::Verdict,
 };
 
 use crate::{
@@ -91,6 +92,14 @@ pub fn collect(out: &mut Exposition, seen: &Observation, totals: &Totals) {
     for (planned, label) in [(false, "false"), (true, "true")] {
         outages
             .add(&[("planned", label)], totals.outages.get(&planned).cloned().unwrap_or(Histogram::OUTAGES));
+    }
+}
+
+pub fn collect_services(out: &mut Exposition, services: &[ServiceStatus]) {
+    let (states, words) =
+        (out.gauge("service_state", "The verdict on each service."), Verdict::ALL.map(Verdict::word));
+    for service in services {
+        states.add_states(&[("service", service.name.as_str())], &words, service.verdict.word());
     }
 }
 

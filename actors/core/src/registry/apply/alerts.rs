@@ -84,11 +84,13 @@ pub(super) fn follow(state: &mut State, command: &Command) {
         derived.extend(of_gap(state, change.at, server, gap));
     }
     for alert in derived {
-        if !state.incidents.has_alert_like(&alert, &state.alerts) {
+        if !state.incidents.has_alert_like(state, &alert) {
             state.alerts.record_alert(alert);
         }
     }
-    state.incidents.attach(&state.alerts, change.at);
+    let mut incidents = std::mem::take(&mut state.incidents);
+    incidents.attach(state, change.at);
+    state.incidents = incidents;
     let may_end = |key: &Key| {
         matches!(
             key,

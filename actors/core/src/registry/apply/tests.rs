@@ -50,6 +50,7 @@ mod operators;
 mod ownership;
 mod passwords;
 mod pools;
+mod readiness;
 mod reads;
 mod rename;
 mod repeated;

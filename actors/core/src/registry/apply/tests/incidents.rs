@@ -13,6 +13,7 @@ use crate::{
 };
 
 mod servers;
+mod services;
 
 /// A registry at the newest level with a clock, in which `web` is online on kiki.
 struct Story {
@@ -177,8 +178,9 @@ fn a_failing_start_is_one_incident_with_few_alerts_and_stays_open_while_it_is_do
 }
 
 #[test]
-fn flapping_is_one_incident_whose_outage_is_the_sum() {
+fn below_level_21_flapping_is_one_incident_whose_outage_is_the_sum() {
     let mut story = Story::new();
+    story.fixture.state.level.as_mut().unwrap().value = Level::AWAITED;
     story.crash("web");
     let (first, resolved) = (story.incident().settles_at().unwrap().0, story.now);
     (0..4).for_each(|_| story.wait(60_000).crash("web"));

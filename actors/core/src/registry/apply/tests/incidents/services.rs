@@ -1,0 +1,253 @@
+//! Tests that the verdict and the incidents agree on whether a service works.
+
+use super::*;
+use crate::verdict::{Observer, assess};
+
+impl Story {
+    /// `proxy` runs on every server, and `answers` checks it. `web` follows that check if it `is_frontend`.
+    fn with_proxy(is_frontend: bool) -> Self {
+        let mut story = Self::new();
+        let recovery =
+            RecoveryConfig { target: RecoveryTarget::Resource("proxy".into()), ..monitor().recovery };
+        story.fixture.configure(|config| {
+            config.groups.remove(&"mail".into());
+            config.resources.insert("proxy".into(), definition(Cardinality::Uniform));
+            config.monitors.insert("answers".into(), MonitorConfig { recovery, ..check_of("proxy") });
+            config
+                .groups
+                .get_mut(&web())
+                .unwrap()
+                .rules
+                .healthy
+                .extend(is_frontend.then(|| "answers".into()));
+        });
+        for (instance, server) in [("proxy#1", "kiki"), ("proxy#2", "lala"), ("proxy#3", "momo")] {
+            story.start(instance, server);
+            story.check(server, MonitorState::Normal);
+        }
+        story.wait(60_000);
+        story
+    }
+
+    /// `answers` checks `web`.
+    fn with_check(change: impl FnOnce(&mut MonitorConfig)) -> Self {
+        let (mut story, mut check) = (Self::new(), check_of("app"));
+        change(&mut check);
+        story.fixture.configure(|config| drop(config.monitors.insert("answers".into(), check)));
+        story
+    }
+
+    fn check(&mut self, server: &str, state: MonitorState) {
+        let report = MonitorReport { state, detail: "HTTP 500".into() };
+        self.ok(Command::MonitorReport { monitor: "answers".into(), server: server.into(), report });
+    }
+
+    fn verdict_as(&self, service: &str, change: impl FnOnce(&mut Observer)) -> String {
+        let mut observer = Observer::new("momo".into(), WallTime(self.now));
+        change(&mut observer);
+        let found = assess(self.state(), &observer).into_iter().find(|one| one.name == service);
+        found.map(|one| format!("{}: {}", one.verdict().word(), one.evidence)).unwrap_or_default()
+    }
+
+    fn verdict(&self, service: &str) -> String {
+        self.verdict_as(service, |_| ())
+    }
+
+    fn leave_for_health(&mut self) {
+        self.ask_release("web", Reason::RuleUnmet { group: web(), unmet: "`answers` to pass".into() });
+        self.stop("web");
+        self.start("web", "lala");
+    }
+}
+
+fn check_of(target: &str) -> MonitorConfig {
+    let kind = MonitorKind::Exec { command: vec!["check".into()], user: None, directory: None };
+    MonitorConfig {
+        kind,
+        interval: Duration::from_secs(2),
+        retries: 2,
+        target: Some(target.into()),
+        ..monitor()
+    }
+}
+
+#[test]
+fn a_service_serves_only_with_a_lease_and_a_pass() {
+    let mut story = Story::with_check(|_| ());
+    assert_eq!(story.verdict("web"), "unknown: monitor answers has not passed on kiki yet");
+    story.check("kiki", MonitorState::Normal);
+    story.check("lala", MonitorState::Error);
+    assert_eq!(story.verdict("web"), "serving: monitor answers passes on kiki");
+    let lost = story.verdict_as("web", |observer| observer.unreachable.extend(["kiki".into()]));
+    assert_eq!(lost, "down: kiki has lost its lease");
+    let alone = story.verdict_as("web", |observer| observer.has_quorum = false);
+    assert_eq!(alone, "unknown: the state of web is not known without a quorum");
+    story.ok(Command::StopGroup { group: web(), force: false });
+    assert_eq!(story.verdict("web"), "stopped: web is stopped on purpose");
+    assert_eq!(story.state().incidents.last, 0);
+}
+
+#[test]
+fn only_a_group_that_is_meant_to_fail_over_is_degraded_without_a_successor() {
+    let stranded = |change: fn(&mut GroupConfig)| {
+        let mut story = Story::new();
+        story.fixture.configure_web(change);
+        story.verdict_as("web", |observer| observer.stranded.extend([web()]))
+    };
+    assert_eq!(stranded(|_| ()), "degraded: no other server could take web");
+    assert!(stranded(|web| web.failover = Automatic::Manual).starts_with("serving"));
+    assert!(stranded(|web| web.servers.truncate(1)).starts_with("serving"));
+}
+
+#[test]
+fn a_failed_check_is_an_outage_without_a_restart_unless_it_only_warns() {
+    let mut story = Story::with_check(|_| ());
+    story.check("kiki", MonitorState::Error);
+    assert_eq!(story.verdict("web"), "down: monitor answers failed on kiki: HTTP 500");
+    story.wait(1000).check("kiki", MonitorState::Normal);
+    assert!(
+        story.summary().starts_with("resolved | web: running again on kiki, 5.0 s"),
+        "{}",
+        story.summary()
+    );
+
+    let mut story = Story::with_check(|check| (check.recovery.restarts, check.recovery.failovers) = (0, 0));
+    story.check("kiki", MonitorState::Error);
+    assert_eq!(story.verdict("web"), "degraded: monitor answers warns on kiki: HTTP 500");
+    assert_eq!(story.state().incidents.last, 0);
+}
+
+#[test]
+fn an_outage_awaits_the_check_even_if_a_crash_has_opened_its_incident() {
+    let mut story = Story::with_check(|_| ());
+    story.crash("web");
+    story.wait(5000).check("kiki", MonitorState::Error);
+    story.check("kiki", MonitorState::Unknown);
+    story.report("web", GroupState::OnlinePending);
+    story.report("web", GroupState::Online);
+    assert_eq!(story.incident().status(), Status::Down);
+    assert_eq!(story.verdict("web"), "down: web has not recovered from a failure");
+    story.check("kiki", MonitorState::Normal);
+    assert_eq!(story.incident().status(), Status::Resolved);
+}
+
+#[test]
+fn a_group_that_stays_online_without_its_link_is_down() {
+    let mut story = Story::new();
+    let lacks = |what: Option<&str>| {
+        let (resource, server, what) = ("app".into(), "kiki".into(), what.map(str::to_owned));
+        Command::Lacks { group: web(), epoch: Epoch(1), resource, server, what }
+    };
+    story.ok(lacks(Some("eth0 has no link")));
+    assert_eq!(story.verdict("web"), "down: resource app failed on kiki: eth0 has no link");
+    story.wait(3000).report("web", GroupState::Online);
+    assert!(story.summary().starts_with("down | web: down for 3.0 s"), "{}", story.summary());
+    story.ok(lacks(None));
+    assert_eq!(story.incident().status(), Status::Resolved);
+}
+
+#[test]
+fn a_clone_is_down_only_while_no_instance_serves() {
+    let mut story = Story::with_proxy(false);
+    story.report("proxy#2", GroupState::Error);
+    assert_eq!(story.verdict("proxy"), "degraded: proxy lacks 1 of 3 instances");
+    assert!(story.summary().starts_with("degraded | proxy#2 is down; no service is"), "{}", story.summary());
+    story.report("proxy#3", GroupState::Error);
+    story.wait(9000).report("proxy#1", GroupState::Error);
+    assert_eq!(story.verdict("proxy"), "down: proxy#1 does not run");
+    story.wait(2000).report("proxy#2", GroupState::Online);
+    story.wait(9000);
+    let incidents = story.state().incidents.all();
+    let found: Vec<_> = incidents.map(|it| (it.status(), it.outage(WallTime(story.now)).as_secs())).collect();
+    assert_eq!(found, [(Status::Resolved, 0), (Status::Degraded, 0), (Status::Degraded, 2)]);
+    story.report("proxy#1", GroupState::Online);
+    story.report("proxy#3", GroupState::Online);
+    assert_eq!(story.state().incidents.open().next(), None);
+}
+
+#[test]
+fn the_outage_of_a_lost_proxy_ends_when_its_address_has_moved() {
+    let mut story = Story::with_proxy(true);
+    assert_eq!(story.verdict("proxy"), "", "it is part of web");
+    story.lose("kiki", 1000);
+    story.start("web", "lala");
+    story.wait(60_000);
+    assert_eq!(
+        story.summary(),
+        "degraded | web: failed over to lala, 1.1 s outage | kiki stopped responding"
+    );
+    assert_eq!(story.verdict("web"), "degraded: proxy lacks 1 of 3 instances");
+    story.boot("kiki");
+    assert!(story.summary().starts_with("degraded"), "{}", story.summary());
+    story.start("proxy#1", "kiki");
+    assert!(story.summary().starts_with("resolved | web: failed over to lala, 1.1 s"), "{}", story.summary());
+}
+
+#[test]
+fn a_sick_proxy_and_the_move_of_its_address_are_one_outage() {
+    let mut story = Story::with_proxy(true);
+    story.check("momo", MonitorState::Error);
+    assert_eq!(story.incident().affected, 0, "no client uses that instance");
+    story.check("momo", MonitorState::Normal);
+    story.wait(60_000).check("kiki", MonitorState::Error);
+    assert_eq!(story.verdict("web"), "down: web has not recovered from a failure");
+    story.leave_for_health();
+    let incident = story.state().incidents.get(2).unwrap();
+    assert_eq!((incident.status(), &incident.groups[..]), (Status::Degraded, &[web()][..]));
+    assert_eq!((incident.outage(WallTime(story.now)).as_millis(), story.state().incidents.last), (4200, 2));
+}
+
+#[test]
+fn an_address_that_leaves_a_stopping_proxy_opens_an_incident_only_if_that_has_failed() {
+    let left = || {
+        let mut story = Story::with_proxy(true);
+        story.report("proxy#1", GroupState::OfflinePending);
+        story.ask_release("web", Reason::RuleUnmet { group: web(), unmet: "`answers` to pass".into() });
+        story.stop("web");
+        assert_eq!(story.state().incidents.last, 0);
+        story
+    };
+    let mut planned = left();
+    planned.start("web", "lala");
+    assert_eq!(planned.state().incidents.last, 0);
+    let mut failed = left();
+    failed.report("proxy#1", GroupState::Error);
+    assert!(failed.summary().starts_with("down | web: down for 0.1 s"), "{}", failed.summary());
+}
+
+#[test]
+fn a_closed_incident_stays_as_it_is_and_its_recurrence_links_to_it() {
+    let faults: [fn(&mut Story); 2] = [
+        |story| story.crash("web"),
+        |story| {
+            story.lose("lala", 1000);
+            story.wait(1000).boot("lala");
+        },
+    ];
+    for fault in faults {
+        let mut story = Story::new();
+        fault(&mut story);
+        let (closed, alerts) = (story.incident().clone(), story.state().incidents.alerts.len());
+        fault(story.wait(60_000));
+        let log = &story.state().incidents;
+        assert_eq!(log.get(1), Some(&closed));
+        assert_eq!(log.alerts.values().filter(|incident| **incident == 1).count(), alerts);
+        let recurrence = log.get(2).unwrap();
+        assert_eq!((recurrence.follows(), recurrence.reopened), (Some(1), 1));
+        let cause = describe(story.state(), recurrence, WallTime(story.now)).cause;
+        assert!(cause.starts_with("soon after incident 1: "), "{cause}");
+        // Its resolution needs 40 s to settle, so further flapping stays in it.
+        fault(story.wait(30_000));
+        assert_eq!(story.state().incidents.last, 2);
+    }
+}
+
+#[test]
+fn below_level_21_every_instance_counts_and_an_online_group_is_never_down() {
+    let mut story = Story::with_proxy(true);
+    story.fixture.state.level.as_mut().unwrap().value = Level::AWAITED;
+    story.check("kiki", MonitorState::Error);
+    assert_eq!(story.state().incidents.last, 0);
+    story.report("proxy#2", GroupState::Error);
+    assert_eq!(story.incident().status(), Status::Down);
+}

@@ -1,0 +1,49 @@
+//! `tasuki.v1.Verdict`: whether each service works.
+
+use tasuki_app::{
+    AppError,
+    status::{ClusterReport, ServiceStatus},
+};
+use tasuki_core::verdict::{EvidenceKind, Verdict};
+use tasuki_proto::v1::{VerdictRequest, VerdictResponse};
+use tonic::{Code, Request};
+
+use super::{
+    calls::HandlerTable,
+    convert::{Malformed, OnWire},
+};
+use crate::client::{Client, malformed_response};
+
+pub(super) fn serve(served: &mut HandlerTable) {
+    served
+        .answer("cluster_report", |app, by, _: VerdictRequest| async move { app.cluster_report(&by).await });
+}
+
+impl Client {
+    /// The cluster's status, with the verdict on each service. An older node gives no verdicts.
+    ///
+    /// # Errors
+    /// If the node returns an error or is unreachable.
+    pub async fn cluster_report(&self) -> Result<ClusterReport, AppError> {
+        match self.call(Request::new(VerdictRequest {})).await {
+            Ok(answer) => OnWire::from_wire(answer).map_err(malformed_response),
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(ClusterReport::new(self.cluster_status().await?, Vec::new()))
+            }
+            Err(status) => Err(status.into()),
+        }
+    }
+}
+
+impl OnWire<VerdictResponse> for ClusterReport {
+    fn into_wire(self) -> VerdictResponse {
+        VerdictResponse { status: self.status.into_wire(), services: self.services.into_wire() }
+    }
+
+    fn from_wire(message: VerdictResponse) -> Result<Self, Malformed> {
+        Ok(Self::new(OnWire::from_wire(message.status)?, OnWire::from_wire(message.services)?))
+    }
+}
+
+open_messages! { ServiceStatus = ServiceStatus { name, verdict, kind, evidence, group, groups; since = since_ms } }
+spelled!(Verdict, EvidenceKind);
