@@ -29,12 +29,13 @@ fn both_are_off_by_default_and_need_their_level() {
         assert_eq!(of_config(&config), Level::INCIDENTS, "{section}");
         assert!(to_toml(&config).contains(section), "{section}");
     }
+    assert_eq!(of_config(&with("[traces]\nurl = \"https://collector\"").unwrap()), Level::VERDICTS);
 }
 
 #[test]
 fn a_taken_port_an_unknown_network_and_an_unusable_url_are_refused() {
     let keys = ["port = 29001", "port = 29003", "port = 0", "network = \"nowhere\""];
-    let urls = ["https://a", "a:4318", "http://", "http://u:p@a", "http://a:0", "http://a:x", "http://a/b c"];
+    let urls = ["ftp://a", "a:4318", "http://", "http://u:p@a", "http://a:0", "http://a:x", "http://a/b c"];
     let metrics = keys.map(|key| format!("[metrics]\n{key}"));
     for section in metrics.into_iter().chain(urls.map(|url| format!("[traces]\nurl = \"{url}\""))) {
         assert_eq!(with(&section).err(), Some(vec![Code::BadValue]), "{section}");

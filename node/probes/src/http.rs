@@ -1,7 +1,11 @@
 //! The `http` probe: checks a web server's response. A failure message quotes the status and the start of the
 //! body.
 
-use std::{fmt::Write as _, pin::pin, time::Duration};
+use std::{
+    fmt::Write as _,
+    pin::pin,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -253,8 +257,14 @@ pub(crate) struct Reply {
     pub status: StatusCode,
     /// As much as the probe needs.
     pub body: Vec<u8>,
-    /// `Retry-After`, if it is a number of seconds.
     pub retry_after: Option<Duration>,
+}
+
+/// The wait that a `Retry-After` header asks for, in seconds or by a date.
+#[must_use]
+pub fn retry_after(value: &str, now: SystemTime) -> Option<Duration> {
+    let until_date = || Some(httpdate::parse_http_date(value).ok()?.duration_since(now).unwrap_or_default());
+    value.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 async fn connect(target: &Target, limit: Duration) -> Result<Connection, ProbeError> {
@@ -288,7 +298,8 @@ pub(crate) async fn send_request(
     let answered = async {
         let answer = client.send_request(request).await.map_err(failed)?;
         let (status, mut body) = (answer.status(), Vec::new());
-        let seconds = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let asked = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let retry_after = asked.and_then(|value| retry_after(value, SystemTime::now()));
         if !target.expects(status) {
             // The body is only for the message, so wait briefly.
             let _as_far_as_it_came =
@@ -302,7 +313,7 @@ pub(crate) async fn send_request(
             };
             read_body(answer, &mut body, found).await.map_err(failed)?;
         }
-        Ok::<_, ProbeError>(Reply { status, body, retry_after: seconds.map(Duration::from_secs) })
+        Ok::<_, ProbeError>(Reply { status, body, retry_after })
     };
     // The connection moves only while it is polled, and may end before the answer has been read.
     let moving = async {

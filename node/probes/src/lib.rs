@@ -60,6 +60,7 @@ mod tls;
 mod wire;
 
 pub use helper::{HELPER_COMMAND, run_helper};
+pub use http::retry_after;
 pub use nic::NIC;
 pub use pool::ProbePool;
 pub use post::template::{check_template, check_template_with_secret};

@@ -8,8 +8,10 @@
 //! | `exposition` | the text format |
 //! | `outages` | counts finished outages, and decides when a trace is complete |
 //! | `trace` | the spans of one failover |
-//! | `otlp` | sends traces to the collector |
+//! | `otlp` | queues traces, and retries |
+//! | `collector` | one request to the collector |
 
+mod collector;
 mod exposition;
 mod listen;
 mod metrics;
@@ -27,7 +29,8 @@ use tasuki_core::ids::ServerName;
 /// dropping the future closes the listeners.
 pub async fn run(app: App, server: ServerName) {
     let totals = Arc::new(Mutex::new(outages::Totals::default()));
-    let (queue, exporting) = otlp::exporter(app.watch(), totals.clone());
+    let (queue, exporting) =
+        otlp::exporter(app.watch(), collector::Credentials::from_environment(), totals.clone());
     let scraper = scrape::Scraper::new(app.clone(), totals.clone());
     tokio::select! {
         () = listen::serve(app.watch(), &server, scraper) => {}

@@ -2,7 +2,7 @@
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `url` | The collector's OTLP/HTTP endpoint, such as `"http://10.1.0.5:4318"`. Without a path, `/v1/traces` is used | required |
+//! | `url` | The collector's OTLP/HTTP endpoint, such as `"http://10.1.0.5:4318"`. Without a path, `/v1/traces` is used. `https://` needs feature level 21 | required |
 
 use std::net::Ipv6Addr;
 
@@ -18,9 +18,15 @@ pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
         // The value is not repeated, because it may contain a password.
         let problem = section
             .reading
-            .problem(Code::BadValue, &url.span(), format!("{} is not a plain HTTP URL", section.label("url")))
-            .expected("\"http://HOST:PORT\" with an optional path, and without a login")
-            .remedy("name a collector's OTLP/HTTP port; for TLS or a login, run a collector that forwards");
+            .problem(
+                Code::BadValue,
+                &url.span(),
+                format!("{} is not a plain HTTP or HTTPS URL", section.label("url")),
+            )
+            .expected(
+                "\"http://HOST:PORT\" or \"https://HOST:PORT\" with an optional path, and without a login",
+            )
+            .remedy("name a collector's OTLP/HTTP port; a login goes into /etc/tasuki/traces.headers");
         section.reading.add(problem);
     }
     section.finish();
@@ -34,7 +40,9 @@ pub(crate) fn write(traces: &TracesConfig) -> TomlSection {
 }
 
 fn is_plain_url(url: &str) -> bool {
-    let Some(rest) = url.strip_prefix("http://") else { return false };
+    let Some(rest) = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")) else {
+        return false;
+    };
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (host, port) = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unzip();
     let host = host.unwrap_or(authority);

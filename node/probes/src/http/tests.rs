@@ -218,3 +218,11 @@ fn pages_are_summarised_by_title_and_texts_by_first_line() {
     assert_eq!(summarise_body("é".repeat(500).as_bytes()).chars().count(), MAX_QUOTED);
     assert_eq!(summarise_body(b""), "");
 }
+
+#[test]
+fn retry_after_is_a_number_of_seconds_or_a_date() {
+    let now = SystemTime::UNIX_EPOCH + Duration::from_secs(30);
+    let values = ["7", "Thu, 01 Jan 1970 00:02:00 GMT", "Thu, 01 Jan 1970 00:00:01 GMT", "soon"];
+    let waits = values.map(|value| retry_after(value, now).map(|wait| wait.as_secs()));
+    assert_eq!(waits, [Some(7), Some(90), Some(0), None]);
+}
