@@ -92,7 +92,8 @@ fn a_rewind_keeps_the_files_of_the_operator_or_gives_way_to_a_base_backup() {
 fn r54_a_standby_keeps_its_data_if_the_primary_is_lost_during_its_rebuild() {
     let Some(mut stage) = Stage::form() else { return };
     let shared = stage.shared_directory("restore").display().to_string();
-    let restore = format!("until test -e {shared}/go; do sleep 0.1; done; cp -a {shared}/backup/. $PGDATA");
+    // Without the backup it fails, and the first standbys take a base backup.
+    let restore = format!("cp -a {shared}/backup/. $PGDATA && until test -e {shared}/go; do sleep 0.1; done");
     stage.begin(&format!("create_standby = \"{restore}\""));
     let primary = stage.primary();
     let [rebuilt, other] = Stage::others(primary);
@@ -103,6 +104,6 @@ fn r54_a_standby_keeps_its_data_if_the_primary_is_lost_during_its_rebuild() {
     stage.write();
     stage.power_off(primary);
     stage.sh(rebuilt, &format!("touch {shared}/go"));
-    assert_eq!(stage.await_commit(), rebuilt);
+    stage.await_status(rebuilt, "promoted;");
     stage.check_rows_on(rebuilt);
 }
