@@ -152,7 +152,10 @@ async fn r14_of_many_claims_at_once_exactly_one_is_done() {
         async move {
             let done = loop {
                 match client.swap(&witness, Some(&before), &after).await {
-                    Ok(outcome) => break outcome == Swap::Done,
+                    // Its own earlier request may have been applied after the read below.
+                    Ok(outcome) => {
+                        break outcome == Swap::Done || outcome == Swap::Other(Some(after.clone()));
+                    }
                     // Indeterminate: the current record shows whether it was applied (R16).
                     Err(RegisterError::Unreachable(_)) => match client.read(&witness).await {
                         Ok(now) if now.as_ref() != Some(&before) => break now.as_ref() == Some(&after),
