@@ -300,6 +300,7 @@ impl Agent for Services {
             // A start does nothing to an active unit, which would go on without the group's disks and addresses.
             if seen.unit.activity() != Activity::Stopped && !self.was_pulled_in(&seen) {
                 remarks.push(format!("{unit} was running outside the cluster's control, and is restarted"));
+                self.await_start(unit, until).await;
                 self.halt(&self.locate(&seen).await?, until, remarks).await?;
             }
         }
@@ -319,6 +320,9 @@ impl Agent for Services {
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let until = Instant::now() + service_config(request)?.time("stop_timeout");
+        if let Some(held) = self.read_record(&request.group, &request.resource)? {
+            self.await_start(&held.unit, until).await;
+        }
         self.release(&request.group, &request.resource, until, remarks).await
     }
 
@@ -352,6 +356,7 @@ impl Agent for Services {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let until = Instant::now() + service_config(request)?.time("stop_timeout");
         let Some(seen) = self.find_unmanaged(request).await? else { return Ok(()) };
+        self.await_start(&seen.unit.id, until).await;
         let mut remarks = Vec::new();
         let stopped = self.halt(&self.locate(&seen).await?, until, &mut remarks).await;
         for remark in remarks {

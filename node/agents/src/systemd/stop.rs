@@ -13,7 +13,7 @@ use tasuki_system::{
 };
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{
@@ -26,6 +26,9 @@ use crate::{mounted::failed, record_error};
 
 /// The wait after SIGKILL, which only processes blocked on I/O survive.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stop waits for a start that is in progress.
+const START_GRACE: Duration = Duration::from_secs(10);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a pending stop checks whether Tasuki itself is being stopped.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a unit's triggers are stopped before those that keep coming back are reported.
@@ -48,6 +51,19 @@ impl Services {
             remarks.push(format!("systemd may still be using {}: {error}", path.display()));
         }
         self.records.remove(group, resource).map_err(record_error)
+    }
+
+    /// Lets a start that is in progress finish, for at most half of the time `until`. A daemon may lose a SIGTERM that
+    /// arrives before it is ready: MariaDB then hangs until it is killed.
+    pub(super) async fn await_start(&self, unit: &str, until: Instant) {
+        let is_starting = |seen: UnitStatus| seen.unit.active == "activating" && seen.unit.has_job;
+        let started = async {
+            while self.bus.read_state(unit).await.is_ok_and(is_starting) {
+                sleep(START_POLL_INTERVAL).await;
+            }
+        };
+        let grace = START_GRACE.min(until.duration_since(Instant::now()) / 2);
+        let _a_longer_start_is_interrupted = timeout(grace, started).await;
     }
 
     /// Stops the unit, and kills what is left of it at `until`.

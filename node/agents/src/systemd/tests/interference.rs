@@ -256,3 +256,32 @@ async fn a_groups_units_get_their_drop_ins_and_unloaded_ones_need_no_reload() {
         assert_eq!([for_starts == 0, for_stops == 0], [is_collected; 2]);
     }
 }
+
+#[tokio::test]
+async fn a_stop_lets_a_start_finish_unless_it_takes_long_or_is_only_queued() {
+    let Some(Bench { dir: _dir, systemd, services }) = bench(Unit::default()).await else { return };
+    let stops_within = async |seconds: u64, stop_timeout: u64| {
+        let kind = ResourceKind::Typed(typed(&[("stop_timeout", Value::Duration(stop_timeout * 1000))]));
+        let (request, mut remarks) = (ResourceRequest { kind, ..request_for(UNIT) }, Vec::new());
+        let stopped = timeout(Duration::from_secs(seconds), services.stop(&request, &mut remarks)).await;
+        stopped.map(Result::unwrap).is_ok()
+    };
+    let begin = async |state| {
+        start(&services, UNIT).await.unwrap();
+        systemd.change(UNIT, state, 99).await;
+        systemd.jobs();
+    };
+
+    begin("activating").await;
+    assert!(!stops_within(1, 60).await);
+    assert_eq!(systemd.jobs(), [""; 0]);
+    systemd.change(UNIT, "active", 0).await;
+    assert!(stops_within(8, 60).await);
+    assert_eq!(systemd.jobs(), [STOP]);
+
+    for (state, stop_timeout) in [("activating", 4), ("inactive", 60)] {
+        begin(state).await;
+        assert!(stops_within(8, stop_timeout).await, "{state}");
+        assert_eq!(systemd.jobs(), [STOP], "{state}");
+    }
+}
