@@ -69,6 +69,7 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
 
     files::write(&postgres.marker(Marker::Promoting), "")?;
     record.timeline = Some(postgres.promote(received.end.timeline, timeline)?);
+    postgres.set_aside_skipped_timelines()?;
     record.standbys = parameters.policy.choose(retained, &record.standbys);
     record.sequence = registry.next_sequence(Some(&record));
     let newest = registry.commit(&record)?;
@@ -89,7 +90,7 @@ fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
         if seen.standby.is_some() {
             postgres.configure(&[("primary_conninfo", ""), ("synchronous_standby_names", NOBODY)])?;
         }
-        if seen.is_paused() && !seen.replica.is_restored {
+        if seen.is_paused_early() {
             // Resuming would end the recovery at a target, or the server if a limit is too low.
             if std::mem::replace(&mut was_restarted, true) {
                 return fail("its replay is paused, even after a restart; see PostgreSQL's log");

@@ -1,7 +1,10 @@
-//! Archives the WAL that a former primary had not archived. The new primary never archives it, and a standby would
-//! recycle it, so without this no earlier backup could be restored past it.
+//! Archives what PostgreSQL would not: the WAL that a former primary had left, and the history files of skipped
+//! timelines. No earlier backup could be restored past either.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use super::{InData, Postgres};
 use crate::{Result, files, parameters::Parameters, programs::run};
@@ -21,8 +24,7 @@ impl Postgres<'_> {
             return Ok(());
         }
         // With `always`, the standby archives them itself.
-        let configured = self.parameters.configured(&["archive_mode", "archive_command"])?;
-        if configured["archive_mode"] != "on" || configured["archive_command"].is_empty() {
+        if self.archive_mode()? != "on" {
             return Ok(());
         }
         let spool = spool(self.parameters);
@@ -35,6 +37,23 @@ impl Postgres<'_> {
             files::rename(&status.join(format!("{name}.ready")), &status.join(format!("{name}.done")))?;
         }
         Ok(())
+    }
+
+    /// For a promoted server. A restore looks for timelines only up to the first that has no history file. PostgreSQL's
+    /// archiver is not given these, because it would stop at one that the failed promotion has archived already.
+    pub fn set_aside_skipped_timelines(&self) -> Result<()> {
+        let skipped = self.skipped_timelines();
+        if !skipped.is_empty() && self.archive_mode()? != "off" {
+            skipped.iter().try_for_each(|file| files::copy_into(file, &spool(self.parameters)))?;
+        }
+        Ok(())
+    }
+
+    /// `off` without an `archive_command`.
+    fn archive_mode(&self) -> Result<String> {
+        let configured = self.parameters.configured(&["archive_mode", "archive_command"])?;
+        Ok(if configured["archive_command"].is_empty() { "off" } else { &configured["archive_mode"] }
+            .to_owned())
     }
 
     pub fn unarchived(&self) -> usize {
@@ -51,14 +70,25 @@ fn leftovers(parameters: &Parameters) -> Vec<String> {
 
 /// Runs `archive_command` for each file, however long it takes. One that fails does not hold back the others.
 pub(crate) fn archive_leftovers(parameters: &Parameters) -> Result<()> {
-    let command = parameters.configured_value("archive_command")?;
+    let commands = parameters.configured(&["archive_command", "restore_command"])?;
+    let run_with = |setting: &str, name: &str, path: &Path| {
+        let expand = |part: &str| part.replace("%p", &path.to_string_lossy()).replace("%f", name);
+        let line = commands[setting].split("%%").map(expand).collect::<Vec<_>>().join("%");
+        run(parameters.command("/bin/sh").args(["-c", &line]).current_dir(&parameters.data))
+    };
+    let is_in_archive = |name: &str| {
+        let copy = files::with_suffix(&spool(parameters).join(name), files::UNFINISHED);
+        let is_fetched = files::remove(&copy).is_ok() && run_with("restore_command", name, &copy).is_ok();
+        fs::remove_file(copy).is_ok() && is_fetched
+    };
     let archive = |name: String| -> Result<()> {
         let path = spool(parameters).join(&name);
-        let expand = |part: &str| part.replace("%p", &path.to_string_lossy()).replace("%f", &name);
-        let line = command.split("%%").map(expand).collect::<Vec<_>>().join("%");
-        run(parameters.command("/bin/sh").args(["-c", &line]).current_dir(&parameters.data))?;
-        Ok(fs::remove_file(path)?)
+        match run_with("archive_command", &name, &path) {
+            // A skipped timeline has two history files, and either will do.
+            Err(error) if !(name.ends_with(".history") && is_in_archive(&name)) => Err(error),
+            _ => Ok(fs::remove_file(path)?),
+        }
     };
-    let pending = leftovers(parameters).into_iter().filter(|_| !command.is_empty());
+    let pending = leftovers(parameters).into_iter().filter(|_| !commands["archive_command"].is_empty());
     pending.map(archive).collect::<Vec<_>>().into_iter().collect()
 }

@@ -46,7 +46,7 @@ pub(crate) struct Standby {
     sent: u64,
     has_receiver: bool,
     pub is_streaming: bool,
-    pub is_paused: bool,
+    is_paused: bool,
     /// It has no source of WAL, and waits for one.
     is_idle: bool,
     /// When it last read its configuration.
@@ -69,6 +69,11 @@ impl Observation {
 
     pub fn is_paused(&self) -> bool {
         self.standby.as_ref().is_some_and(|standby| standby.is_paused)
+    }
+
+    /// Whether its replay is paused anywhere but at the target of a restore.
+    pub fn is_paused_early(&self) -> bool {
+        self.is_paused() && (!self.replica.is_restored || self.replica.is_replaying)
     }
 
     /// Whether it is a restore that has run out of WAL before its target.
@@ -148,8 +153,9 @@ impl Postgres<'_> {
                     seen.unchanged = self.progress.observe(standby.replayed.to_string(), false);
                     seen.replayed = Lsn(standby.replayed);
                     seen.replica.is_replaying = match seen.replica.is_restored {
+                        true if standby.is_paused => self.has_low_limits()?,
                         // The archive may only be unreachable.
-                        true => !standby.is_paused && (!standby.is_idle || self.has_target()?),
+                        true => !standby.is_idle || self.has_target()?,
                         false => !standby.is_idle,
                     };
                     seen.standby = Some(standby);
@@ -250,14 +256,18 @@ impl Postgres<'_> {
         }
     }
 
-    /// Whether a paused replay would go on after a restart: the primary has raised a limit, or an earlier version
-    /// has started it with a recovery target.
-    pub fn is_paused_by_settings(&mut self) -> Result<bool> {
+    /// Whether its replay is paused and would go on after a restart: the WAL has raised a limit, or an earlier version
+    /// has started a standby with a recovery target.
+    pub fn is_paused_by_settings(&mut self, seen: &Observation) -> Result<bool> {
+        Ok(seen.is_paused_early() && (self.has_low_limits()? || self.has_target()?))
+    }
+
+    fn has_low_limits(&mut self) -> Result<bool> {
         let control = self.parameters.control(&self.parameters.data)?;
         let too_low = LIMITS.map(|(name, label)| {
             format!("current_setting('{name}')::int < {}", control.number::<u32>(label).unwrap_or(0))
         });
-        Ok(self.value(&format!("SELECT to_json({})", too_low.join(" OR ")))? || self.has_target()?)
+        self.value(&format!("SELECT to_json({})", too_low.join(" OR ")))
     }
 
     fn has_target(&mut self) -> Result<bool> {

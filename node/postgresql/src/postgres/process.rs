@@ -238,6 +238,12 @@ impl Postgres<'_> {
         Ok(())
     }
 
+    /// The history files that stand for skipped timelines.
+    pub(super) fn skipped_timelines(&self) -> Vec<PathBuf> {
+        let files = self.timelines().into_iter().map(|timeline| self.history_file(timeline));
+        files.filter(|file| fs::read(file).is_ok_and(|content| content == SKIPPED.as_bytes())).collect()
+    }
+
     /// Promotes it from timeline `from` to `reserved` or a later one, and returns that when it accepts writes. The cluster
     /// enforces the timeout.
     pub fn promote(&mut self, from: u32, reserved: u32) -> Result<u32> {

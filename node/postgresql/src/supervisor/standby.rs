@@ -62,6 +62,10 @@ impl Follower {
         }
         let seen = instance.postgres.observe()?;
         let objection = publish(instance, record, &seen)?;
+        if instance.postgres.is_paused_by_settings(&seen)? && !instance.registry.is_unmanaged()? {
+            instance.report("restarting, because its settings do not let it replay the primary's WAL");
+            return start(instance, None);
+        }
         let Some(record) = record else {
             return Ok(objection.map_or("ready to become the first primary".to_owned(), |why| {
                 format!("not promotable: {why}")
@@ -73,14 +77,6 @@ impl Follower {
             instance.postgres.configure(&[("synchronous_standby_names", NOBODY)])?;
             if followed.is_none() {
                 instance.postgres.detach()?;
-            }
-            if standby.is_paused
-                && !seen.replica.is_restored
-                && instance.postgres.is_paused_by_settings()?
-                && !instance.registry.is_unmanaged()?
-            {
-                instance.report("restarting, because its settings do not let it replay the primary's WAL");
-                return start(instance, None);
             }
         }
         let lag = seen.lag(record.position);

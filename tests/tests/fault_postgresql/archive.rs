@@ -1,0 +1,154 @@
+//! The WAL archive, and the backups that depend on it.
+
+use std::{fs, path::Path};
+
+use tasuki_tests::hosts::SERVERS;
+
+use super::{
+    ALL,
+    stage::{Stage, until},
+};
+
+/// Its `archive_command` refuses to overwrite another file, as PostgreSQL's manual asks.
+fn archive_settings(archive: &Path) -> String {
+    let archive = archive.display();
+    format!(
+        "parameters = {{ archive_mode = \"on\", wal_keep_size = 0, max_wal_size = \"32MB\", min_wal_size = \"32MB\", \
+         archive_command = \"while test -e {archive}/hangs; do sleep 1; done; \
+         cp -n %p {archive}/%f; cmp %p {archive}/%f\", \
+         restore_command = \"cp {archive}/%f %p\" }}"
+    )
+}
+
+/// Stops the database, and prepares a restore to just before the deletion. Returns the segment with that target.
+fn delete_rows_and_unpack_backup(stage: &Stage, archive: &Path, server: usize) -> String {
+    let primary = stage.primary();
+    stage.sql(primary, "SELECT pg_create_restore_point('good')");
+    stage.sql(primary, "DELETE FROM public.t");
+    let last = stage.sql(primary, "SELECT pg_walfile_name(pg_switch_wal() - 1)");
+    until("the last segment", || archive.join(&last).exists());
+    stage.stop();
+    let target = "echo \"recovery_target_name = 'good'\" >>data/postgresql.auto.conf";
+    stage.sh(server, &format!("rm -r data && mv backup data && touch data/recovery.signal && {target}"));
+    last
+}
+
+fn promote_restore(stage: &Stage, server: usize) {
+    stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[server]));
+    stage.tasuki(&format!("group start db --on {}", SERVERS[server]));
+    stage.check_rows();
+}
+
+#[test]
+fn the_archive_has_no_gap_and_serves_a_late_standby_and_a_restore() {
+    let Some(stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    stage.begin(&archive_settings(&archive));
+    let old = stage.primary();
+    let [new, late] = Stage::others(old);
+    stage.sh(new, "pg_basebackup -c fast -D backup");
+    let switch = |server| {
+        stage.write();
+        stage.sql(server, "SELECT pg_walfile_name(pg_switch_wal() - 1)")
+    };
+    fs::write(archive.join("hangs"), "").unwrap();
+    let unarchived = [switch(old), switch(old)];
+    stage.switch_over(new);
+    stage.await_status(old, "it has WAL left to archive");
+    fs::remove_file(archive.join("hangs")).unwrap();
+    until("the archived segments", || unarchived.iter().all(|name| archive.join(name).exists()));
+
+    stage.tasuki(&format!("resource stop pg --on {}", SERVERS[late]));
+    let needed = switch(new);
+    until("a removed segment", || {
+        stage.sql(new, "SELECT pg_switch_wal(); CHECKPOINT");
+        !stage.directory(new).join("data/pg_wal").join(&needed).exists()
+    });
+    stage.tasuki("resource start pg");
+    stage.check_rows();
+    assert!(!stage.directory(late).join("kept").exists(), "it has caught up from the archive");
+
+    let last = delete_rows_and_unpack_backup(&stage, &archive, new);
+    fs::rename(archive.join(&last), archive.join("late")).unwrap();
+    stage.tasuki("resource start pg");
+    stage.await_status(new, "its WAL ends before the recovery target");
+    fs::rename(archive.join("late"), archive.join(&last)).unwrap();
+    promote_restore(&stage, new);
+    stage.switch_over(old);
+    stage.check_rows();
+}
+
+/// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
+#[test]
+fn r54_an_interrupted_promotion_leaves_the_others_eligible_on_a_timeline_that_a_restore_finds() {
+    let Some(mut stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    stage.begin(&archive_settings(&archive));
+    let old = stage.primary();
+    let [failing, next] = Stage::others(old);
+    stage.sh(old, "pg_basebackup -c fast -D backup");
+    let directory = stage.directory(failing);
+    let hold = format!("cp pg_wal/*.history {}; sleep 600", directory.display());
+    stage.sql(failing, &format!("ALTER SYSTEM SET recovery_end_command = '{hold}'; SELECT pg_reload_conf()"));
+    stage.tasuki(&format!("group move db --to {} --no-wait", SERVERS[failing]));
+    until("the end of its recovery", || stage.sh(failing, "ls").contains(".history"));
+    stage.power_off(failing);
+    let primary = stage.await_commit();
+    assert!([old, next].contains(&primary));
+    assert_eq!(stage.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), "00000004");
+    until("the skipped timeline in the archive", || archive.join("00000003.history").exists());
+    stage.power_on(failing);
+    stage.check_rows();
+    // The archive refuses its own file of that name.
+    until("nothing left to archive", || fs::read_dir(directory.join("unarchived")).unwrap().count() == 0);
+
+    delete_rows_and_unpack_backup(&stage, &archive, old);
+    stage.tasuki("resource start pg");
+    promote_restore(&stage, old);
+}
+
+#[test]
+fn a_restore_goes_on_to_its_target_after_a_limit_was_raised() {
+    let Some(stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    stage.begin(&archive_settings(&archive));
+    stage.sh(0, "pg_basebackup -c fast -D backup");
+    ALL.into_iter().for_each(|server| _ = stage.sql(server, "ALTER SYSTEM SET max_connections = 150"));
+    stage.stop();
+    stage.tasuki("resource start pg");
+    stage.tasuki("group start db");
+    stage.write();
+    delete_rows_and_unpack_backup(&stage, &archive, 0);
+    stage.tasuki("resource start pg");
+    stage.await_replay(0);
+    promote_restore(&stage, 0);
+}
+
+#[test]
+fn pgbackrest_builds_a_standby() {
+    if std::process::Command::new("pgbackrest").arg("version").output().is_err() {
+        return println!("skipped, because pgbackrest is not installed");
+    }
+    let Some(stage) = Stage::form() else { return };
+    let repository = stage.shared_directory("repository").display().to_string();
+    let tool = format!(
+        "pgbackrest --stanza=shop --repo1-path={repository} --lock-path={repository}/lock --log-level-file=off"
+    );
+    stage.begin(&format!(
+        "create_standby = \"{tool} --pg1-path=$PGDATA --type=preserve restore\"\n\
+         parameters = {{ archive_mode = \"on\", archive_command = \"{tool} --pg1-path=$PWD archive-push %p\", \
+         restore_command = \"{tool} --pg1-path=$PWD archive-get %f %p\" }}"
+    ));
+    let primary = stage.primary();
+    let local = format!("{tool} --pg1-path=$PWD/data --pg1-socket-path=$PWD");
+    stage.sh(primary, &format!("{local} stanza-create && {local} --start-fast --compress-type=none backup"));
+    stage.write();
+    let [standby, _] = Stage::others(primary);
+    stage.sh(standby, ": >log/agent.log");
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[standby]));
+    until("the new copy", || stage.directory(standby).join("kept").exists());
+    stage.switch_over(standby);
+    stage.check_rows();
+    let log = stage.sh(standby, "cat log/agent.log");
+    assert!(log.contains("running create_standby") && !log.contains("copying the database"), "{log}");
+}
