@@ -15,6 +15,7 @@ use crate::{
     clients,
     cluster::Cluster,
     history::{Event, HARNESS, History},
+    layout::Service,
     outlet,
     plan::{Plan, Step},
     receiver,
@@ -26,6 +27,8 @@ use crate::{
 const RECOVERY_LIMIT: Duration = Duration::from_secs(75);
 /// After this time, an operator starts a group with `failover = "manual"` that is still down.
 const OPERATOR_DELAY: Duration = Duration::from_secs(12);
+/// After this time, which is longer than that back-off, an operator resets a group that a monitor has given up on.
+const RESET_DELAY: Duration = Duration::from_secs(45);
 /// Neither the history nor a drive signals a change, so waits poll them.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -206,23 +209,23 @@ fn perform(cluster: &Cluster, steps: &[Step]) {
 /// Waits for the cluster to recover, and then reads its data and measures it. Returns whether it has recovered.
 fn finish_round(cluster: &Cluster) -> bool {
     cluster.history.record(Event::Healed);
-    let began = Instant::now();
-    let mut manual: Vec<_> =
-        cluster.layout.services.iter().filter(|service| service.manual_failover).collect();
+    let mut began = Instant::now();
+    let mut unhelped: Vec<_> = cluster.layout.services.iter().collect();
     let recovered = loop {
         let problems = recovers::problems(&cluster.history.read(), cluster.history.now());
         if problems.is_empty() || began.elapsed() > RECOVERY_LIMIT {
             break problems.is_empty();
         }
         let is_down = |group: &str| problems.iter().any(|it| it.kind == "not-served" && it.group == group);
-        if began.elapsed() > OPERATOR_DELAY
-            && let Some(service) = manual.pop_if(|service| is_down(&service.group))
-        {
+        unhelped.retain(|service| {
+            let verb = is_down(&service.group).then(|| operator_command(cluster, service, began.elapsed()));
+            let Some(verb) = verb.flatten() else { return true };
             cluster.history.record(Event::StartedByOperator(service.group.clone()));
-            cluster.servers().any(|server| {
-                cluster.sh(server, &format!("tasuki group start {}", service.group)).succeeded()
-            });
-        }
+            let command = format!("tasuki group {verb} {}", service.group);
+            cluster.servers().any(|server| cluster.sh(server, &command).succeeded());
+            began = Instant::now();
+            false
+        });
         thread::sleep(POLL_INTERVAL);
     };
     cluster.history.record(Event::RoundEnded { recovered });
@@ -235,6 +238,17 @@ fn finish_round(cluster: &Cluster) -> bool {
         cluster.servers().for_each(|server| drop(cluster.sh(server, diagnosis)));
     }
     recovered
+}
+
+/// The `tasuki group` command that the manual asks for, when a service has been down for so long.
+fn operator_command(cluster: &Cluster, service: &Service, down_for: Duration) -> Option<&'static str> {
+    if service.manual_failover {
+        return (down_for > OPERATOR_DELAY).then_some("start");
+    }
+    let now = cluster.history.now();
+    (down_for > RESET_DELAY
+        && recovers::may_have_reached_final_action(&cluster.history.read(), &service.group, now))
+    .then_some("reset")
 }
 
 fn read_all_rows(cluster: &Cluster) {

@@ -40,6 +40,7 @@ impl Example {
     pub fn with_protocol(protocol: Protocol) -> Self {
         let web = Service::new("web", &SERVERS, Ipv4Addr::new(10, 1, 0, 100), protocol);
         let web = Service {
+            monitor: Some("watch".to_owned()),
             notices_hang: Some(20_000),
             rides_through: true,
             ..web.with(Part::Process("app".to_owned()))

@@ -1,6 +1,6 @@
 //! After the last step of a round has undone its fault, everything runs again without an operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tasuki_tests::hosts::is_only_jitter;
 
@@ -11,12 +11,18 @@ use crate::{
     workloads::MIXED_VERSIONS,
 };
 
-pub(super) const CHECKER: Checker = Checker { name: "recovers", check, exceptions: &[MANUAL, JITTER, MIXED] };
+pub(super) const CHECKER: Checker =
+    Checker { name: "recovers", check, exceptions: &[MANUAL, FINAL, JITTER, MIXED] };
 
 const MANUAL: Exception = Exception {
     page: "configuration.md",
     sentence: "Whether the group moves to another server after a failure: `auto` or `manual`",
 };
+
+const FINAL: Exception =
+    Exception { page: "monitors.md", sentence: "**A monitor's final action is its last step**" };
+/// One for a restart, one for a failover, and one for the final action.
+const FAULTS_TO_FINAL_ACTION: usize = 3;
 
 /// A warning of `tasuki check` that does not count. A busy host and most faults cause it.
 const JITTER: Exception = Exception {
@@ -41,15 +47,38 @@ fn check(history: &History) -> Vec<Finding> {
                     // An expired lease alone is no failure of the group or of its server.
                     let is_failure = |(_, impact)| matches!(impact, &Impact::Lost(_) | &Impact::Restarts(_));
                     let failed = round.impacts(entry.at).any(is_failure) || round.has_double_fault(entry.at);
+                    let is_manual = history.layout.service(group).is_some_and(|it| it.manual_failover);
                     let text = format!("{group} stayed down until an operator started it");
-                    findings
-                        .push(Finding::new("needed-operator", entry.at, group, text).allow(MANUAL, failed));
+                    findings.push(
+                        Finding::new("needed-operator", entry.at, group, text)
+                            .allow(MANUAL, is_manual && failed)
+                            .allow(FINAL, may_have_reached_final_action(history, group, entry.at)),
+                    );
                 }
                 _ => (),
             }
         }
     }
     findings
+}
+
+/// Whether the group's monitor has failed it, after enough faults of its service to use up the recovery.
+pub(crate) fn may_have_reached_final_action(history: &History, group: &str, now: Millis) -> bool {
+    let Some(monitor) = history.layout.service(group).and_then(|it| it.monitor.as_ref()) else {
+        return false;
+    };
+    let is_fault =
+        |impact: &Impact| matches!(impact, Impact::Restarts(it) | Impact::Hangs(it) if it == group);
+    let faults = history.rounds().flat_map(|round| {
+        let steps = round.impacts(now).filter(|(_, impact)| is_fault(impact));
+        steps.map(move |(step, _)| (round.number, step))
+    });
+    let has_failed = |report: &Report| {
+        let mut failed = report.groups.iter().filter(|it| it.name == group && !it.online);
+        failed.any(|it| it.reason.contains(&format!("monitor {monitor}:")))
+    };
+    faults.collect::<BTreeSet<_>>().len() >= FAULTS_TO_FINAL_ACTION
+        && reports(history.until(now)).next_back().is_some_and(|(_, report)| has_failed(report))
 }
 
 /// What keeps the cluster from being healthy at a time after a round's steps. Symptoms of a service that is down or
@@ -152,6 +181,20 @@ mod tests {
         };
         assert!(is_healthy("", true) && is_healthy("; detect = 3s is too low; use 5s (TSK-1790)", true));
         assert!(!is_healthy("", false) && !is_healthy("; lala is down", true));
+    }
+
+    #[test]
+    fn an_operator_is_needed_only_after_a_monitors_final_action() {
+        let after_crashes = |count: usize, reason: &str| {
+            let mut example = Example::new();
+            example.round(&vec![Impact::Restarts("web".to_owned()); count]).reports(|report| {
+                (report.groups[0].online, report.groups[0].reason) = (false, reason.to_owned());
+            });
+            example.event(Event::StartedByOperator("web".to_owned())).violations(&CHECKER)
+        };
+        assert_eq!(after_crashes(3, "resource app: monitor watch: exit code 1"), [""; 0]);
+        assert_eq!(after_crashes(2, "resource app: monitor watch: exit code 1"), ["needed-operator"]);
+        assert_eq!(after_crashes(3, "resource app: exit code 1"), ["needed-operator"]);
     }
 
     #[test]
