@@ -356,7 +356,6 @@ impl Agent for Services {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let until = Instant::now() + service_config(request)?.time("stop_timeout");
         let Some(seen) = self.find_unmanaged(request).await? else { return Ok(()) };
-        self.await_start(&seen.unit.id, until).await;
         let mut remarks = Vec::new();
         let stopped = self.halt(&self.locate(&seen).await?, until, &mut remarks).await;
         for remark in remarks {
