@@ -108,6 +108,26 @@ fn r54_an_interrupted_promotion_leaves_the_others_eligible_on_a_timeline_that_a_
 }
 
 #[test]
+fn a_restore_on_an_earlier_timeline_leaves_the_history_of_a_later_one_in_the_archive() {
+    let Some(stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    stage.begin(&archive_settings(&archive).replace("cp -n", "cp"));
+    let old = stage.primary();
+    stage.sh(old, "pg_basebackup -c fast -D backup");
+    stage.sh(old, "echo \"recovery_target_timeline = 'current'\" >>backup/postgresql.auto.conf");
+    stage.sql(old, "SELECT pg_create_restore_point('good'); SELECT pg_switch_wal()");
+    stage.switch_over(Stage::others(old)[0]);
+    delete_rows_and_unpack_backup(&stage, &archive, old);
+    let history = || fs::read_to_string(archive.join("00000003.history")).unwrap();
+    let real = history();
+    stage.tasuki("resource start pg");
+    promote_restore(&stage, old);
+    let unarchived = stage.directory(old).join("unarchived");
+    until("nothing left to archive", || fs::read_dir(&unarchived).unwrap().count() == 0);
+    assert_eq!(history(), real);
+}
+
+#[test]
 fn a_restore_goes_on_to_its_target_after_a_limit_was_raised() {
     let Some(stage) = Stage::form() else { return };
     let archive = stage.shared_directory("archive");

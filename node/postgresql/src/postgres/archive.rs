@@ -2,11 +2,12 @@
 //! timelines. No earlier backup could be restored past either.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
 
-use super::{InData, Postgres};
+use super::{InData, Postgres, process::is_placeholder};
 use crate::{Result, files, parameters::Parameters, programs::run};
 
 fn spool(parameters: &Parameters) -> PathBuf {
@@ -24,7 +25,8 @@ impl Postgres<'_> {
             return Ok(());
         }
         // With `always`, the standby archives them itself.
-        if self.archive_mode()? != "on" {
+        let configured = self.parameters.configured(&["archive_mode", "archive_command"])?;
+        if configured["archive_mode"] != "on" || configured["archive_command"].is_empty() {
             return Ok(());
         }
         let spool = spool(self.parameters);
@@ -40,20 +42,18 @@ impl Postgres<'_> {
     }
 
     /// For a promoted server. A restore looks for timelines only up to the first that has no history file. PostgreSQL's
-    /// archiver is not given these, because it would stop at one that the failed promotion has archived already.
+    /// archiver is not given these, because the archive may have a real one of that name.
     pub fn set_aside_skipped_timelines(&self) -> Result<()> {
         let skipped = self.skipped_timelines();
-        if !skipped.is_empty() && self.archive_mode()? != "off" {
+        if skipped.is_empty() {
+            return Ok(());
+        }
+        let configured =
+            self.parameters.configured(&["archive_mode", "archive_command", "restore_command"])?;
+        if configured["archive_mode"] != "off" && configured.values().all(|value| !value.is_empty()) {
             skipped.iter().try_for_each(|file| files::copy_into(file, &spool(self.parameters)))?;
         }
         Ok(())
-    }
-
-    /// `off` without an `archive_command`.
-    fn archive_mode(&self) -> Result<String> {
-        let configured = self.parameters.configured(&["archive_mode", "archive_command"])?;
-        Ok(if configured["archive_command"].is_empty() { "off" } else { &configured["archive_mode"] }
-            .to_owned())
     }
 
     pub fn unarchived(&self) -> usize {
@@ -70,25 +70,56 @@ fn leftovers(parameters: &Parameters) -> Vec<String> {
 
 /// Runs `archive_command` for each file, however long it takes. One that fails does not hold back the others.
 pub(crate) fn archive_leftovers(parameters: &Parameters) -> Result<()> {
-    let commands = parameters.configured(&["archive_command", "restore_command"])?;
-    let run_with = |setting: &str, name: &str, path: &Path| {
-        let expand = |part: &str| part.replace("%p", &path.to_string_lossy()).replace("%f", name);
-        let line = commands[setting].split("%%").map(expand).collect::<Vec<_>>().join("%");
-        run(parameters.command("/bin/sh").args(["-c", &line]).current_dir(&parameters.data))
-    };
-    let is_in_archive = |name: &str| {
-        let copy = files::with_suffix(&spool(parameters).join(name), files::UNFINISHED);
-        let is_fetched = files::remove(&copy).is_ok() && run_with("restore_command", name, &copy).is_ok();
-        fs::remove_file(copy).is_ok() && is_fetched
-    };
-    let archive = |name: String| -> Result<()> {
-        let path = spool(parameters).join(&name);
-        match run_with("archive_command", &name, &path) {
-            // A skipped timeline has two history files, and either will do.
-            Err(error) if !(name.ends_with(".history") && is_in_archive(&name)) => Err(error),
-            _ => Ok(fs::remove_file(path)?),
+    let archive =
+        Archive { parameters, commands: parameters.configured(&["archive_command", "restore_command"])? };
+    let pending =
+        leftovers(parameters).into_iter().filter(|_| !archive.commands["archive_command"].is_empty());
+    pending.map(|name| archive.hand_over(&name)).collect::<Vec<_>>().into_iter().collect()
+}
+
+struct Archive<'a> {
+    parameters: &'a Parameters,
+    commands: BTreeMap<String, String>,
+}
+
+impl Archive<'_> {
+    /// Removes a file from `unarchived/` once the archive needs it no more.
+    fn hand_over(&self, name: &str) -> Result<()> {
+        let path = spool(self.parameters).join(name);
+        let store = || self.run("archive_command", name, &path);
+        match name.strip_suffix(".history").and_then(|number| u32::from_str_radix(number, 16).ok()) {
+            None => store()?,
+            // The archive may refuse to replace a placeholder.
+            Some(timeline) if !is_placeholder(&path) => {
+                store().or_else(|error| if self.has_history(timeline) { Ok(()) } else { Err(error) })?;
+            }
+            // A placeholder must not replace a real file, nor be the last one, at which a restore would fail. A failed
+            // fetch may also mean that the archive is unreachable, so it is repeated after one that has succeeded.
+            Some(timeline) => {
+                if !self.has_history(timeline) {
+                    if !self.has_history(timeline.saturating_add(1)) || self.has_history(timeline) {
+                        return Ok(());
+                    }
+                    store()?;
+                }
+            }
         }
-    };
-    let pending = leftovers(parameters).into_iter().filter(|_| !commands["archive_command"].is_empty());
-    pending.map(archive).collect::<Vec<_>>().into_iter().collect()
+        Ok(fs::remove_file(path)?)
+    }
+
+    fn has_history(&self, timeline: u32) -> bool {
+        let copy = files::with_suffix(&spool(self.parameters).join("fetched"), files::UNFINISHED);
+        let name = format!("{timeline:08X}.history");
+        let is_fetched = files::remove(&copy).is_ok() && self.run("restore_command", &name, &copy).is_ok();
+        fs::remove_file(copy).is_ok() && is_fetched
+    }
+
+    fn run(&self, setting: &str, name: &str, path: &Path) -> Result<()> {
+        let expand = |part: &str| part.replace("%p", &path.to_string_lossy()).replace("%f", name);
+        let line = self.commands[setting].split("%%").map(expand).collect::<Vec<_>>().join("%");
+        let mut shell = self.parameters.command("/bin/sh");
+        // In that mode, pgBackRest takes files only from `pg_wal`.
+        shell.env("PGBACKREST_ARCHIVE_ASYNC", "n");
+        run(shell.args(["-c", &line]).current_dir(&self.parameters.data)).map(drop)
+    }
 }

@@ -230,7 +230,7 @@ impl Postgres<'_> {
     /// Recovery would try to follow one that no real timeline comes after.
     fn forget_skipped_timelines(&self) -> Result<()> {
         for file in self.timelines().into_iter().rev().map(|timeline| self.history_file(timeline)) {
-            if files::read(&file)?.as_deref() != Some(SKIPPED) {
+            if !is_placeholder(&file) {
                 break;
             }
             files::remove(&file)?;
@@ -241,7 +241,7 @@ impl Postgres<'_> {
     /// The history files that stand for skipped timelines.
     pub(super) fn skipped_timelines(&self) -> Vec<PathBuf> {
         let files = self.timelines().into_iter().map(|timeline| self.history_file(timeline));
-        files.filter(|file| fs::read(file).is_ok_and(|content| content == SKIPPED.as_bytes())).collect()
+        files.filter(|file| is_placeholder(file)).collect()
     }
 
     /// Promotes it from timeline `from` to `reserved` or a later one, and returns that when it accepts writes. The cluster
@@ -277,6 +277,11 @@ impl Postgres<'_> {
     pub fn check_running(&self) -> Result<()> {
         if self.postmaster().is_some() { Ok(()) } else { fail(self.exit_reason()) }
     }
+}
+
+/// Whether a history file only stands for a skipped timeline.
+pub(super) fn is_placeholder(file: &Path) -> bool {
+    fs::read(file).is_ok_and(|content| content == SKIPPED.as_bytes())
 }
 
 /// An error in the last lines of a log, after an offset.
