@@ -8,7 +8,7 @@ mod maintenance;
 mod stage;
 mod upgrade;
 
-use std::{fs, thread};
+use std::{fs, thread, time::Duration};
 
 use tasuki_tests::{
     hosts::{SERVERS, await_some},
@@ -38,6 +38,33 @@ fn r54_a_restored_snapshot_of_the_primary_is_not_promoted_even_as_the_only_repli
     stage.tasuki("group stop db");
     stage.tasuki("group start db --no-wait");
     assert_ne!(stage.primary(), old);
+    stage.check_rows();
+}
+
+/// The snapshot has the recorded position, and the other replicas answer only after the promotion has begun.
+#[test]
+fn r54_a_recent_snapshot_waits_for_a_peer_that_is_still_recovering() {
+    let Some(stage) = Stage::start("") else { return };
+    let old = stage.primary();
+    stage.write_and_record();
+    let record = stage.record();
+    stage.sh(old, "pg_basebackup -c fast -D snapshot");
+    stage.write();
+    stage.stop();
+    stage.sh(old, "rm -r data && mv snapshot data");
+    stage.restore_record(&record);
+    stage.tasuki("resource start pg");
+    ALL.into_iter().for_each(|server| stage.await_status(server, "has every commit"));
+    let signal = |name: &str| {
+        Stage::others(old).map(|peer| stage.sh(peer, &format!("kill -{name} $(head -1 data/postmaster.pid)")))
+    };
+    signal("STOP");
+    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[old]));
+    // Longer than a promotion waits for one answer, and shorter than the agent takes for a hang.
+    thread::sleep(Duration::from_secs(5));
+    signal("CONT");
+    until("a promotion", || !stage.directory(old).join("data/standby.signal").exists());
+    stage.check_rows_on(old);
     stage.check_rows();
 }
 

@@ -1,13 +1,15 @@
 //! The action `promote`: replay, compare, record, promote, and record again (R54).
 
-use std::{thread, time::Duration};
+use std::{collections::BTreeSet, thread, time::Duration};
 
-use tasuki_core::postgresql::{
-    Record, Replica, promotion, settings::Purpose, synchronous::NOBODY, wal::Position,
+use tasuki_core::{
+    ids::ServerName,
+    postgresql::{Record, Replica, promotion, settings::Purpose, synchronous::NOBODY, wal::Position},
 };
 
 use crate::{
     Error, POLL_INTERVAL, Result, Stopwatch, fail, files,
+    parameters::Parameters,
     peers::{self, Peer},
     postgres::{InData, Marker, Observation, Postgres},
     registry::{Members, Registry},
@@ -15,6 +17,9 @@ use crate::{
 
 /// The longest pause in the WAL from a peer that is ahead.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a promotion waits for a peer that is recovering. Some never accept a connection before they have a primary.
+const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+const PEER_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, epoch: u64) -> Result<()> {
     let parameters = postgres.parameters;
@@ -44,11 +49,13 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
         postgres.stop_for_restart()?;
     }
     postgres.apply_access(&members)?;
+    let is_certain = identity.is_forced || postgres.observe()?.has_streamed();
+    let running = if is_certain { BTreeSet::new() } else { registry.running_peers(&members)? };
     let (seen, peers) = thread::scope(|scope| {
-        let peers = scope.spawn(|| before.map(|record| peers::ask_all(parameters, &members, record)));
+        let peers = scope.spawn(|| before.map(|record| await_peers(parameters, &members, record, &running)));
         (finish_replay(postgres), peers.join().ok().flatten().unwrap_or_default())
     });
-    let (mut seen, replicas) = (seen?, peers.iter().map(|peer| peer.replica.clone()).collect::<Vec<_>>());
+    let (mut seen, replicas) = (seen?, replicas_of(&peers));
     check(&seen.replica).map_err(refuse)?;
     if let Some(record) = before.filter(|record| promotion::up_to_date(record, &seen.replica).is_ok())
         && let Some(own) = &seen.replica.history
@@ -69,12 +76,35 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
 
     files::write(&postgres.marker(Marker::Promoting), "")?;
     record.timeline = Some(postgres.promote(received.end.timeline, timeline)?);
-    postgres.set_aside_skipped_timelines()?;
+    let _must_not_fail_the_promotion = postgres.set_aside_skipped_timelines();
     record.standbys = parameters.policy.choose(retained, &record.standbys);
     record.sequence = registry.next_sequence(Some(&record));
     let newest = registry.commit(&record)?;
     registry.delete_requests(&newest.promotion_requests)?;
     finish(postgres, &record, &members)
+}
+
+fn replicas_of(peers: &[Peer]) -> Vec<Replica> {
+    peers.iter().map(|peer| peer.replica.clone()).collect()
+}
+
+/// The peers that answer, once one of those that are `running` has recovered or [`PEER_TIMEOUT`] has passed.
+fn await_peers(
+    parameters: &Parameters,
+    members: &Members,
+    record: &Record,
+    running: &BTreeSet<ServerName>,
+) -> Vec<Peer> {
+    let (mut before, mut waited) = (Vec::new(), Stopwatch::default());
+    loop {
+        let peers = peers::ask_all(parameters, members, record);
+        let now = replicas_of(&peers);
+        if !promotion::awaits_peer(record, running, &before, &now) || waited.observe(true) >= PEER_TIMEOUT {
+            return peers;
+        }
+        before = now;
+        thread::sleep(PEER_INTERVAL);
+    }
 }
 
 /// Returns when it has replayed all its WAL. The cluster enforces the timeout.
@@ -83,7 +113,7 @@ fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
         postgres.detach()?;
         postgres.start()?;
     }
-    let mut was_restarted = false;
+    let mut restarted_at = None;
     loop {
         postgres.check_running()?;
         let seen = postgres.observe()?;
@@ -92,7 +122,7 @@ fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
         }
         if seen.is_paused_early() {
             // Resuming would end the recovery at a target, or the server if a limit is too low.
-            if std::mem::replace(&mut was_restarted, true) {
+            if restarted_at.replace(seen.replayed) >= Some(seen.replayed) {
                 return fail("its replay is paused, even after a restart; see PostgreSQL's log");
             }
             postgres.start()?;

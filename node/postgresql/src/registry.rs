@@ -1,7 +1,7 @@
 //! The agent's attributes in the cluster's registry. Every read is confirmed by a quorum.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     sync::{Arc, mpsc::SyncSender},
     thread,
@@ -210,7 +210,7 @@ impl<'a> Registry<'a> {
         }
     }
 
-    /// The whole registry, which only the rare decisions to stop PostgreSQL need.
+    /// The whole registry, which only the rare decisions need.
     fn state(&mut self) -> Result<State> {
         let read = async |client: Client| read_snapshot(&client.plan_picture().await?, "the node's answer");
         Ok(self.call(read)?.state)
@@ -224,6 +224,14 @@ impl<'a> Registry<'a> {
     fn is_unmanaged_in(&self, state: &State) -> bool {
         let Parameters { resource, server, .. } = self.parameters;
         state.instance_on(resource, server).is_some_and(|(group, _)| state.is_unmanaged(group))
+    }
+
+    /// The other servers that are up and have been given an instance, which may still be starting.
+    pub fn running_peers(&mut self, members: &Members) -> Result<BTreeSet<ServerName>> {
+        let (state, Parameters { resource, server: me, .. }) = (self.state()?, self.parameters);
+        let has_instance = |server: &ServerName| state.instance_on(resource, server).is_some();
+        let others = members.iter().filter(|(server, member)| *server != me && member.is_up);
+        Ok(others.map(|(server, _)| server.clone()).filter(has_instance).collect())
     }
 
     /// Whether a standby would be promoted if the primary ended.

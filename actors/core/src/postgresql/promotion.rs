@@ -210,6 +210,23 @@ pub fn current_score(record: &Record, server: &ServerName, reported: i64) -> i64
     if reported > FORCED_SCORE && !record.names(server) { FORBIDDEN_SCORE } else { reported }
 }
 
+/// Whether a replica that has not streamed since its start must ask its peers again before its promotion.
+///
+/// It may have been restored from a snapshot that is newer than the recorded position, and after a power loss the peers
+/// are still recovering. One other holder suffices, once two answers in a row show that its replay has ended. `running`
+/// are the other servers that have an instance.
+#[must_use]
+pub fn awaits_peer(
+    record: &Record,
+    running: &BTreeSet<ServerName>,
+    before: &[Replica],
+    now: &[Replica],
+) -> bool {
+    let is_settled =
+        |peer: &Replica| record.names(&peer.server) && peer.contains(record) && before.contains(peer);
+    record.holders().any(|holder| running.contains(holder)) && !now.iter().any(is_settled)
+}
+
 /// The peer from which an up-to-date replica must fetch WAL before its promotion: the most advanced one.
 ///
 /// The recorded position is some seconds old, so the extra WAL may hold acknowledged commits that the replica lost with

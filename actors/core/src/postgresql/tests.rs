@@ -412,3 +412,18 @@ fn a_line_that_would_prevent_a_start_is_refused() {
         assert!(hba::mistake(&format!("{valid}\n{line}")).unwrap().contains(line), "{line}");
     }
 }
+
+#[test]
+fn r54_a_restarted_replica_waits_until_a_running_holder_has_replayed_its_wal() {
+    let waits = |running, before: &[Replica], now: &[Replica]| {
+        promotion::awaits_peer(&record(), &servers(running), before, now)
+    };
+    let [outdated, replaying, settled] = [150, 250, 300].map(|lsn| [current("kiki", lsn)]);
+    assert!(
+        waits("kiki", &[], &[]) && waits("kiki", &replaying, &settled) && waits("kiki", &outdated, &outdated)
+    );
+    assert!(!waits("kiki", &settled, &settled));
+    let asynchronous = [current("momo", 300)];
+    assert!(waits("kiki momo", &asynchronous, &asynchronous));
+    assert!(!waits("momo", &[], &[]) && !waits("", &[], &[]), "no holder is to be expected");
+}

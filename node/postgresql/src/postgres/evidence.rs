@@ -67,6 +67,11 @@ impl Observation {
         self.standby.as_ref().is_some_and(|standby| standby.is_streaming)
     }
 
+    /// Whether it has received WAL from a primary since its start.
+    pub fn has_streamed(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.received > 0)
+    }
+
     pub fn is_paused(&self) -> bool {
         self.standby.as_ref().is_some_and(|standby| standby.is_paused)
     }
