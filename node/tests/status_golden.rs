@@ -137,6 +137,9 @@ fn a_retained_group_is_freed_by_confirming_that_its_server_is_off() {
     );
     let why = explained(&registry);
     assert!(why.contains("`tasuki fence confirm lala --yes` frees it"), "{why}");
+    let because = health(&status::cluster(&registry.0, &view(&[]), &node_status(&["kiki"]), true)).because;
+    assert!(because.iter().any(|line| line.starts_with("web is Unknown")), "{because:?}");
+    assert!(!render_status(&registry, &[], &["kiki"], true).contains("Offline"));
     let off = Command::ServerFenced { server: "lala".into(), incarnation, by: Vec::new() };
     registry.must(Author::Operator("root".into()), None, off);
     assert!(!explained(&registry).contains("may still be running"));

@@ -172,7 +172,7 @@ fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {
     };
     let on = group_problem.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
     let why = group_problem.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
-    Some((level, format!("{} is {}{on}{why}", group_problem.name, group_problem.state)))
+    Some((level, format!("{} is {}{on}{why}", group_problem.name, group_problem.shown_state())))
 }
 
 fn server_problem(server_problem: &ServerStatus) -> Option<(HealthLevel, String)> {

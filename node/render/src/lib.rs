@@ -240,7 +240,7 @@ pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
             };
             vec![
                 group.name.as_str().into(),
-                group_cell(group.state),
+                group_cell(group.shown_state()),
                 group.server.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string).into(),
                 since(group.since, now).into(),
                 wanted.into(),

@@ -203,6 +203,17 @@ impl Incidents {
         }
     }
 
+    /// An outage that was `noticed` at one time had begun at `since`, so the services worked for less time before it.
+    pub(super) fn backdate_recurrence(&mut self, id: u64, since: WallTime, noticed: WallTime) {
+        let Some(incident) = self.get(id) else { return };
+        let earlier =
+            self.outages_of(id).filter(|it| it.since < noticed && incident.groups.contains(&it.group));
+        let Some(recovered) = earlier.map(|outage| outage.until.unwrap_or(noticed)).max() else { return };
+        if let Some(incident) = self.get_mut(id) {
+            incident.up_ms = incident.up_ms.saturating_sub(noticed.0.saturating_sub(recovered.max(since).0));
+        }
+    }
+
     /// Ends a group's outage, and returns its incident. Without `online`, the group is no longer wanted.
     pub(super) fn end(&mut self, group: &GroupName, online: Option<Phase>, now: WallTime) -> Option<u64> {
         self.down.get(group)?;

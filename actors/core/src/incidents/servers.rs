@@ -18,7 +18,7 @@ use crate::{
     placement::survivors::lease_expiry_actions,
     reason::Reason,
     registry::{
-        Command, Proposal, Shared, State,
+        Command, Level, Proposal, Shared, State,
         state::{GroupEntry, ServerMode},
     },
     time::WallTime,
@@ -274,17 +274,21 @@ impl Tracker<'_> {
                 incident.since = incident.since.min(gap.since);
             }
         }
-        let is_moved = |outage: &&mut Shared<Outage>| {
+        let is_moved = |outage: &Outage| {
             let began_with = |(server, since): &(ServerName, WallTime)| {
                 outage.from.as_ref() == Some(server) && outage.since == *since
             };
             outage.incident == Some(id) && moved.iter().any(began_with)
         };
-        let mut any = false;
-        for outage in self.log.ended.iter_mut().chain(self.log.down.values_mut()).filter(is_moved) {
-            (outage.since, any) = (gap.since, true);
+        let noticed = self.log.outages().filter(|outage| is_moved(outage)).map(|outage| outage.since).min();
+        let Some(noticed) = noticed else { return };
+        if self.state.level() >= Level::WHOLE_OUTAGES {
+            self.log.backdate_recurrence(id, gap.since, noticed);
         }
-        if let Some(incident) = self.log.get_mut(id).filter(|incident| any && incident.affected > 0) {
+        for outage in self.log.ended.iter_mut().chain(self.log.down.values_mut()).filter(|it| is_moved(it)) {
+            outage.since = gap.since;
+        }
+        if let Some(incident) = self.log.get_mut(id).filter(|incident| incident.affected > 0) {
             incident.backdate(gap.since);
         }
     }

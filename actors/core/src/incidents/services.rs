@@ -105,10 +105,19 @@ impl<'a> Tracker<'a> {
         let has_fault = |entry: &GroupEntry| {
             let owner = entry.ownership.value.owner.as_ref();
             self.state.fault_while_online(group, entry).is_some()
+                || self.awaits_first_commit(entry)
                 || owner.is_some_and(|owner| self.backends_at(group, owner).any(|it| self.log.has_failed(it)))
         };
         self.has_passed(group) != Some(false)
             && !(self.follows_services() && self.state.groups.get(group).is_some_and(has_fault))
+    }
+
+    /// Whether the group has promoted a database that has not committed since. It may be waiting for a standby.
+    fn awaits_first_commit(&self, entry: &GroupEntry) -> bool {
+        let members = entry.config.iter().flat_map(|config| config.value.resources.values());
+        let mut databases = members.filter_map(|member| self.state.database(member.kind.promotes()?));
+        self.state.level() >= Level::WHOLE_OUTAGES
+            && databases.any(|it| Some(&it.record.primary) == last_server(entry) && !it.record.is_confirmed())
     }
 
     /// The instances that a group's clients use on a server.

@@ -42,7 +42,7 @@ pub fn describe(state: &State, incident: &Incident, now: WallTime) -> Descriptio
         lasting.partition(|one| state.incidents.tolerated.contains(&one.group));
     let missing = tolerated.first().map(|outage| &outage.group);
     let headline = headline(state, incident, &down, missing, now);
-    let cause = cause(incident, now);
+    let cause = cause(state, incident, now);
     Description {
         headline: if incident.drill { format!("drill: {headline}") } else { headline },
         cause: incident
@@ -170,7 +170,7 @@ fn length_of(absence: &Absence, now: WallTime) -> Duration {
     between(absence.since, absence.back.unwrap_or(now))
 }
 
-fn cause(incident: &Incident, now: WallTime) -> String {
+fn cause(state: &State, incident: &Incident, now: WallTime) -> String {
     let with =
         |text: String, detail: &str| if detail.is_empty() { text } else { format!("{text}: {detail}") };
     let lost = || incident.servers.iter().filter(|(_, absence)| absence.lost.is_some());
@@ -198,7 +198,12 @@ fn cause(incident: &Incident, now: WallTime) -> String {
             with(format!("monitor {monitor} failed on {server}"), detail)
         }
         Cause::RuleUnmet { group, server, unmet } => {
-            format!("{server} no longer has what {group} requires: {unmet}")
+            let config = state.groups.get(group).and_then(|entry| entry.config.as_ref());
+            let mut followed = config.iter().flat_map(|config| &config.value.rules.healthy);
+            match followed.any(|monitor| unmet.starts_with(&format!("`{monitor}` "))) {
+                true => format!("{group} left {server}, because it prefers {unmet}"),
+                false => format!("{group} left {server}, because it requires {unmet}"),
+            }
         }
         Cause::Many => "more groups failed than there may be open incidents".to_owned(),
     }
@@ -231,15 +236,30 @@ fn did(state: &State, incident: &Incident) -> Vec<String> {
         1 => did.push("restarted a resource once".to_owned()),
         count => did.push(format!("restarted resources {count} times")),
     }
+    did.extend(failovers(state, incident));
+    did
+}
+
+/// The failovers that have ended, and those that have not.
+fn failovers(state: &State, incident: &Incident) -> impl Iterator<Item = String> {
+    let is_under_way = |outage: &&Outage| {
+        outage.until.is_none()
+            && outage.assigned.as_ref().is_some_and(|to| outage.from.as_ref() != Some(&to.server))
+    };
+    let under_way = state.incidents.outages_of(incident.id).filter(is_under_way).count();
     let moved =
         incident.last.as_ref().filter(|last| last.is_failover()).and_then(|last| last.online.as_ref());
-    match (incident.failovers, moved, &incident.groups[..]) {
-        (0, ..) => {}
-        (1, Some(online), [group]) => did.push(format!("failed {group} over to {}", online.server)),
-        (1, ..) => did.push("began 1 failover".to_owned()),
-        (count, ..) => did.push(format!("began {count} failovers")),
-    }
-    did
+    let ended = match ((incident.failovers as usize).saturating_sub(under_way), moved, &incident.groups[..]) {
+        (0, ..) => None,
+        (1, Some(online), [group]) => Some(format!("failed {group} over to {}", online.server)),
+        (1, ..) => Some("carried out 1 failover".to_owned()),
+        (count, ..) => Some(format!("carried out {count} failovers")),
+    };
+    ended.into_iter().chain(match under_way {
+        0 => None,
+        1 => Some("began 1 failover, which has not finished".to_owned()),
+        count => Some(format!("began {count} failovers, which have not finished")),
+    })
 }
 
 fn next(state: &State, incident: &Incident, down: Option<&Outage>, missing: Option<&GroupName>) -> String {

@@ -77,11 +77,14 @@ impl Level {
     /// Incidents count the outages of services, and a closed one is not reopened; the alert `port-blocked`; traces
     /// over HTTPS.
     pub const VERDICTS: Self = Self(21);
+    /// A server's late report also corrects the beginning of an outage that has reopened an incident, and a database's
+    /// outage lasts until its first commit.
+    pub const WHOLE_OUTAGES: Self = Self(22);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::VERDICTS;
+pub const KNOWN: Level = Level::WHOLE_OUTAGES;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

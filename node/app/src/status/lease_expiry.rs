@@ -47,6 +47,12 @@ impl<'a> SilentServers<'a> {
 }
 
 impl GroupStatus {
+    /// The state for people. A group that may still run on a lost server has no owner, but is not known to be offline.
+    #[must_use]
+    pub fn shown_state(&self) -> GroupState {
+        if self.retained_on.is_some() { GroupState::Unknown } else { self.state }
+    }
+
     /// Adds the failover delay and each resource's action. Changes nothing below feature level 12.
     pub(super) fn with_lease_expiry(mut self, state: &State, entry: &GroupEntry) -> Self {
         let (Some(config), Some(actions)) = (&entry.config, lease_expiry_actions(state, entry)) else {

@@ -62,7 +62,7 @@ fn reasons_are_reworded() {
     let joined = Reason::ServerJoined { server: kiki(), avoids: "db".into() };
     check(joined, "kiki joined, so it can run apart from db");
     check(Reason::SaidSo, "clean shutdown");
-    check(Reason::Lacks { resource: "ip".into(), server: kiki() }, "a prerequisite of ip is missing on kiki");
+    check(Reason::Lacks { resource: "ip".into(), server: kiki() }, "ip has no network on kiki");
     check(Reason::InstanceStopped { on: "db#1".into() }, "the promoted instance db#1 no longer runs there");
     check(Reason::StandbyOver, "the standby period ended");
     check(Reason::SuspensionOver, "the suspension period ended");
@@ -81,8 +81,8 @@ fn placement_reasons_are_in_the_past_tense() {
         (Reason::StillWanted, "started because its desired state is online", "its desired state is online"),
         (
             Reason::Lacks { resource: "ip".into(), server: kiki() },
-            "moved when a prerequisite of ip was missing on kiki",
-            "a prerequisite of ip was missing on kiki",
+            "moved when ip lost its network on kiki",
+            "ip lost its network on kiki",
         ),
     ];
     for (stored, owned, unowned) in reasons {
@@ -174,8 +174,8 @@ fn resource_and_monitor_commands_are_reworded() {
         let last = Command::Finally { group: "web".into(), epoch: EPOCH, resource: "app".into(), action };
         shows(last, &format!("final action of app: {shown}"));
     }
-    shows(lacks(Some("no carrier")), "a prerequisite of web is missing on kiki: no carrier");
-    shows(lacks(None), "the prerequisites of web are met on kiki");
+    shows(lacks(Some("no carrier")), "web has no network on kiki: no carrier");
+    shows(lacks(None), "web has its network on kiki");
     shows(note(Some(kiki()), Some("10")), "attribute score of kiki set to 10");
     shows(note(None, None), "attribute score of the cluster deleted");
     shows(Command::MonitorResume { monitor: "m".into() }, "monitor m is resumed");
@@ -337,16 +337,13 @@ fn reasons_in_explanations_are_reworded() {
 
 #[test]
 fn placeholders_in_a_value_are_not_filled() {
-    shows(
-        lacks(Some("{1} {2} {3:reason} {")),
-        "a prerequisite of web is missing on kiki: {1} {2} {3:reason} {",
-    );
+    shows(lacks(Some("{1} {2} {3:reason} {")), "web has no network on kiki: {1} {2} {3:reason} {");
     assert_eq!(alert("{2} finds on kiki: {1}"), "monitor {2} failed on kiki: {1}");
 }
 
 #[test]
 fn script_output_is_kept_verbatim() {
-    shows(lacks(Some("nothing is steady")), "a prerequisite of web is missing on kiki: nothing is steady");
+    shows(lacks(Some("nothing is steady")), "web has no network on kiki: nothing is steady");
     shows(note(None, Some("10 no more")), "attribute score of the cluster set to 10 no more");
     assert_eq!(
         alert("m finds on kiki: lala is let in again"),

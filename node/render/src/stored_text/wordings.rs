@@ -19,6 +19,7 @@ pub(super) fn nested(name: &str) -> &'static [&'static [Wording]] {
     }
 }
 
+/// Only addresses and networks report one: their interface or its link.
 const MISSING_PREREQUISITE: &str = "what {} needs of the outside is missing on {}, and not elsewhere";
 
 /// Reasons why a group is on its server, in the past tense. `check --json` prints these display forms.
@@ -27,14 +28,14 @@ pub(super) const MOVE_REASONS: &[Wording] = &[
     ("its server {} is shutting down", "moved when {1} was shut down"),
     ("its home server {} is back", "failed back when {1} returned"),
     ("it is wanted online and nobody runs it", "started because its desired state is online"),
-    (MISSING_PREREQUISITE, "moved when a prerequisite of {1} was missing on {2}"),
+    (MISSING_PREREQUISITE, "moved when {1} lost its network on {2}"),
 ];
 
 /// Reasons why a group has no owner, in the past tense. `check --json` prints these display forms.
 pub(super) const NO_OWNER_REASONS: &[Wording] = &[
     ("its server {} is gone", "{1} was lost"),
     ("its server {} is shutting down", "{1} was shut down"),
-    (MISSING_PREREQUISITE, "a prerequisite of {1} was missing on {2}"),
+    (MISSING_PREREQUISITE, "{1} lost its network on {2}"),
 ];
 
 /// `Reason`.
@@ -47,7 +48,7 @@ pub(super) const REASONS: &[Wording] = &[
     ("server pools {*} are filled by importance", "server pools {1} are rebalanced by importance"),
     ("{} has joined, and it need not share a server with {}", "{1} joined, so it can run apart from {2}"),
     ("it said that it has stopped", "clean shutdown"),
-    (MISSING_PREREQUISITE, "a prerequisite of {1} is missing on {2}"),
+    (MISSING_PREREQUISITE, "{1} has no network on {2}"),
     ("{}, which it promotes, does not run there any more", "the promoted instance {1} no longer runs there"),
     ("its time on standby is over", "the standby period ended"),
     ("the time for which it was suspended is over", "the suspension period ended"),
@@ -84,8 +85,8 @@ pub(super) const CHANGES: &[Wording] = &[
     ("{} is tried again from the first", "recovery of {1} restarts from the first escalation step"),
     ("{} is steady", "{1} is stable: its failure counters are reset"),
     ("final action of {}: {}", "final action of {1}: {2:action}"),
-    ("{} lacks something on {}: {*}", "a prerequisite of {1} is missing on {2}: {3}"),
-    ("{} lacks nothing on {}", "the prerequisites of {1} are met on {2}"),
+    ("{} lacks something on {}: {*}", "{1} has no network on {2}: {3}"),
+    ("{} lacks nothing on {}", "{1} has its network on {2}"),
     ("an agent notes {} of {*}: {*}", "attribute {1} of {2} set to {3}"),
     ("an agent notes {} of {*} no more", "attribute {1} of {2} deleted"),
     ("monitor {} looks again", "monitor {1} is resumed"),

@@ -150,6 +150,48 @@ fn the_outage_of_all_servers_is_on_record_with_its_length() {
 }
 
 #[test]
+fn a_power_loss_that_reopens_an_incident_counts_from_the_loss_but_no_time_twice() {
+    // The first outage lasts 1.1 s, until 100.1 s. The servers are off until 108.1 s.
+    let outage = |level, saved_at, is_reported_late| {
+        let mut story = Story::new();
+        story.fixture.state.level.as_mut().unwrap().value = level;
+        story.lose("kiki", 1000);
+        story.start("web", "lala");
+        story.boot("kiki");
+        story.wait(8000);
+        let servers = ["kiki", "lala", "momo"];
+        servers.into_iter().for_each(|server| story.boot(server));
+        if is_reported_late {
+            story.start("web", "lala");
+        }
+        servers.into_iter().for_each(|server| story.gap(server, saved_at, true));
+        if !is_reported_late {
+            story.start("web", "lala");
+        }
+        story.incident().outage(WallTime(story.now)).as_millis()
+    };
+    for is_reported_late in [false, true] {
+        assert_eq!(outage(Level::WHOLE_OUTAGES, 102_100, is_reported_late), 7200);
+        assert_eq!(outage(Level::WHOLE_OUTAGES, 100_000, is_reported_late), 9200);
+        assert_eq!(outage(Level::VERDICTS, 102_100, is_reported_late), 1200, "as older members record it");
+    }
+}
+
+#[test]
+fn a_failover_is_reported_as_finished_only_when_its_group_is_online() {
+    let mut story = Story::new();
+    let groups = story.add_groups(2);
+    let did =
+        |story: &Story| describe(story.state(), story.incident(), WallTime(story.now)).did[1..].join("; ");
+    story.lose("kiki", 1000);
+    groups.iter().for_each(|group| story.assign(group, "lala"));
+    assert_eq!(did(&story), "began 2 failovers, which have not finished");
+    story.start("web", "lala");
+    story.report(&groups[0], GroupState::Online);
+    assert_eq!(did(&story), "carried out 2 failovers; began 1 failover, which has not finished");
+}
+
+#[test]
 fn nodes_that_crash_together_and_restart_on_the_same_boot_are_on_record_too() {
     let mut story = Story::new();
     story.wait(60_000);

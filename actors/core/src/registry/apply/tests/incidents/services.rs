@@ -1,7 +1,10 @@
 //! Tests that the verdict and the incidents agree on whether a service works.
 
 use super::*;
-use crate::verdict::{Observer, assess};
+use crate::{
+    config::{TypedConfig, Value},
+    verdict::{Observer, assess},
+};
 
 impl Story {
     /// `proxy` runs on every server, and `answers` checks it. `web` follows that check if it `is_frontend`.
@@ -250,4 +253,34 @@ fn below_level_21_every_instance_counts_and_an_online_group_is_never_down() {
     assert_eq!(story.state().incidents.last, 0);
     story.report("proxy#2", GroupState::Error);
     assert_eq!(story.incident().status(), Status::Down);
+}
+
+#[test]
+fn the_outage_of_a_database_lasts_until_its_new_primary_has_committed() {
+    let typed = |name: &str, key: &str, value: Value| {
+        let (name, values) = (name.into(), BTreeMap::from([(key.to_owned(), value)]));
+        ResourceConfig::of(ResourceKind::Typed(TypedConfig { name, values, per_server: BTreeMap::new() }))
+    };
+    let record = |position: &str| {
+        let value = format!("primary=lala standbys=momo term=2 origin=kiki-1 timeline=3 position={position}");
+        Command::Note { name: "pg-sync:2:2".into(), server: None, value: Some(value), until_reboot: false }
+    };
+    for (level, expected) in [(Level::WHOLE_OUTAGES, 21_100), (Level::VERDICTS, 1100)] {
+        let mut story = Story::new();
+        story.fixture.state.level.as_mut().unwrap().value = level;
+        story.fixture.configure(|config| {
+            let resource = typed("ocf:tasuki:postgresql", "promotable", Value::Boolean(true));
+            let pg = crate::config::ResourceDefinition { resource, ..definition(Cardinality::Uniform) };
+            config.resources.insert("pg".into(), pg);
+            let promoted = typed("promoted", "of", Value::String("pg".into()));
+            config.groups.get_mut(&web()).unwrap().resources.insert("main".into(), promoted);
+        });
+        story.start("pg#2", "lala");
+        story.lose("kiki", 1000);
+        story.ok(record("2:0/3000000"));
+        story.start("web", "lala");
+        story.wait(20_000).ok(record("3:0/3000148"));
+        let outage = story.incident().outage(WallTime(story.now + 5000));
+        assert_eq!((story.incident().status(), outage.as_millis()), (Status::Degraded, expected));
+    }
 }
