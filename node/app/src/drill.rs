@@ -35,6 +35,14 @@ impl App {
         if timeout > MAX_TIMEOUT {
             return Err(AppError::Invalid("the timeout of a drill is at most 1h".to_owned()));
         }
+        let config = snapshot.state.groups.get(&group).and_then(|entry| entry.config.as_ref());
+        if fault == DrillFault::Service
+            && config.is_some_and(|config| !plan::may_have_processes(&config.value))
+        {
+            let remedy =
+                "name the group or instance that runs the service, such as 'pg#1', or use `--fault kill`";
+            return Err(refused(&format!("{group} has no process that could be killed"), remedy.to_owned()));
+        }
         let client = self.node.status().server;
         let links_down = broken(&client, &self.node.view());
         let request = DrillRequest { group, fault, client, timeout };

@@ -10,7 +10,7 @@ use super::{
     record::{DrillFault, DrillStep},
 };
 use crate::{
-    config::{FinalAction, GroupConfig, TieBreak, instances::resource_of},
+    config::{FinalAction, GroupConfig, ResourceKind, TieBreak, instances::resource_of},
     ids::{Epoch, FenceName, GroupName, NetworkName, ResourceName, ServerName},
     monitor::summary,
     placement::forecast::{
@@ -21,6 +21,7 @@ use crate::{
         state::{ClusterMode, GroupEntry, MonitorState, ServerMode, Target},
     },
     time::WallTime,
+    types::{DISK, NETWORK, PROMOTED, ROUTE, SCAN_VIP, VIP},
 };
 
 /// The longest `timeout`.
@@ -233,6 +234,20 @@ pub fn plan(
         Reply::Applied { .. } => Ok(plan),
         Reply::Refused(refusal) => Err(DrillRefusal::Registry(refusal)),
     }
+}
+
+/// Whether a `service` fault could find a process in the group. Addresses and disks have none, and a promoted role runs
+/// in its instance.
+#[must_use]
+pub fn may_have_processes(config: &GroupConfig) -> bool {
+    config.resources.values().any(|resource| match &resource.kind {
+        ResourceKind::Exec(exec) => !exec.only_configures,
+        ResourceKind::FloatingIp(_) | ResourceKind::MirrorDisk(_) => false,
+        ResourceKind::Typed(typed) => {
+            !typed.flag("only_configures")
+                && ![DISK, NETWORK, PROMOTED, ROUTE, SCAN_VIP, VIP].contains(&typed.name.as_str())
+        }
+    })
 }
 
 /// The first thing that is wrong with the cluster.

@@ -10,7 +10,7 @@ use std::{
 use super::{
     conductor::{Conductor, DrillAction, DrillProblem, Observation},
     outage::{Attempt, outages},
-    plan::{DrillPlan, DrillRefusal, DrillRequest, plan},
+    plan::{DrillPlan, DrillRefusal, DrillRequest, may_have_processes, plan},
     probe::DrillProbe,
     progress::{DrillProgress, progress},
     record::{DrillFault, DrillStep},
@@ -238,6 +238,19 @@ fn a_fault_that_the_cluster_would_not_survive_is_refused() {
         .values_mut()
         .for_each(|one| one.on_start_failure.last = FinalAction::Reset);
     assert_eq!(cluster.plan(DrillFault::Service), Err(DrillRefusal::LastFailure("resource web-app".into())));
+}
+
+#[test]
+fn a_group_of_settings_and_addresses_has_no_process_to_kill() {
+    let program = ExecConfig::of(vec!["/bin/true".into()]);
+    let has_processes = |programs: &[ExecConfig]| {
+        let resources =
+            programs.iter().map(|program| ResourceConfig::of(ResourceKind::Exec(program.clone())));
+        let resources = ["one", "other"].map(Into::into).into_iter().zip(resources).collect();
+        may_have_processes(&GroupConfig { resources, ..GroupConfig::default() })
+    };
+    let setting = ExecConfig { only_configures: true, ..program.clone() };
+    assert!(!has_processes(std::slice::from_ref(&setting)) && has_processes(&[setting, program]));
 }
 
 #[test]
