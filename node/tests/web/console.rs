@@ -184,6 +184,17 @@ async fn an_incident_has_a_card_while_it_is_open_and_a_measured_outage_afterward
 }
 
 #[tokio::test]
+async fn the_card_of_a_lost_server_offers_no_reset_and_shows_its_command_as_code() {
+    let mut registry = running(support::config(), "lala");
+    let gone = Command::ServerGone { server: "lala".into(), incarnation: tasuki_core::ids::Incarnation(1) };
+    registry.must(Author::Leader("kiki".into()), None, gone);
+    let server = Server::before(registry);
+    let text = server.get("/incidents/1", &server.log_in("mei", Role::Admin, None).await).await.1;
+    assert!(text.contains("<code>tasuki explain web</code>") && !text.contains('`'), "{text}");
+    assert!(text.contains("class=\"remedies\"") && !text.contains("Reset fail counts"), "{text}");
+}
+
+#[tokio::test]
 async fn a_plan_shows_the_cluster_before_and_after() {
     let server = Server::before(running(support::config(), "kiki"));
     for (path, web_after, state_after) in [

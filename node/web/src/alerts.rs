@@ -79,7 +79,7 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
                         td data-label=(t!("Time")) { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
                         td data-label=(t!("Level")) { (severity_badge(alert)) }
                         td data-label=(t!("Server")) { (alert.server) }
-                        td data-label=(t!("Message")) { (language::generated(stored_text::alert(&alert.text))) }
+                        td data-label=(t!("Message")) { (language::sentence(stored_text::alert(&alert.text))) }
                         td data-label=(t!("Code")) { (alert.code) }
                         td data-label=(t!("Acknowledged by")) { @if let Some(seen) = &alert.seen { (seen.by) } }
                     }

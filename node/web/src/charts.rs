@@ -72,7 +72,8 @@ impl Series<'_> {
     fn chart(&self) -> Markup {
         // The current step may not have a sample yet.
         let latest = self.values.iter().rev().take(2).flatten().next().copied();
-        let text = |value: Option<u64>| value.map_or_else(|| t!("no data").to_owned(), self.unit);
+        let missing = if self.peak().is_some() { t!("no current value") } else { t!("no data") };
+        let text = |value: Option<u64>| value.map_or_else(|| missing.to_owned(), self.unit);
         html! {
             figure {
                 figcaption { small { (self.title) } " " (self.subject) }
@@ -115,7 +116,7 @@ mod tests {
         let trends = Trends { mirror_lag: vec![lag], ..Trends::default() };
         let chart = charts(&trends, &"kiki".into(), None).into_string();
         assert!(chart.contains("d=\"M0 40h0L1 0M3 20h0\""), "{chart}");
-        assert!(chart.contains("&lt;md&gt; · lala") && chart.contains("<strong>no data"), "{chart}");
+        assert!(chart.contains("&lt;md&gt; · lala") && chart.contains("<strong>no current value"), "{chart}");
         assert_eq!(charts(&trends, &"kiki".into(), Some(&"mimi".into())).into_string(), "");
     }
 

@@ -9,7 +9,7 @@ use tasuki_core::{
 use tasuki_render::{spans::since, stored_text};
 
 use super::{
-    language::{generated, t},
+    language::{self, generated, t},
     page::{Page, PageContext, Part, at},
     requests::Fields,
 };
@@ -61,9 +61,13 @@ pub fn told(changes: &[Change]) -> Vec<Change> {
 }
 
 /// The reason for a change. An operator's own words are not translated.
-fn reason(change: &Change) -> String {
+fn reason(change: &Change) -> Markup {
     let reason = change.reason.clone().unwrap_or_default();
-    if matches!(change.author, Author::Operator(_)) { reason } else { generated(reason) }
+    if matches!(change.author, Author::Operator(_)) {
+        html! { (reason) }
+    } else {
+        language::sentence(reason)
+    }
 }
 
 pub fn table(changes: &[Change]) -> Markup {
@@ -77,7 +81,7 @@ pub fn table(changes: &[Change]) -> Markup {
                 tbody { @for change in changes.iter().rev() {
                     tr {
                         td data-label=(t!("Time")) { (at(change.at)) }
-                        td data-label=(t!("Event")) { (generated(&change.what)) }
+                        td data-label=(t!("Event")) { (language::sentence(&change.what)) }
                         td data-label=(t!("Reason")) { (reason(change)) }
                         td data-label=(t!("By")) { (generated(&change.author)) }
                         td data-label=(t!("Revision")) { (change.revision) }

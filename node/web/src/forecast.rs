@@ -22,7 +22,7 @@ pub fn hazards(hazards: &[Hazard], is_required: bool) -> Markup {
     html! {
         @if !hazards.is_empty() {
             ul.wrong {
-                @for hazard in hazards.iter().take(MAX_SHOWN) { li { (Badge::Bad.says(language::generated(hazard))) } }
+                @for hazard in hazards.iter().take(MAX_SHOWN) { li { (Badge::Bad.explains(hazard)) } }
                 @if hazards.len() > MAX_SHOWN { li { "…" } }
             }
             p { label { input type="checkbox" name=(FORCE_FIELD) value="yes" required[is_required]; " " (t!("Proceed anyway")) } }
@@ -37,9 +37,9 @@ pub fn steps(plan: &Plan) -> Markup {
                 summary { (t!("Step by step")) }
                 ol { @for step in &plan.steps {
                     li {
-                        (language::generated(stored_text::step(&step.text)))
+                        (language::sentence(stored_text::step(&step.text)))
                         @if let Some(reason) = &step.reason {
-                            small { ": " (language::generated(stored_text::reason(reason))) }
+                            small { ": " (language::sentence(stored_text::reason(reason))) }
                         }
                     }
                 } }

@@ -103,7 +103,7 @@ fn lane(seen: &PageContext<'_>, group: &GroupName) -> Markup {
 fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
         h2 { (t!("Why here")) }
-        ul.reasons { @for sentence in &why.because { li { (language::generated(stored_text::explained(sentence))) } } }
+        ul.reasons { @for sentence in &why.because { li { (language::sentence(stored_text::explained(sentence))) } } }
         @if !why.not_there.is_empty() {
             h2 { (t!("Why not elsewhere")) }
             table.cards {
@@ -135,7 +135,7 @@ fn other_server_row(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherSe
             th scope="row" { (server_link(&other.server)) }
             td data-label=(t!("Eligible")) { (badge.says(eligible)) }
             td data-label=(t!("Reason")) {
-                @for sentence in &other.because { div { (language::generated(stored_text::explained(sentence))) } }
+                @for sentence in &other.because { div { (language::sentence(stored_text::explained(sentence))) } }
             }
             @if seen.may_act() {
                 td { @if other.available && group.server.is_some() {

@@ -11,7 +11,7 @@ use tasuki_app::{
 use tasuki_core::{
     ids::{GroupName, ServerName},
     incidents::{Outage, Status, span},
-    registry::{Level, alerts::Alert},
+    registry::{Level, alerts::Alert, state::GroupState},
     time::WallTime,
 };
 use tasuki_render::stored_text;
@@ -127,7 +127,7 @@ fn card(seen: &PageContext<'_>, incident: &IncidentReport, is_alone: bool) -> Ma
             }
             h2 { @if is_alone { (language::generated(&incident.headline)) } @else { (incident_link(incident)) } }
             dl {
-                dt { (t!("Cause")) } dd { (language::generated(&incident.cause)) " " small { (incident.code) } }
+                dt { (t!("Cause")) } dd { (language::sentence(&incident.cause)) " " small { (incident.code) } }
                 @if !incident.did.is_empty() {
                     dt { (t!("Done")) }
                     dd { @for (index, step) in incident.did.iter().enumerate() {
@@ -135,7 +135,7 @@ fn card(seen: &PageContext<'_>, incident: &IncidentReport, is_alone: bool) -> Ma
                     } }
                 }
                 @if let Some(resolved) = incident.resolved { dt { (t!("Resolved")) } dd { (at(resolved)) } }
-                @else { dt { (t!("Next step")) } dd { (language::generated(&incident.next)) } }
+                @else { dt { (t!("Next step")) } dd { (language::sentence(&incident.next)) } }
                 @if is_alone && !incident.groups.is_empty() {
                     dt { (t!("Outage")) } dd { (length(incident.outage_ms)) }
                     dt { (t!("Groups")) }
@@ -165,7 +165,10 @@ fn buttons(seen: &PageContext<'_>, incident: &IncidentReport) -> Markup {
         @for group in groups.take(MAX_SUBJECTS) {
             p.remedies {
                 (group_link(&group.name))
-                (reset_link(&group.name)) (restart_link(group))
+                // Neither helps a group that is down because its server is.
+                @if incident.servers.is_empty() || group.state == GroupState::Error {
+                    (reset_link(&group.name)) (restart_link(group))
+                }
                 (group_actions(seen, &group.name, group.server.is_some()))
             }
         }
@@ -190,7 +193,7 @@ fn resolved_table(incidents: &[IncidentReport]) -> Markup {
                         td data-label=(t!("Outage")) {
                             @if incident.affected == 0 { (t!("none")) } @else { (length(incident.outage_ms)) }
                         }
-                        td data-label=(t!("Cause")) { (language::generated(&incident.cause)) }
+                        td data-label=(t!("Cause")) { (language::sentence(&incident.cause)) }
                     }
                 } }
             }
@@ -251,7 +254,7 @@ fn alert_table(seen: &PageContext<'_>, alerts: &[Alert]) -> Markup {
                     tr {
                         td data-label=(t!("Time")) { (at(alert.at)) }
                         td data-label=(t!("Server")) { (alert.server) }
-                        td data-label=(t!("Message")) { (language::generated(stored_text::alert(&alert.text))) }
+                        td data-label=(t!("Message")) { (language::sentence(stored_text::alert(&alert.text))) }
                         td data-label=(t!("Code")) { (alert.code) }
                     }
                 } }

@@ -215,6 +215,22 @@ pub fn generated(english: impl Display) -> String {
     catalog().and_then(|catalog| catalog.generated(&english)).unwrap_or(english)
 }
 
+/// Like [`generated`], for a sentence that may name a command or a key.
+pub fn sentence(english: impl Display) -> Markup {
+    code_spans(&generated(english))
+}
+
+/// Renders what stands between backticks as code. A text with an odd number of them is shown as it is.
+pub fn code_spans(text: &str) -> Markup {
+    html! {
+        @if text.matches('`').count() % 2 == 1 { (text) } @else {
+            @for (at, part) in text.split('`').enumerate() {
+                @if at % 2 == 1 { code { (part) } } @else { (part) }
+            }
+        }
+    }
+}
+
 /// The implementation of `t!`.
 pub fn format_text(english: &str, arguments: &[(&str, String)]) -> String {
     fill(text(english), arguments)

@@ -15,7 +15,7 @@ use tasuki_core::{
 pub use super::banner::top;
 use super::{
     STYLE,
-    language::{self, msg, t},
+    language::{self, msg, t, t_html},
     live::version,
     requests::quoted,
 };
@@ -60,6 +60,15 @@ impl Badge {
 
     /// Renders a badge with this label.
     pub fn says(self, label: impl std::fmt::Display) -> Markup {
+        self.beside(&html! { (label) })
+    }
+
+    /// With a [sentence](language::sentence) of another crate.
+    pub fn explains(self, english: impl std::fmt::Display) -> Markup {
+        self.beside(&language::sentence(english))
+    }
+
+    fn beside(self, label: &Markup) -> Markup {
         // The no-break space keeps the shape beside the first word.
         html! { span class={ "state " (self.class()) } { (self.shape()) "\u{a0}" (label) } }
     }
@@ -284,11 +293,11 @@ pub fn frame(title: &str, body: Markup) -> Markup {
 /// Renders an error and its remedy.
 pub fn failure(error: &AppError) -> Markup {
     html! {
-        p.failure role="alert" { (Badge::Bad.says(language::generated(error))) " (" (error.code()) ")" }
+        p.failure role="alert" { (Badge::Bad.explains(error)) " (" (error.code()) ")" }
         @if let AppError::Config(problems) = error {
-            ul { @for problem in problems { li { (language::generated(&problem.message)) } } }
+            ul { @for problem in problems { li { (language::sentence(&problem.message)) } } }
         }
-        p { (t!("What to do: {remedy}", remedy = language::generated(error.remedy()))) }
+        p { (t_html!("What to do: {remedy}", remedy = language::sentence(error.remedy()))) }
     }
 }
 

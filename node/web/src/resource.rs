@@ -22,7 +22,7 @@ use tasuki_system::sanitise::harmless;
 
 use super::{
     group::forget,
-    language::{generated, t, t_html},
+    language::{self, generated, t, t_html},
     monitors,
     page::{
         Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, resource_link,
@@ -191,7 +191,7 @@ fn state_reasons(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, 
         h2 { (t!("Why")) }
         @for (unit, because, failures) in &sentences {
             @if sentences.len() > 1 { h3 { (unit) } }
-            ul { @for sentence in because { li { (generated(stored_text::explained(sentence))) } } }
+            ul { @for sentence in because { li { (language::sentence(stored_text::explained(sentence))) } } }
             @if !failures.is_empty() {
                 p { (t!("Failures:")) }
                 ul { @for failure in failures { li { (generated(failure)) } } }

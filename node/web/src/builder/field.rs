@@ -44,22 +44,13 @@ pub fn words(text: &str) -> Markup {
         rest = after.split_once(')').map_or("", |(_, rest)| rest);
     }
     plain.push_str(rest);
-    render_code_spans(&plain)
-}
-
-/// Renders code spans.
-fn render_code_spans(text: &str) -> Markup {
-    html! {
-        @for (at, part) in text.split('`').enumerate() {
-            @if at % 2 == 1 { code { (part) } } @else { (part) }
-        }
-    }
+    language::code_spans(&plain)
 }
 
 /// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
     let badge = if note.warning { Badge::Caution } else { Badge::Bad };
-    html! { (badge.says("")) (render_code_spans(&language::generated(&note.text))) " " small { "(" (note.code) ")" } }
+    html! { (badge.says("")) (language::sentence(&note.text)) " " small { "(" (note.code) ")" } }
 }
 
 impl FieldView<'_> {

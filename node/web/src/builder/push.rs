@@ -209,7 +209,7 @@ pub fn consequences(push: &Push) -> Markup {
         @if push.consequences.is_empty() { p { (t!("The changes affect no running resource.")) } }
         @else {
             ul { @for one in &push.consequences {
-                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (language::generated(one.says())) }
+                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (language::sentence(one.says())) }
             } }
         }
     }
@@ -225,10 +225,10 @@ pub fn answers(push: &Push) -> Markup {
                 PushResult::Behind => Badge::Caution,
                 PushResult::Unreachable | PushResult::Refused => Badge::Bad,
             };
-            li { strong { (one.server) } " " (look.says(language::generated(&one.detail))) }
+            li { strong { (one.server) } " " (look.explains(&one.detail)) }
         } }
         @for one in push.warnings.iter().filter(|one| one.code == LOCAL_FAULT) {
-            p { (Badge::Caution.says(language::generated(&one.message))) }
+            p { (Badge::Caution.explains(&one.message)) }
         }
     }
 }

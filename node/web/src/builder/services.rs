@@ -309,7 +309,7 @@ impl Service {
         html! {
             h2 { (t!("The template adds")) }
             pre tabindex="0" { (sections.trim_start()) }
-            @for error in errors { p { (Badge::Bad.says(language::generated(&error.text))) } }
+            @for error in errors { p { (Badge::Bad.explains(&error.text)) } }
         }
     }
 }

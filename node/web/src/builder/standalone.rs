@@ -171,7 +171,7 @@ impl StandaloneBuilder {
             }
             (&Method::GET | &Method::HEAD, [name @ ("build.css" | "build.js")]) => asset(name),
             _ => {
-                let text = t!("Open the link that `tasuki config build` has printed.").to_owned();
+                let text = t!("Open the link that \"tasuki config build\" has printed.").to_owned();
                 rejection_response(requests::HttpRejection(StatusCode::NOT_FOUND, text))
             }
         }
