@@ -59,6 +59,7 @@ chromium chromium
 certutil libnss3-tools
 prometheus prometheus
 promtool prometheus
+prometheus-alertmanager prometheus-alertmanager
 shellcheck shellcheck
 ansible-lint ansible-lint
 rpmbuild rpm

@@ -22,6 +22,8 @@ pub type Millis = u64;
 pub(crate) const HARNESS: &str = "harness";
 /// The machine of an [`Event::Output`] that records harm to the bystander which its source names.
 pub(crate) const BYSTANDERS: &str = "bystanders";
+/// The machine of an [`Event::Output`] that has the firing alerts, as JSON. Also the feature that runs it.
+pub(crate) const ALERTMANAGER: &str = "alertmanager";
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct History {

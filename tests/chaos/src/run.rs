@@ -14,12 +14,12 @@ use crate::{
     checkers::{self, recovers},
     clients,
     cluster::Cluster,
-    history::{Event, HARNESS, History},
+    history::{ALERTMANAGER, Event, HARNESS, History},
     layout::Service,
     outlet,
     plan::{Plan, Step},
     receiver,
-    samplers::{presence, reports, usage},
+    samplers::{alertmanager, presence, reports, usage},
     workloads,
 };
 
@@ -104,6 +104,9 @@ fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Er
         let observing = Observing(stop);
         // A proxy checks its application from its start on.
         let mut threads = vec![scope.spawn(|| receiver::run(cluster, stop))];
+        if plan.features.iter().any(|feature| feature == ALERTMANAGER) {
+            threads.push(scope.spawn(|| alertmanager::run(cluster, stop)));
+        }
         workload.install(cluster, &plan.features).map_err(Error::Failed)?;
         cluster.history.record(Event::RoundBegan(0));
         threads.extend(observe(scope, cluster, stop));

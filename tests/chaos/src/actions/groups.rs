@@ -109,6 +109,8 @@ fn monitor(step: &Context<'_>) {
 
 fn drill(step: &Context<'_>) {
     step.on_group(Impact::Restarts);
+    // The way back is planned, and belongs to no incident.
+    step.on_group(Impact::Moves);
     match step.how {
         "kill" | "cut" => step.on_machine(Impact::Lost),
         "service" => step.on_group(Impact::Hangs),

@@ -8,6 +8,7 @@ mod durable;
 #[cfg(test)]
 mod example;
 mod exclusive;
+mod firing;
 mod harmless;
 mod paging;
 pub mod recovers;
@@ -24,7 +25,7 @@ const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 10] = [
+static ALL: [Checker; 11] = [
     exclusive::CHECKER,
     durable::CHECKER,
     harmless::CHECKER,
@@ -33,6 +34,7 @@ static ALL: [Checker; 10] = [
     recovers::CHECKER,
     truthful::CHECKER,
     paging::CHECKER,
+    firing::CHECKER,
     discreet::CHECKER,
     bounded::CHECKER,
 ];

@@ -6,11 +6,15 @@ use super::{Checker, Exception, Finding, seconds, truthful::PLANNED};
 use crate::history::{History, Impact, Incident, Message, Millis, messages, reports};
 
 pub const CHECKER: Checker =
-    Checker { name: "truthful", check, exceptions: &[RETRIED, REPEATED, FLAPS, PLANNED] };
+    Checker { name: "truthful", check, exceptions: &[RETRIED, SUBSTITUTE, REPEATED, FLAPS, PLANNED] };
 
-const RETRIED: Exception = Exception {
+pub(super) const RETRIED: Exception = Exception {
     page: "notifications.md",
     sentence: "**A failed delivery is retried** at least every five minutes",
+};
+pub(super) const SUBSTITUTE: Exception = Exception {
+    page: "notifications.md",
+    sentence: "**Any other server sends if the leader cannot**: after 45 s, and 5 s more for each server before it by name.",
 };
 const REPEATED: Exception = Exception {
     page: "notifications.md",
@@ -22,9 +26,11 @@ const FLAPS: Exception = Exception {
 };
 
 /// A message is due after 10 s. The rest is for an election, and a retry.
-const DUE: Millis = 25_000;
+pub(super) const DUE: Millis = 25_000;
+/// What that sentence adds for the last of three servers.
+const SUBSTITUTE_DELAY: Millis = 55_000;
 /// Clients must have failed for this long on both sides of a resolution.
-const MARGIN: Millis = 4_000;
+pub(super) const MARGIN: Millis = 4_000;
 
 /// An incident as last reported, with the times at which it was first seen at all and in that state.
 struct Tracked<'a> {
@@ -88,21 +94,42 @@ fn late_messages(
         if since + DUE > history.end() {
             continue;
         }
-        // A delivery that failed earlier is retried with back-off, and holds up this one.
-        let was_unreachable =
-            history.rounds().take_while(|round| round.span().start < since + DUE).any(|round| {
-                round.has(&Impact::ReceiverUnreachable)
-                    || round.has_double_fault(Millis::MAX)
-                    || round.host_stalled()
-            });
+        let is_sent_by = |limit| limit > history.end() || about().any(|(at, _)| (since..=limit).contains(at));
         let text = format!("no message for {} about incident {id}: {}", seconds(DUE), incident.text);
         findings.push(
             Finding::new(kind, since, "", text)
-                .allow(RETRIED, was_unreachable)
+                .allow(RETRIED, may_be_delayed(history, since))
+                .allow(
+                    SUBSTITUTE,
+                    has_pulled_cable(history, since) && is_sent_by(since + DUE + SUBSTITUTE_DELAY),
+                )
                 .allow(FLAPS, incident.reopened > 0),
         );
     }
     findings
+}
+
+/// Whether a fault can have held up a message that became necessary at `since`.
+pub(super) fn may_be_delayed(history: &History, since: Millis) -> bool {
+    history.rounds().take_while(|round| round.span().start < since + DUE).any(|round| {
+        let mut servers = history.layout.servers.iter();
+        let has_no_sender =
+            since < round.span().end && servers.all(|it| round.has(&Impact::Lost(it.clone())));
+        // A delivery that failed earlier is retried with back-off, and holds up this one.
+        has_no_sender
+            || round.has(&Impact::ReceiverUnreachable)
+            || round.has_double_fault(Millis::MAX)
+            || round.host_stalled()
+    })
+}
+
+/// Whether a server, which may lead, can have lacked the receiver's network when a message became due.
+pub(super) fn has_pulled_cable(history: &History, since: Millis) -> bool {
+    let rounds =
+        history.rounds().filter(|round| round.span().start < since + DUE && since < round.span().end);
+    let mut steps =
+        rounds.filter_map(|round| history.plan.rounds.get(round.number.checked_sub(1)?)).flatten();
+    steps.any(|step| step.action == "pull-cable" && step.how == "public")
 }
 
 /// The resolution of an incident whose outage, which began before it was opened, still lasts.

@@ -14,8 +14,10 @@ use tasuki_tests::tutorial::{Host, Page};
 use crate::{
     bystanders,
     cluster::Cluster,
+    history::ALERTMANAGER,
     layout::Layout,
     receiver::{PORT, WEBHOOK_ADDRESS},
+    samplers::alertmanager,
 };
 
 pub static ALL: [Workload; 8] = [
@@ -77,7 +79,7 @@ impl Features<'_> {
 
 impl Workload {
     pub fn all_features(&self) -> impl Iterator<Item = &'static str> {
-        self.features.iter().copied().chain([MIXED_VERSIONS, INLINE_URL])
+        self.features.iter().copied().chain([MIXED_VERSIONS, INLINE_URL, ALERTMANAGER])
     }
 
     #[must_use]
@@ -93,7 +95,11 @@ impl Workload {
     /// The first program that this host lacks.
     #[must_use]
     pub fn missing_program(&self) -> Option<&'static str> {
-        self.programs.iter().chain(&["/usr/sbin/nft"]).copied().find(|path| !Path::new(path).exists())
+        self.programs
+            .iter()
+            .chain(&["/usr/sbin/nft", alertmanager::PROGRAM])
+            .copied()
+            .find(|path| !Path::new(path).exists())
     }
 
     pub(crate) fn install(&self, cluster: &Cluster, features: &[String]) -> Result<(), String> {
@@ -120,10 +126,13 @@ fn start_cluster(cluster: &Cluster, features: &Features<'_>, page: &Page) -> Res
         true => format!("url = \"{url}\""),
         false => "url_file = \"/etc/tasuki/webhook.url\"".to_owned(),
     };
-    cluster.prepare(
-        cluster.machine("kiki"),
-        &append(CONFIG, &format!("[metrics]\n\n[notify.webhook]\n{key}")),
-    )?;
+    let mut sections = format!("[metrics]\n\n[notify.webhook]\n{key}");
+    if features.has(ALERTMANAGER) {
+        let url = format!("http://{WEBHOOK_ADDRESS}:{}/api/v2/alerts", alertmanager::PORT);
+        sections +=
+            &format!("\n\n[[notify.receiver]]\nname = \"pager\"\ntype = \"alertmanager\"\nurl = \"{url}\"");
+    }
+    cluster.prepare(cluster.machine("kiki"), &append(CONFIG, &sections))?;
     cluster.type_section(page, "## 3. ")
 }
 
