@@ -41,30 +41,33 @@ fn r54_a_restored_snapshot_of_the_primary_is_not_promoted_even_as_the_only_repli
     stage.check_rows();
 }
 
-/// The snapshot has the recorded position, and the other replicas answer only after the promotion has begun.
+/// The snapshot has the recorded position. The former primary stays down, and the other standby answers late.
 #[test]
 fn r54_a_recent_snapshot_waits_for_a_peer_that_is_still_recovering() {
     let Some(stage) = Stage::start("") else { return };
-    let old = stage.primary();
+    let [restored, peer] = Stage::others(stage.primary());
     stage.write_and_record();
     let record = stage.record();
-    stage.sh(old, "pg_basebackup -c fast -D snapshot");
+    stage.write();
+    stage.await_replay(restored);
+    stage.sh(restored, "pg_basebackup -c fast -D snapshot");
     stage.write();
     stage.stop();
-    stage.sh(old, "rm -r data && mv snapshot data");
+    stage.sh(restored, "rm -r data && mv snapshot data");
     stage.restore_record(&record);
-    stage.tasuki("resource start pg");
-    ALL.into_iter().for_each(|server| stage.await_status(server, "has every commit"));
-    let signal = |name: &str| {
-        Stage::others(old).map(|peer| stage.sh(peer, &format!("kill -{name} $(head -1 data/postmaster.pid)")))
-    };
+    for server in [restored, peer] {
+        stage.tasuki(&format!("resource start pg --on {}", SERVERS[server]));
+        stage.await_status(server, "has every commit");
+    }
+    let signal = |name: &str| stage.sh(peer, &format!("kill -{name} $(head -1 data/postmaster.pid)"));
     signal("STOP");
-    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[old]));
+    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[restored]));
     // Longer than a promotion waits for one answer, and shorter than the agent takes for a hang.
     thread::sleep(Duration::from_secs(5));
     signal("CONT");
-    until("a promotion", || !stage.directory(old).join("data/standby.signal").exists());
-    stage.check_rows_on(old);
+    until("a promotion", || !stage.directory(restored).join("data/standby.signal").exists());
+    stage.check_rows_on(restored);
+    stage.tasuki("--idempotent resource start pg");
     stage.check_rows();
 }
 

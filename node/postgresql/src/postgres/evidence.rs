@@ -67,9 +67,13 @@ impl Observation {
         self.standby.as_ref().is_some_and(|standby| standby.is_streaming)
     }
 
-    /// Whether it has received WAL from a primary since its start.
+    /// Whether it has received WAL from a primary since its start. A mere attempt to connect sets `received` to the
+    /// start of a segment.
     pub fn has_streamed(&self) -> bool {
-        self.standby.as_ref().is_some_and(|standby| standby.received > 0)
+        const SMALLEST_SEGMENT: u64 = 1 << 20;
+        self.standby
+            .as_ref()
+            .is_some_and(|it| it.received >= it.replayed && it.received % SMALLEST_SEGMENT != 0)
     }
 
     pub fn is_paused(&self) -> bool {
