@@ -251,6 +251,13 @@ impl Postgres<'_> {
         for file in
             (from + 1..reserved).map(|timeline| self.history_file(timeline)).filter(|file| !file.exists())
         {
+            // A server that is still starting would take the placeholder for the latest timeline, and wait for its WAL.
+            while !self.is_primary()
+                && self.parameters.control(&self.parameters.data)?.state() != "in archive recovery"
+            {
+                self.check_running()?;
+                std::thread::sleep(CHECK_INTERVAL / 10);
+            }
             files::write(&file, SKIPPED)?;
         }
         while !self.is_primary() {
