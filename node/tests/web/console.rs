@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use tasuki_app::{Role, plan::PlanScenario, wall_now};
 use tasuki_core::{
     config::{ClusterConfig, MirrorDiskConfig, ResourceConfig, ResourceKind, ServerConfig},
-    ids::{Epoch, Generation, GroupName, Lineage, ServerName},
+    ids::{Epoch, Generation, GroupName, Incarnation, Lineage, ServerName},
     reason::Reason,
     registry::{
         Author, Command, Item,
@@ -185,13 +185,18 @@ async fn an_incident_has_a_card_while_it_is_open_and_a_measured_outage_afterward
 
 #[tokio::test]
 async fn the_card_of_a_lost_server_offers_no_reset_and_shows_its_command_as_code() {
-    let mut registry = running(support::config(), "lala");
-    let gone = Command::ServerGone { server: "lala".into(), incarnation: tasuki_core::ids::Incarnation(1) };
-    registry.must(Author::Leader("kiki".into()), None, gone);
-    let server = Server::before(registry);
-    let text = server.get("/incidents/1", &server.log_in("mei", Role::Admin, None).await).await.1;
-    assert!(text.contains("<code>tasuki explain web</code>") && !text.contains('`'), "{text}");
-    assert!(text.contains("class=\"remedies\"") && !text.contains("Reset fail counts"), "{text}");
+    let card_after = async |command| {
+        let mut registry = running(support::config(), "lala");
+        registry.must(Author::Leader("kiki".into()), None, command);
+        let text = page(&Server::before(registry), "/incidents/1").await;
+        between(&text, "<article", "</article>").to_owned()
+    };
+    let (server, incarnation) = (ServerName::from("lala"), Incarnation(1));
+    let waits = Command::RevokeGroups { server: server.clone(), incarnation, groups: [].into() };
+    let card = card_after(waits).await;
+    assert!(card.contains("Move web") && !card.contains("Reset fail counts"), "{card}");
+    let card = card_after(Command::ServerGone { server, incarnation }).await;
+    assert!(card.contains("<code>tasuki server remove lala</code>") && !card.contains('`'), "{card}");
 }
 
 #[tokio::test]
