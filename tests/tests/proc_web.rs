@@ -143,11 +143,9 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
     let area =
         |server: &str, what: &str| trio.folder().join(format!("{server}-{what}")).display().to_string();
-    // The ceiling makes a resync last eight seconds; without it, it can be over before the page has loaded.
     let disk = format!(
         "\n[[group]]\nname = \"shop\"\nservers = [\"kiki\", \"lala\"]\n\n[[group.resource]]\nname = \"md\"\n\
          type = \"mirror_disk\"\ndata = \"{}\"\nmetadata = \"{}\"\nsize = \"256 MiB\"\nmount = \"{}\"\n\
-         resync = {{ ceiling = \"32 MiB\" }}\n\
          per_server = {{ lala = {{ data = \"{}\", metadata = \"{}\" }} }}\n",
         area("kiki", "data"),
         area("kiki", "meta"),
@@ -160,6 +158,17 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     trio.found_all(&config).unwrap();
     let (link, screenshots) = (log_in(&browser, &trio), trio.folder().join("screenshots"));
     let begin = |python: &Path| Ok(Command::new(python));
-    let seen = browser.look("mirror.py", (&link, &screenshots), &["md".to_owned()], begin, |_, _| {});
+    let mirror = |verb| succeeded(&trio.servers[0].tasuki(&["mirror", verb, "md"]).unwrap()).unwrap();
+    // A resync skips holes, so on this empty disk it can end before the page has loaded, whatever its rate limit.
+    // It stays paused until the page has shown it.
+    let pause_and_resume = |line: &str, browsing: &mut Child| match line {
+        "the copies were compared" => {
+            mirror("pause");
+            writeln!(browsing.stdin.as_mut().unwrap(), "paused").unwrap();
+        }
+        "the resync is shown" => _ = mirror("resume"),
+        _ => {}
+    };
+    let seen = browser.look("mirror.py", (&link, &screenshots), &["md".to_owned()], begin, pause_and_resume);
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));
 }

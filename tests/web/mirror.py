@@ -37,9 +37,11 @@ def main():
         agrees(page, "Verify md", f"tasuki mirror verify {disk}")
         expect(page.locator("#sides")).to_contain_text("no difference", timeout=SOON)
         say("the copies were compared")
+        sys.stdin.readline()  # resyncs are paused now
         agrees(page, "Full resync", f"tasuki mirror rebuild {disk}")
-        expect(page.get_by_text("SyncTarget").or_(page.get_by_text("Inconsistent")).first).to_be_visible(timeout=SOON)
+        expect(sides.get_by_text("Inconsistent")).to_be_visible(timeout=SOON)
         page.screenshot(path=folder / "copying.png", full_page=True)
+        say("the resync is shown")
         expect(sides.get_by_text("UpToDate")).to_have_count(2, timeout=SOON)
         say("all was copied again, and the page followed")
         browser.close()
