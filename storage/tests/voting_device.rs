@@ -17,8 +17,8 @@ use tasuki_core::{
 };
 use tasuki_storage::votes::{Files, Overwrite, Owner, RegisterFailure, SwapResult, create, examine, slot_of};
 
-/// The record number at which all contenders stop.
-const LAST: u64 = 40;
+/// By how many numbers the survivor must advance the record.
+const ADVANCE: u64 = 30;
 const PAIR: Mode = Mode::Pair(RaftId(1), RaftId(2));
 
 fn lineage() -> Lineage {
@@ -47,6 +47,7 @@ impl Drop for Loop {
 }
 
 /// One server, in a separate process: claims whenever it may, and prints each number that it wins.
+/// It runs until it is killed, because the register is not fair: one contender may win any number of times in a row.
 #[test]
 fn contender() {
     let (Ok(device), Ok(me)) = (env::var("VOTING_DEVICE"), env::var("VOTING_ID")) else { return };
@@ -57,9 +58,6 @@ fn contender() {
         let register = Files::new(lineage(), slot_of(me), Duration::from_secs(20));
         loop {
             let now = register.read(&files).await.unwrap().unwrap();
-            if now.number >= LAST {
-                return;
-            }
             // The winner releases it, so that both can compete for the next number.
             let to = match now.mode {
                 Mode::Sole(owner) if owner == RaftId(me) => record(now.number, PAIR),
@@ -90,10 +88,10 @@ fn contend(device: &Path, id: u64, heir: bool) -> Child {
     command.env("VOTING_ID", id.to_string()).stdout(Stdio::piped()).spawn().unwrap()
 }
 
-/// The numbers that a process reports as won, until it exits or has won `most`.
-fn wins(child: &mut Child, most: usize) -> Vec<u64> {
+/// The numbers that a process reports as won.
+fn wins(child: &mut Child) -> impl Iterator<Item = u64> + use<> {
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-    lines.filter_map(|line| line.split("won ").nth(1)?.trim().parse().ok()).take(most).collect()
+    lines.filter_map(|line| line.split("won ").nth(1)?.trim().parse().ok())
 }
 
 #[test]
@@ -114,11 +112,13 @@ fn r14_two_processes_on_one_device_never_win_the_same_number() {
     drop(founder);
 
     let (mut one, mut two) = (contend(&device.0, 1, true), contend(&device.0, 2, false));
-    let second = wins(&mut two, 3);
+    let second: Vec<u64> = wins(&mut two).take(3).collect();
     two.kill().unwrap(); // in the middle of whatever it does
     two.wait().unwrap();
-    let first = wins(&mut one, usize::MAX);
-    assert!(one.wait().unwrap().success());
+    let (goal, mut first) = (second.last().unwrap_or(&0) + ADVANCE, Vec::new());
+    let went_on = wins(&mut one).inspect(|number| first.push(*number)).any(|number| number >= goal);
+    one.kill().unwrap();
+    one.wait().unwrap();
     println!("the first won {} numbers, the second {} before it was killed", first.len(), second.len());
     let mut winners: BTreeMap<u64, u64> = BTreeMap::new();
     for (who, numbers) in [(1, &first), (2, &second)] {
@@ -126,9 +126,9 @@ fn r14_two_processes_on_one_device_never_win_the_same_number() {
             assert_eq!(winners.insert(*number, who), None, "{number} was won twice");
         }
     }
-    assert!(!first.is_empty() && second.len() == 3);
+    assert!(went_on && second.len() == 3, "a contender exited");
     // The next reader finds the last decision.
     let reader = Files::new(lineage(), slot_of(3), Duration::from_secs(20));
     let last = runtime.block_on(reader.read(std::slice::from_ref(&device.0))).unwrap().unwrap();
-    assert!(last.number >= LAST, "{last}");
+    assert!(last.number >= goal, "{last}");
 }
