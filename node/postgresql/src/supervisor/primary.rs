@@ -11,7 +11,7 @@ use tasuki_core::{
     ids::ServerName,
     postgresql::{
         Record,
-        health::{Health, Symptoms},
+        health::{Health, Obstacle, Symptoms},
         promotion::PRIMARY_SCORE,
         synchronous::{Sample, Sender, connected},
         wal::{Lsn, Position},
@@ -121,22 +121,42 @@ impl Primary {
     }
 
     pub fn round(&mut self, instance: &mut Instance<'_>, record: Record) -> Result<String> {
-        match self.lead(instance, record) {
-            Err(Error::NotReady) => Ok("promoted; recovering".to_owned()),
-            result => result,
-        }
-    }
-
-    fn lead(&mut self, instance: &mut Instance<'_>, record: Record) -> Result<String> {
-        let parameters = instance.parameters;
         // Before the sample, so that a standby which has caught up with that has this commit too.
         let mut symptoms = Symptoms::default();
-        symptoms.without_commit = self.commits.advance(parameters);
+        symptoms.without_commit = self.commits.advance(instance.parameters);
+        symptoms.was_refused = self.commits.was_refused();
+        let error = match self.lead(instance, record, &mut symptoms) {
+            Err(error) if !matches!(error, Error::NoResponse | Error::HungDisk(_)) => error,
+            result => return result,
+        };
+        // The same fault may stop commits: on a full disk, a lost standby cannot be removed from the setting.
+        let _the_next_round_repeats_it =
+            self.publish_obstacle(instance, symptoms.obstacle(instance.parameters.max_delay));
+        if matches!(error, Error::NotReady) { Ok("promoted; recovering".to_owned()) } else { Err(error) }
+    }
+
+    fn publish_obstacle(&self, instance: &mut Instance<'_>, obstacle: Option<Obstacle>) -> Result<()> {
+        let mut health =
+            instance.snapshot.health.clone().filter(|it| it.term == self.term).unwrap_or_default();
+        if health.obstacle != obstacle {
+            (health.term, health.obstacle) = (self.term, obstacle);
+            instance.registry.set_health(&health)?;
+            instance.snapshot.health = Some(health);
+        }
+        Ok(())
+    }
+
+    fn lead(
+        &mut self,
+        instance: &mut Instance<'_>,
+        record: Record,
+        symptoms: &mut Symptoms,
+    ) -> Result<String> {
+        let parameters = instance.parameters;
         let activity: Activity = instance.postgres.sample(ACTIVITY_QUERY)?;
         symptoms.waits_for_standby =
             self.commits.waiting_backend().is_some_and(|pid| activity.waiting.contains(&pid));
         symptoms.excused = self.commits.excuse(symptoms.waits_for_standby);
-        symptoms.was_refused = self.commits.was_refused();
         symptoms.without_connections = self.without_connections.observe(activity.is_full);
         if symptoms.needs_failover(parameters.max_delay, parameters.disk_timeout, !record.standbys.is_empty())
             && instance.registry.can_fail_over().is_ok_and(|can| can)
