@@ -5,10 +5,11 @@ mod archive;
 mod damage;
 mod forced;
 mod maintenance;
+mod snapshot;
 mod stage;
 mod upgrade;
 
-use std::{fs, thread, time::Duration};
+use std::{fs, thread};
 
 use tasuki_tests::{
     hosts::{SERVERS, await_some},
@@ -18,58 +19,6 @@ use tasuki_tests::{
 use self::stage::{DETECT, Stage, until};
 
 const ALL: [usize; 3] = [0, 1, 2];
-
-#[test]
-fn r54_a_restored_snapshot_of_the_primary_is_not_promoted_even_as_the_only_replica() {
-    let Some(stage) = Stage::start("") else { return };
-    let old = stage.primary();
-    stage.sh(old, "pg_basebackup -c fast -D snapshot");
-    stage.write_and_record();
-    stage.stop();
-    stage.sh(old, "rm -r data && mv snapshot data");
-    stage.tasuki(&format!("resource start pg --on {}", SERVERS[old]));
-    stage.await_status(old, "it is outdated");
-    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[old]));
-    let explanation = stage.tasuki("explain db");
-    for text in ["every acknowledged commit of pg is on", "resource pg: not promotable: it is outdated"] {
-        assert!(explanation.contains(text), "{explanation}");
-    }
-    stage.tasuki("--idempotent resource start pg");
-    stage.tasuki("group stop db");
-    stage.tasuki("group start db --no-wait");
-    assert_ne!(stage.primary(), old);
-    stage.check_rows();
-}
-
-/// The snapshot has the recorded position. The former primary stays down, and the other standby answers late.
-#[test]
-fn r54_a_recent_snapshot_waits_for_a_peer_that_is_still_recovering() {
-    let Some(stage) = Stage::start("") else { return };
-    let [restored, peer] = Stage::others(stage.primary());
-    stage.write_and_record();
-    let record = stage.record();
-    stage.write();
-    stage.await_replay(restored);
-    stage.sh(restored, "pg_basebackup -c fast -D snapshot");
-    stage.write();
-    stage.stop();
-    stage.sh(restored, "rm -r data && mv snapshot data");
-    stage.restore_record(&record);
-    for server in [restored, peer] {
-        stage.tasuki(&format!("resource start pg --on {}", SERVERS[server]));
-        stage.await_status(server, "has every commit");
-    }
-    let signal = |name: &str| stage.sh(peer, &format!("kill -{name} $(head -1 data/postmaster.pid)"));
-    signal("STOP");
-    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[restored]));
-    // Longer than a promotion waits for one answer, and shorter than the agent takes for a hang.
-    thread::sleep(Duration::from_secs(5));
-    signal("CONT");
-    until("a promotion", || !stage.directory(restored).join("data/standby.signal").exists());
-    stage.check_rows_on(restored);
-    stage.tasuki("--idempotent resource start pg");
-    stage.check_rows();
-}
 
 /// The registry is put back as a forced recovery of the cluster would do it.
 #[test]
@@ -237,6 +186,21 @@ fn a_primary_that_cannot_commit_is_critical_and_a_cable_does_not_stop_it() {
     stage.tasuki("resource start pg");
     until("an open health port", || stage.http(primary, 8008) == 200);
     stage.database.cluster().await_check(primary).unwrap();
+    stage.check_rows();
+}
+
+/// `ALTER SYSTEM` fails, as it does on a full disk.
+#[test]
+fn a_primary_that_cannot_release_a_lost_standby_is_critical() {
+    let Some(stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    stage.sh(primary, "mkdir data/postgresql.auto.conf.tmp");
+    stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[Stage::others(primary)[0]]));
+    until("a closed health port", || stage.http(primary, 8008) == 503 && stage.check() == 2);
+    stage.sh(primary, "rmdir data/postgresql.auto.conf.tmp");
+    until("an open health port", || stage.http(primary, 8008) == 200);
+    stage.tasuki("resource start pg");
+    assert_eq!(stage.primary(), primary);
     stage.check_rows();
 }
 

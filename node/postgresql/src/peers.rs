@@ -1,7 +1,7 @@
 //! The evidence of other servers. `psql` fetches it, so TLS and the password work as they do for the replication.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::Write as _,
     net::{IpAddr, SocketAddr, TcpStream},
     path::PathBuf,
@@ -39,10 +39,15 @@ const FOR_PROMOTION: Timeouts = Timeouts(Duration::from_millis(300), Duration::f
 /// It is usually dead or frozen, and the failover waits for these.
 const FOR_FORMER_PRIMARY: Timeouts = Timeouts(Duration::from_millis(50), Duration::from_millis(400));
 
+/// A standby asks for WAL, even of a dead server, only when it has replayed its own. A former primary has done that before it
+/// answers. Both are read before the position.
 const SCRIPT: &str = r"
+SELECT pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NULL
+    AND pg_read_binary_file('tasuki.demoted', 0, 1, true) IS NULL AS is_replaying \gset
 IDENTIFY_SYSTEM \gset
 SELECT json_build_object(
     'system', :systemid, 'timeline', :timeline, 'lsn', :'xlogpos', 'is_primary', NOT pg_is_in_recovery(),
+    'is_replaying', :'is_replaying'::boolean,
     'origin', encode(pg_read_binary_file('tasuki.origin', 0, 1000, true), 'escape'),
     'history', encode(pg_read_binary_file(
         'pg_wal/' || upper(lpad(to_hex(:timeline), 8, '0')) || '.history', 0, 100000000, true), 'escape'),
@@ -60,6 +65,7 @@ struct Answer {
     timeline: u32,
     lsn: String,
     is_primary: bool,
+    is_replaying: bool,
     origin: Option<String>,
     history: Option<String>,
     oldest: String,
@@ -145,7 +151,7 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
     let history =
         History::new(Position { timeline: answer.timeline, lsn }, &answer.history.unwrap_or_default());
     let mut replica = Replica::empty(server.clone());
-    (replica.has_data, replica.origin) = (true, answer.origin);
+    (replica.has_data, replica.origin, replica.is_replaying) = (true, answer.origin, answer.is_replaying);
     (replica.system, replica.history) = (Some(answer.system), Some(history.clone()));
     Ok(Peer {
         address,
@@ -157,12 +163,18 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
     })
 }
 
-/// Every other server that answers in time for a promotion.
-pub(crate) fn ask_all(parameters: &Parameters, members: &Members, record: &Record) -> Vec<Peer> {
+/// Every other server that answers in time for a promotion. The former primary has less time, unless it is `awaited`.
+pub(crate) fn ask_all(
+    parameters: &Parameters,
+    members: &Members,
+    record: &Record,
+    awaited: &BTreeSet<ServerName>,
+) -> Vec<Peer> {
     let others = members.iter().filter(|(server, member)| **server != parameters.server && member.is_up);
     thread::scope(|scope| {
         let asked = others.map(|(server, member)| {
-            let limits = if *server == record.primary { FOR_FORMER_PRIMARY } else { FOR_PROMOTION };
+            let is_hurried = *server == record.primary && !awaited.contains(server);
+            let limits = if is_hurried { FOR_FORMER_PRIMARY } else { FOR_PROMOTION };
             scope.spawn(move || ask(parameters, server, &member.addresses, limits))
         });
         asked.collect::<Vec<_>>().into_iter().filter_map(|thread| thread.join().ok()?.ok()).collect()

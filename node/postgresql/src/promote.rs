@@ -13,6 +13,7 @@ use crate::{
     peers::{self, Peer},
     postgres::{InData, Marker, Observation, Postgres},
     registry::{Members, Registry},
+    runtime::Runtime,
 };
 
 /// The longest pause in the WAL from a peer that is ahead.
@@ -49,10 +50,13 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
         postgres.stop_for_restart()?;
     }
     postgres.apply_access(&members)?;
-    let is_certain = identity.is_forced || postgres.observe()?.has_streamed();
+    let runtime = postgres.runtime;
+    let is_certain =
+        identity.is_forced || postgres.postmaster().is_some_and(|pid| runtime.caught_up() == Some(pid));
     let running = if is_certain { BTreeSet::new() } else { registry.running_peers(&members)? };
     let (seen, peers) = thread::scope(|scope| {
-        let peers = scope.spawn(|| before.map(|record| await_peers(parameters, &members, record, &running)));
+        let peers =
+            scope.spawn(|| before.map(|record| await_peers(parameters, runtime, &members, record, &running)));
         (finish_replay(postgres), peers.join().ok().flatten().unwrap_or_default())
     });
     let (mut seen, replicas) = (seen?, replicas_of(&peers));
@@ -76,7 +80,9 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
 
     files::write(&postgres.marker(Marker::Promoting), "")?;
     record.timeline = Some(postgres.promote(received.end.timeline, timeline)?);
-    let _must_not_fail_the_promotion = postgres.set_aside_skipped_timelines();
+    if let Err(error) = postgres.set_aside_skipped_timelines(received.end.timeline + 1..timeline) {
+        runtime.report(parameters, &format!("promoted; a skipped timeline is not archived: {error}"));
+    }
     record.standbys = parameters.policy.choose(retained, &record.standbys);
     record.sequence = registry.next_sequence(Some(&record));
     let newest = registry.commit(&record)?;
@@ -91,18 +97,25 @@ fn replicas_of(peers: &[Peer]) -> Vec<Replica> {
 /// The peers that answer, once one of those that are `running` has recovered or [`PEER_TIMEOUT`] has passed.
 fn await_peers(
     parameters: &Parameters,
+    runtime: &Runtime,
     members: &Members,
     record: &Record,
     running: &BTreeSet<ServerName>,
 ) -> Vec<Peer> {
-    let (mut before, mut waited) = (Vec::new(), Stopwatch::default());
+    let mut waited = Stopwatch::default();
     loop {
-        let peers = peers::ask_all(parameters, members, record);
-        let now = replicas_of(&peers);
-        if !promotion::awaits_peer(record, running, &before, &now) || waited.observe(true) >= PEER_TIMEOUT {
+        let peers = peers::ask_all(parameters, members, record, running);
+        if !promotion::awaits_recovery(record, running, &replicas_of(&peers)) {
             return peers;
         }
-        before = now;
+        if waited.observe(true) >= PEER_TIMEOUT {
+            runtime.report(
+                parameters,
+                "its promotion goes on, although no other recorded replica has recovered",
+            );
+            return peers;
+        }
+        runtime.report(parameters, "its promotion waits for another recorded replica to recover");
         thread::sleep(PEER_INTERVAL);
     }
 }

@@ -3,14 +3,21 @@
 
 use std::{
     fs::{self, File, TryLockError},
-    io,
+    io::{self, Write as _},
     os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    thread,
     time::Duration,
 };
 
 use nix::unistd::Pid;
 
-use crate::{Result, fail, files::at, parameters::Environment, until};
+use crate::{
+    Result, fail,
+    files::at,
+    parameters::{Environment, Parameters},
+    registry::now,
+    until,
+};
 
 /// The prefix of a status that fails the health check.
 pub(crate) const FAILED: &str = "failed: ";
@@ -26,6 +33,7 @@ pub(crate) struct Runtime {
     handover: File,
     status: File,
     server: File,
+    caught_up: File,
 }
 
 /// The PostgreSQL server that should be running.
@@ -64,6 +72,7 @@ impl Runtime {
             handover: open("handover")?,
             status: open("status")?,
             server: open("server")?,
+            caught_up: open("caught-up")?,
         })
     }
 
@@ -111,6 +120,20 @@ impl Runtime {
         write(&self.status, &text.replace('\n', " "))
     }
 
+    /// Sets the status, and logs it if it is new.
+    pub fn report(&self, parameters: &Parameters, status: &str) {
+        let without_lag = |status: &str| status.split(", lag").next().map(str::to_owned);
+        let is_new = without_lag(&self.status()) != without_lag(status);
+        let _the_next_round_repeats_it = self.set_status(status);
+        if is_new {
+            let (log, line) = (parameters.directory.join("log/agent.log"), format!("{} {status}\n", now()));
+            // The disk may hang or be full.
+            let _logged = thread::Builder::new().spawn(move || {
+                File::options().create(true).append(true).open(log)?.write_all(line.as_bytes())
+            });
+        }
+    }
+
     /// `None` if PostgreSQL was stopped on purpose, or is supervised by an earlier version.
     pub fn started(&self) -> Option<Started> {
         let text = read(&self.server);
@@ -121,6 +144,15 @@ impl Runtime {
     pub fn set_started(&self, started: Option<Started>) -> io::Result<()> {
         let role = |started: Started| if started.is_primary { "primary" } else { "standby" };
         write(&self.server, &started.map(|it| format!("{} {}", it.postmaster, role(it))).unwrap_or_default())
+    }
+
+    /// The postmaster that has caught up with its upstream server. Its data cannot have been restored since.
+    pub fn caught_up(&self) -> Option<Pid> {
+        read(&self.caught_up).parse().ok().map(Pid::from_raw)
+    }
+
+    pub fn set_caught_up(&self, postmaster: Option<Pid>) -> io::Result<()> {
+        write(&self.caught_up, &postmaster.map(|pid| pid.to_string()).unwrap_or_default())
     }
 }
 

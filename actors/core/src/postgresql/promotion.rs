@@ -210,21 +210,17 @@ pub fn current_score(record: &Record, server: &ServerName, reported: i64) -> i64
     if reported > FORCED_SCORE && !record.names(server) { FORBIDDEN_SCORE } else { reported }
 }
 
-/// Whether a replica that has not streamed since its start must ask its peers again before its promotion.
+/// Whether a replica that has not caught up with another since its start must ask its peers again before its promotion.
 ///
 /// It may have been restored from a snapshot that is newer than the recorded position, and after a power loss the peers
-/// are still recovering. One other holder suffices, once two answers in a row show that its replay has ended. `running`
-/// are the other servers that have an instance.
+/// are still recovering. One other holder suffices, once it has replayed its WAL: until then it shows only a part, for
+/// however long its replay stalls. `running` are the other servers that have an instance.
 #[must_use]
-pub fn awaits_peer(
-    record: &Record,
-    running: &BTreeSet<ServerName>,
-    before: &[Replica],
-    now: &[Replica],
-) -> bool {
-    let is_settled =
-        |peer: &Replica| record.names(&peer.server) && peer.contains(record) && before.contains(peer);
-    record.holders().any(|holder| running.contains(holder)) && !now.iter().any(is_settled)
+pub fn awaits_recovery(record: &Record, running: &BTreeSet<ServerName>, peers: &[Replica]) -> bool {
+    // The recorded primary replayed its WAL before it recorded itself. It follows no server, so it may not show that.
+    let has_recovered = |peer: &Replica| !peer.is_replaying || peer.server == record.primary;
+    let has_all = |peer: &Replica| record.names(&peer.server) && peer.contains(record) && has_recovered(peer);
+    record.holders().any(|holder| running.contains(holder)) && !peers.iter().any(has_all)
 }
 
 /// The peer from which an up-to-date replica must fetch WAL before its promotion: the most advanced one.
@@ -295,4 +291,17 @@ pub fn retained(record: &Record, own: &History, peers: &[Replica]) -> BTreeSet<S
         up_to_date(record, peer).is_ok() && peer.history.as_ref().is_some_and(|history| own.extends(history))
     };
     peers.iter().filter(can_follow).map(|peer| peer.server.clone()).collect()
+}
+
+/// [`awaits_recovery`], for the peers whose answer has not changed.
+#[doc(hidden)]
+#[must_use]
+pub fn awaits_peer(
+    record: &Record,
+    running: &BTreeSet<ServerName>,
+    before: &[Replica],
+    now: &[Replica],
+) -> bool {
+    let unchanged: Vec<Replica> = now.iter().filter(|peer| before.contains(peer)).cloned().collect();
+    awaits_recovery(record, running, &unchanged)
 }

@@ -34,6 +34,10 @@ struct World {
     snapshots: [Disk; 3],
     is_up: [bool; 3],
     follows: [bool; 3],
+    /// It has booted, and has yet to replay its last commit.
+    is_replaying: [bool; 3],
+    /// It has caught up with a primary since its boot.
+    has_caught_up: [bool; 3],
     primary: Option<usize>,
     setting: String,
     /// The primary's last commit in this term.
@@ -54,6 +58,7 @@ enum Step {
     Rejoin(usize),
     Crash(usize),
     Boot(usize),
+    Replay(usize),
     /// The number of its three stages that succeed.
     Promote(usize, u8),
     Snapshot(usize),
@@ -81,6 +86,8 @@ impl World {
             disks,
             is_up: [true; 3],
             follows: [false; 3],
+            is_replaying: [false; 3],
+            has_caught_up: [false; 3],
             primary: None,
             setting: NOBODY.to_owned(),
             committed: None,
@@ -100,6 +107,16 @@ impl World {
         let (origin, history) = (Some("kiki-1".to_owned()), Some(self.history(at)));
         let acknowledged = self.disks[at].noted.as_ref().map(|(position, _)| *position);
         Replica { has_data: true, origin, history, acknowledged, ..Replica::empty(NAMES[at].into()) }
+    }
+
+    /// What another server can see of it.
+    fn peer(&self, at: usize) -> Replica {
+        let mut peer = Replica { is_replaying: self.is_replaying[at], ..self.replica(at) };
+        if let Some(history) = peer.history.as_mut().filter(|_| self.is_replaying[at]) {
+            let fork = history.forks.values().copied().max().unwrap_or_default();
+            history.end.lsn = Lsn(history.end.lsn.0.saturating_sub(1)).max(fork);
+        }
+        peer
     }
 
     fn others(at: usize) -> BTreeSet<ServerName> {
@@ -156,11 +173,26 @@ impl World {
     fn promote(&mut self, at: usize, stages: u8) -> Option<()> {
         let before = self.record.0.clone();
         promotion::up_to_date(&before, &self.replica(at)).ok()?;
-        let peers: Vec<_> =
-            (0..3).filter(|it| *it != at && self.is_up[*it]).map(|it| self.replica(it)).collect();
-        if let Some((server, _)) = promotion::catch_up_from(&before, &self.history(at), &peers).ok()? {
-            self.copy_wal(NAMES.iter().position(|name| *name == server.as_str())?, at);
+        self.is_replaying[at] = false;
+        let up: Vec<usize> = (0..3).filter(|it| *it != at && self.is_up[*it]).collect();
+        let peers: Vec<_> = up.iter().map(|it| self.peer(*it)).collect();
+        let running = peers.iter().map(|peer| peer.server.clone()).collect();
+        if !self.has_caught_up[at] && promotion::awaits_recovery(&before, &running, &peers) {
+            return None;
         }
+        // A snapshot loses no commit while the running peers are recorded, have them all, and continue its history.
+        let is_intact = |it: &usize| {
+            before.names(&NAMES[*it].into())
+                && self.disks[*it].wal.starts_with(&self.acknowledged)
+                && up.iter().chain([&at]).all(|other| self.history(*it).extends(&self.history(*other)))
+        };
+        let must_keep_all = !self.has_caught_up[at] && !up.is_empty() && up.iter().all(is_intact);
+        if let Some((server, end)) = promotion::catch_up_from(&before, &self.history(at), &peers).ok()? {
+            self.copy_wal(NAMES.iter().position(|name| *name == server.as_str())?, at);
+            self.disks[at].wal.truncate(usize::try_from(end.lsn.0).unwrap());
+        }
+        let has_all = self.disks[at].wal.len() >= self.acknowledged.len();
+        assert!(has_all || !must_keep_all, "a recovering peer had acknowledged commits");
         let timeline = promotion::next_timeline(Some(&before), self.disks[at].timeline, &peers);
         self.record.0 = promotion::begin(Some(&before), &self.replica(at), self.clock, self.clock, timeline);
         let (own, disk) = (self.history(at), &mut self.disks[at]);
@@ -211,17 +243,23 @@ impl World {
         match (step, self.primary) {
             (Step::Commit, Some(primary)) => self.disks[primary].wal.push(self.clock),
             (Step::Reconcile(applies_setting), Some(primary)) => self.reconcile(primary, applies_setting),
-            (Step::Stream(at), Some(primary)) if self.follows[at] => self.copy_wal(primary, at),
+            (Step::Stream(at), Some(primary)) if self.follows[at] => {
+                self.copy_wal(primary, at);
+                self.has_caught_up[at] = true;
+            }
             (Step::Rejoin(at), Some(primary)) if at != primary && self.is_up[at] && !self.follows[at] => {
+                self.is_replaying[at] = false;
                 self.rejoin(primary, at, restores);
             }
             (Step::Crash(at), _) => {
-                (self.is_up[at], self.follows[at]) = (false, false);
+                (self.is_up[at], self.follows[at], self.has_caught_up[at]) = (false, false, false);
+                self.is_replaying[at] = self.record.0.primary.as_str() != NAMES[at];
                 if self.primary.take_if(|primary| *primary == at).is_some() {
                     self.follows = [false; 3];
                 }
             }
             (Step::Boot(at), _) => self.is_up[at] = true,
+            (Step::Replay(at), _) if self.is_up[at] => self.is_replaying[at] = false,
             (Step::Promote(at, stages), None) if self.is_up[at] => _ = self.promote(at, stages),
             (Step::Snapshot(at), _) => self.snapshots[at] = self.disks[at].clone(),
             (Step::Restore(at), _) if !self.is_up[at] && restores != Restores::Nothing => {
@@ -253,11 +291,30 @@ fn step() -> impl Strategy<Value = Step> {
         6 => server().prop_map(Step::Rejoin),
         2 => server().prop_map(Step::Crash),
         4 => server().prop_map(Step::Boot),
+        3 => server().prop_map(Step::Replay),
         4 => (server(), 1..6_u8).prop_map(|(at, stages)| Step::Promote(at, stages)),
         1 => server().prop_map(Step::Snapshot),
         1 => server().prop_map(Step::Restore),
         1 => prop_oneof![Just(Step::BackUpRegistry), Just(Step::RestoreRegistry)],
     ]
+}
+
+/// lala returns from a snapshot, and is asked to take over before and after momo has replayed its WAL.
+#[test]
+fn r54_a_recent_snapshot_is_promoted_only_after_a_peer_has_recovered() {
+    use Step::{Boot, Commit, Crash, Promote, Reconcile, Rejoin, Replay, Restore, Snapshot, Stream};
+    let mut world = World::new(Policy::default());
+    let commit = [Commit, Stream(1), Stream(2)];
+    let founding = [Promote(0, 3), Rejoin(1), Rejoin(2)];
+    let power_loss = [Crash(0), Crash(1), Crash(2), Restore(1), Boot(1), Boot(2), Promote(1, 3)];
+    for step in [&founding[..], &commit, &[Reconcile(true), Snapshot(1)], &commit, &power_loss].concat() {
+        world.take(step, Restores::Disks);
+    }
+    assert_eq!(world.primary, None);
+    let acknowledged = world.acknowledged.clone();
+    assert!(world.disks[1].wal.len() < acknowledged.len());
+    [Replay(2), Promote(1, 3)].into_iter().for_each(|step| world.take(step, Restores::Disks));
+    assert!(world.primary == Some(1) && world.disks[1].wal.starts_with(&acknowledged));
 }
 
 proptest! {

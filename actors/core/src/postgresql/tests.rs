@@ -415,15 +415,13 @@ fn a_line_that_would_prevent_a_start_is_refused() {
 
 #[test]
 fn r54_a_restarted_replica_waits_until_a_running_holder_has_replayed_its_wal() {
-    let waits = |running, before: &[Replica], now: &[Replica]| {
-        promotion::awaits_peer(&record(), &servers(running), before, now)
-    };
-    let [outdated, replaying, settled] = [150, 250, 300].map(|lsn| [current("kiki", lsn)]);
+    let waits = |running, peers: &[Replica]| promotion::awaits_recovery(&record(), &servers(running), peers);
+    let replaying = |server| [Replica { is_replaying: true, ..current(server, 250) }];
     assert!(
-        waits("kiki", &[], &[]) && waits("kiki", &replaying, &settled) && waits("kiki", &outdated, &outdated)
+        waits("lala", &[]) && waits("lala", &replaying("lala")) && waits("lala", &[current("lala", 150)])
     );
-    assert!(!waits("kiki", &settled, &settled));
-    let asynchronous = [current("momo", 300)];
-    assert!(waits("kiki momo", &asynchronous, &asynchronous));
-    assert!(!waits("momo", &[], &[]) && !waits("", &[], &[]), "no holder is to be expected");
+    assert!(!waits("kiki lala", &[current("lala", 300)]));
+    assert!(!waits("kiki", &replaying("kiki")), "a former primary never asks for WAL");
+    assert!(waits("kiki momo", &[current("momo", 300)]), "an asynchronous standby proves nothing");
+    assert!(!waits("momo", &[]) && !waits("", &[]), "no holder is to be expected");
 }

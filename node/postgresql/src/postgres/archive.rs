@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -43,8 +44,9 @@ impl Postgres<'_> {
 
     /// For a promoted server. A restore looks for timelines only up to the first that has no history file. PostgreSQL's
     /// archiver is not given these, because the archive may have a real one of that name.
-    pub fn set_aside_skipped_timelines(&self) -> Result<()> {
-        let skipped = self.skipped_timelines();
+    pub fn set_aside_skipped_timelines(&self, timelines: Range<u32>) -> Result<()> {
+        let files = timelines.map(|timeline| self.history_file(timeline));
+        let skipped: Vec<PathBuf> = files.filter(|file| is_placeholder(file)).collect();
         if skipped.is_empty() {
             return Ok(());
         }

@@ -67,13 +67,9 @@ impl Observation {
         self.standby.as_ref().is_some_and(|standby| standby.is_streaming)
     }
 
-    /// Whether it has received WAL from a primary since its start. A mere attempt to connect sets `received` to the
-    /// start of a segment.
-    pub fn has_streamed(&self) -> bool {
-        const SMALLEST_SEGMENT: u64 = 1 << 20;
-        self.standby
-            .as_ref()
-            .is_some_and(|it| it.received >= it.replayed && it.received % SMALLEST_SEGMENT != 0)
+    /// Whether it streams, and has received all that its upstream server had at its last message.
+    pub fn has_caught_up(&self) -> bool {
+        self.standby.as_ref().is_some_and(|it| it.is_streaming && it.sent > 0 && it.received >= it.sent)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -99,8 +95,8 @@ impl Observation {
     /// Whether it has replayed all that it has, and gets no more.
     pub fn has_finished(&self) -> bool {
         // It began to stream only after the last of its own WAL.
-        let has_caught_up = |it: &Standby| !it.has_receiver && it.received > 0 && it.replayed >= it.received;
-        !self.replica.is_replaying || self.standby.as_ref().is_some_and(has_caught_up)
+        let has_replayed = |it: &Standby| !it.has_receiver && it.received > 0 && it.replayed >= it.received;
+        !self.replica.is_replaying || self.standby.as_ref().is_some_and(has_replayed)
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) enum InData {
 
 pub(crate) struct Postgres<'a> {
     pub parameters: &'a Parameters,
-    runtime: &'a Runtime,
+    pub runtime: &'a Runtime,
     session: Option<Connection>,
     /// Found once for each start.
     hba_file: Option<PathBuf>,

@@ -171,6 +171,7 @@ impl Postgres<'_> {
             return Ok(files::remove(&self.marker(Marker::Promoting))?);
         }
         self.runtime.set_started(None)?;
+        self.runtime.set_caught_up(None)?;
         if self.postmaster().is_some() {
             self.shut_down(limit);
         }
@@ -236,12 +237,6 @@ impl Postgres<'_> {
             files::remove(&file)?;
         }
         Ok(())
-    }
-
-    /// The history files that stand for skipped timelines.
-    pub(super) fn skipped_timelines(&self) -> Vec<PathBuf> {
-        let files = self.timelines().into_iter().map(|timeline| self.history_file(timeline));
-        files.filter(|file| is_placeholder(file)).collect()
     }
 
     /// Promotes it from timeline `from` to `reserved` or a later one, and returns that when it accepts writes. The cluster

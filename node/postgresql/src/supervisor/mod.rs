@@ -9,8 +9,6 @@ mod primary;
 mod standby;
 
 use std::{
-    fs::File,
-    io::Write as _,
     sync::{
         Arc, Mutex, PoisonError,
         mpsc::{Receiver, SyncSender, sync_channel},
@@ -29,7 +27,7 @@ use crate::{
     files,
     parameters::{Environment, Parameters},
     postgres::{InData, Marker, Postgres, archive_leftovers},
-    registry::{Members, Registry, Snapshot, now},
+    registry::{Members, Registry, Snapshot},
     runtime::{FAILED, Runtime},
     until,
 };
@@ -290,17 +288,7 @@ impl Instance<'_> {
     }
 
     fn report(&self, status: &str) {
-        let without_lag = |status: &str| status.split(", lag").next().map(str::to_owned);
-        let is_new = without_lag(&self.runtime.status()) != without_lag(status);
-        let _the_next_round_repeats_it = self.runtime.set_status(status);
-        if is_new {
-            let (log, line) =
-                (self.parameters.directory.join("log/agent.log"), format!("{} {status}\n", now()));
-            // The disk may hang or be full.
-            let _logged = thread::Builder::new().spawn(move || {
-                File::options().create(true).append(true).open(log)?.write_all(line.as_bytes())
-            });
-        }
+        self.runtime.report(self.parameters, status);
     }
 
     /// Ends a primary without touching its disk, so that its role can move while its processes wait in the kernel.

@@ -169,6 +169,9 @@ impl Follower {
             return start(instance, None).map(|_| String::new());
         }
         self.is_streaming = true;
+        if seen.has_caught_up() {
+            instance.runtime.set_caught_up(instance.postgres.postmaster())?;
+        }
         if self.slots.is_due() {
             self.slots.set(SLOW_INTERVAL);
             instance.postgres.drop_slots_of_former_primary()?;
