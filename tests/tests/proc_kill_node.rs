@@ -16,7 +16,8 @@ const LIFE: Duration = Duration::from_millis(2500);
 fn a_service_does_not_notice_that_its_node_is_killed_in_a_loop() {
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", &web(trio.subnet).unwrap());
-    trio.found_all(&config).unwrap();
+    // The lease must outlast the start of a node and an election, which take up to 3 s on a busy host.
+    trio.found_all(&config.replace("detect = \"3s\"", "detect = \"10s\"")).unwrap();
     let target = SocketAddr::new(trio.subnet.floating(), 8080);
     let client =
         Client::start_here(target, Pace { every: Duration::from_millis(20), ..Pace::default() }).unwrap();
