@@ -197,6 +197,11 @@ fn a_primary_that_cannot_release_a_lost_standby_is_critical() {
     stage.sh(primary, "mkdir data/postgresql.auto.conf.tmp");
     stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[Stage::others(primary)[0]]));
     until("a closed health port", || stage.http(primary, 8008) == 503 && stage.check() == 2);
+    // This replaces the supervisor.
+    stage.configure("max_delay = \"1s\"");
+    thread::sleep(DETECT * 2);
+    let alerts = stage.tasuki("alert list");
+    assert!(!alerts.contains("commits again"), "{alerts}");
     stage.sh(primary, "rmdir data/postgresql.auto.conf.tmp");
     until("an open health port", || stage.http(primary, 8008) == 200);
     stage.tasuki("resource start pg");

@@ -130,9 +130,16 @@ impl Primary {
             result => return result,
         };
         // The same fault may stop commits: on a full disk, a lost standby cannot be removed from the setting.
-        let _the_next_round_repeats_it =
-            self.publish_obstacle(instance, symptoms.obstacle(instance.parameters.max_delay));
+        let _the_next_round_repeats_it = self.publish_obstacle(instance, self.obstacle(instance, &symptoms));
         if matches!(error, Error::NotReady) { Ok("promoted; recovering".to_owned()) } else { Err(error) }
+    }
+
+    /// An obstacle that an earlier supervisor has reported stands until this one has seen a commit.
+    fn obstacle(&self, instance: &Instance<'_>, symptoms: &Symptoms) -> Option<Obstacle> {
+        let stored = instance.snapshot.health.as_ref().filter(|health| health.term == self.term);
+        let standing =
+            stored.filter(|_| self.commits.acknowledged.is_none()).and_then(|health| health.obstacle);
+        symptoms.obstacle(instance.parameters.max_delay).or(standing)
     }
 
     fn publish_obstacle(&self, instance: &mut Instance<'_>, obstacle: Option<Obstacle>) -> Result<()> {
@@ -188,7 +195,7 @@ impl Primary {
         let record = self.reconcile(instance, record, sample)?;
 
         let mut health = Health::default();
-        (health.term, health.obstacle) = (self.term, symptoms.obstacle(parameters.max_delay));
+        (health.term, health.obstacle) = (self.term, self.obstacle(instance, symptoms));
         health.checkpoint = self.checkpoints.completed.map_or(0, |done| done.request);
         health.flushed = sample.flushed;
         health.replayed =
