@@ -7,7 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Absence, Cause, Incident, groups::is_wanted, later, servers::needs_lease};
+use super::{Absence, Cause, Incident, groups::is_wanted, servers::needs_lease};
 use crate::{
     ids::ServerName,
     reason::Reason,
@@ -64,12 +64,9 @@ impl LeaseLog {
                         self.unreported.pop_front();
                     }
                     self.unreported.push_back(Gap { until: now.max(open.since), ..open });
-                    (self.held, self.regained) = (None, now);
+                    self.regained = now;
                 }
-                // The second case is a clock that was set back.
-                if self.held.is_none_or(|at| later(at, STAMP_INTERVAL / 2) <= now || at > now) {
-                    self.held = Some(now);
-                }
+                self.held = Some(now);
             }
             LeaseState::Expired { at } => self.open = self.open.or(Some(gap(at, false))),
             LeaseState::NotYet => self.open = self.open.or(self.held.map(|at| gap(at, true))),

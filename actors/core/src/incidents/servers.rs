@@ -28,6 +28,8 @@ use crate::{
 const TOGETHER: Duration = Duration::from_secs(30);
 /// The allowance for an election, and for the difference between clocks.
 const SLACK: Duration = Duration::from_secs(5);
+/// A lease may still expire this long after the link is back.
+const RENEWAL_TIME: Duration = Duration::from_secs(1);
 
 /// A server has stopped without being asked to.
 pub(super) struct Loss {
@@ -110,6 +112,12 @@ impl Tracker<'_> {
     /// The incident that an absence continues: one of the same server, or of others at the same time.
     fn continued_by(&self, server: &ServerName, since: WallTime, exact: bool) -> Option<u64> {
         let is_recent = |absence: &Absence| absence.back.is_none_or(|back| later(back, FLAP_WINDOW) >= since);
+        // The next loss of that server may be one of several, and has nothing to do with its link.
+        let is_of_link = |incident: &Incident, absence: &Absence| {
+            self.state.level() >= Level::GAP_REPORTS
+                && !incident.cause.is_of_servers()
+                && absence.gap.is_some()
+        };
         self.log
             .newest(|incident| incident.is_away(server))
             .or_else(|| {
@@ -118,7 +126,11 @@ impl Tracker<'_> {
                         && incident.servers.values().any(|absence| absence.coincides(since, exact))
                 })
             })
-            .or_else(|| self.log.newest(|incident| incident.servers.get(server).is_some_and(is_recent)))
+            .or_else(|| {
+                self.log.newest(|incident| {
+                    incident.servers.get(server).is_some_and(|it| is_recent(it) && !is_of_link(incident, it))
+                })
+            })
     }
 
     /// The incident of an absence. `cause` is that of a new one.
@@ -153,8 +165,13 @@ impl Tracker<'_> {
         let Some(incident) = self.log.get_mut(id) else { return };
         incident.note_fault(self.state.is_drilled(server, None, now));
         let mut since = heard.unwrap_or(now);
+        let has_returned = self.state.level() >= Level::GAP_REPORTS
+            && incident
+                .servers
+                .get(server)
+                .is_some_and(|absence| absence.gap.is_some() && absence.back.is_some());
         // Without a quorum it had no lease, whenever the new leader noticed its silence.
-        if incident.cause == Cause::QuorumLost {
+        if incident.cause == Cause::QuorumLost && !has_returned {
             let during =
                 incident.servers.values().filter(|absence| absence.coincides(since, heard.is_some()));
             since = during.filter_map(|absence| absence.gap).max().map_or(since, |gap| gap.min(since));
@@ -229,7 +246,8 @@ impl Tracker<'_> {
         // A node that restarts on the same boot may be back before it is declared dead.
         let cause =
             if gap.restarted { Cause::ServerLost { server: server.clone() } } else { Cause::QuorumLost };
-        let id = lost_in.unwrap_or_else(|| self.incident_of_absence(server, cause, gap.since, true));
+        let known = lost_in.or_else(|| self.failure_before(server, gap));
+        let id = known.unwrap_or_else(|| self.incident_of_absence(server, cause, gap.since, true));
         if self.state.presence(server).is_some_and(|presence| presence.up) {
             self.on_back(server, gap.until);
         }
@@ -254,6 +272,23 @@ impl Tracker<'_> {
         self.changed.insert(id);
         self.backdate(id, (!had_no_quorum).then_some(server), gap);
         self.add_kept_groups(id, server, gap);
+        self.add_moved_groups(id, server, gap);
+    }
+
+    /// The incident of a resource that failed on a server just before its lease expired, as an address does when the
+    /// cables are pulled.
+    fn failure_before(&self, server: &ServerName, gap: &Gap) -> Option<u64> {
+        let is_on_server = |id: &u64| {
+            self.log.get(*id).is_some_and(
+                |it| matches!(&it.cause, Cause::ResourceFailed { server: on, .. } if on == server),
+            )
+        };
+        let leads_to_gap = |outage: &&Outage| {
+            (earlier(gap.since, TOGETHER)..=gap.since).contains(&outage.since)
+                && outage.until.is_none_or(|until| later(until, RENEWAL_TIME) >= gap.since)
+        };
+        let mut failures = self.log.outages().rev().filter(leads_to_gap).filter_map(|outage| outage.incident);
+        failures.find(is_on_server).filter(|_| !gap.restarted && self.state.level() >= Level::GAP_REPORTS)
     }
 
     /// Moves the start of what was noticed only after a gap back to the gap's start: for one server, or for all.
@@ -330,6 +365,33 @@ impl Tracker<'_> {
             self.join(id, group, since);
             if is_back {
                 self.end_outage(group, Some(Phase { at: gap.until, server: server.clone() }));
+            }
+        }
+    }
+
+    /// Records the outages of the groups that a restarted node found stopped, and has released before its report.
+    fn add_moved_groups(&mut self, id: u64, server: &ServerName, gap: &Gap) {
+        if !gap.restarted || self.state.level() < Level::GAP_REPORTS {
+            return;
+        }
+        let follows_gap = |outage: &Outage| {
+            outage.incident.is_none()
+                && outage.from.as_ref() == Some(server)
+                && (earlier(gap.until, RENEWAL_TIME)..=later(gap.until, SLACK)).contains(&outage.since)
+        };
+        // A group may have moved to the server after its last saved time.
+        let since = |outage: &Outage| {
+            let before =
+                self.log.ended.iter().filter(|it| it.group == outage.group).filter_map(|it| it.until);
+            before.filter(|until| *until <= outage.since).fold(gap.since, WallTime::max)
+        };
+        let moved = self.log.outages().enumerate().filter(|(_, outage)| follows_gap(outage));
+        let moved: Vec<_> =
+            moved.map(|(index, outage)| (index, outage.group.clone(), since(outage))).collect();
+        for (index, group, since) in moved {
+            match index < self.log.ended.len() {
+                true => self.log.join_ended(id, index, since, self.interrupts(&group, id)),
+                false => self.join(id, &group, since),
             }
         }
     }

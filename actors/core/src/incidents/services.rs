@@ -4,8 +4,10 @@
 //! - A frontend, such as the address before a proxy, is down with the instance on its server.
 //! - A group that is online is down while it fails its health check, lacks a link, or does not commit.
 
+use std::time::Duration;
+
 use super::{
-    Cause, Phase,
+    Cause, Phase, earlier,
     groups::{CONSEQUENCE_DELAY, is_serving, is_wanted, last_server, shorten},
     later,
     tracker::Tracker,
@@ -20,6 +22,9 @@ use crate::{
     time::WallTime,
     verdict::{EvidenceKind, services::tests_service},
 };
+
+/// How long commits have failed when a primary reports it, with the default `max_delay`.
+const COMMIT_WAIT: Duration = Duration::from_secs(5);
 
 impl<'a> Tracker<'a> {
     pub(super) fn follows_services(&self) -> bool {
@@ -89,15 +94,19 @@ impl<'a> Tracker<'a> {
     fn follow_online_fault(&mut self, group: &GroupName, entry: &GroupEntry) {
         let fault = self.state.fault_while_online(group, entry).filter(|_| !self.state.is_unmanaged(group));
         let (Some(fault), Some(server)) = (fault, last_server(entry)) else { return };
+        let has_waited = fault.kind == EvidenceKind::CommitsWait && self.state.level() >= Level::GAP_REPORTS;
+        let back = self.last_outage(group).and_then(|outage| outage.until).unwrap_or_default();
+        let since =
+            if has_waited { earlier(self.now, COMMIT_WAIT).max(back).min(self.now) } else { self.now };
         // Commits may wait for a standby that has failed.
         let mut standbys =
             self.state.instances_of(fault.resource).filter(|_| fault.kind == EvidenceKind::CommitsWait);
         if let Some(id) = standbys.find_map(|(instance, _)| self.incident_of(instance)) {
             self.begin_outage(group, Some(server));
-            return self.join(id, group, self.now);
+            return self.join(id, group, since);
         }
         let (resource, server, detail) = (fault.resource.clone(), server.clone(), shorten(&fault.detail));
-        self.fail(group, Cause::ResourceFailed { group: group.clone(), resource, server, detail }, self.now);
+        self.fail(group, Cause::ResourceFailed { group: group.clone(), resource, server, detail }, since);
     }
 
     /// Whether nothing objects to ending the outage of a group that is online.

@@ -183,7 +183,13 @@ fn cause(state: &State, incident: &Incident, now: WallTime) -> String {
         Cause::QuorumLost => {
             let reported = || incident.servers.iter().filter(|(_, absence)| absence.gap.is_some());
             let Some(length) = reported().map(|(_, absence)| length_of(absence, now)).min().map(span) else {
-                return "the quorum was lost, and an operator recovered the cluster by force".to_owned();
+                // A forced recovery declares the servers lost in the change that opens its incident.
+                let is_forced = incident.since == incident.opened
+                    && lost().any(|(_, it)| it.lost == Some(incident.opened));
+                return match is_forced {
+                    true => "the quorum was lost, and an operator recovered the cluster by force".to_owned(),
+                    false => format!("{lost_names} stopped responding"),
+                };
             };
             if lost_names.is_empty() {
                 format!("{} had no quorum for {length}", list(reported().map(|(server, _)| server)))

@@ -80,11 +80,14 @@ impl Level {
     /// A server's late report also corrects the beginning of an outage that has reopened an incident, and a database's
     /// outage lasts until its first commit.
     pub const WHOLE_OUTAGES: Self = Self(22);
+    /// A server's report of a gap covers the groups that have left it since, continues the incident of its link, and
+    /// backdates no later loss. A database is down from before its report that commits wait.
+    pub const GAP_REPORTS: Self = Self(23);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::WHOLE_OUTAGES;
+pub const KNOWN: Level = Level::GAP_REPORTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

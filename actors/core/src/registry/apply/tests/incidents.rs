@@ -32,6 +32,12 @@ impl Story {
         story
     }
 
+    fn at(level: Level) -> Self {
+        let mut story = Self::new();
+        story.fixture.state.level.as_mut().unwrap().value = level;
+        story
+    }
+
     fn state(&self) -> &State {
         &self.fixture.state
     }

@@ -153,8 +153,7 @@ fn the_outage_of_all_servers_is_on_record_with_its_length() {
 fn a_power_loss_that_reopens_an_incident_counts_from_the_loss_but_no_time_twice() {
     // The first outage lasts 1.1 s, until 100.1 s. The servers are off until 108.1 s.
     let outage = |level, saved_at, is_reported_late| {
-        let mut story = Story::new();
-        story.fixture.state.level.as_mut().unwrap().value = level;
+        let mut story = Story::at(level);
         story.lose("kiki", 1000);
         story.start("web", "lala");
         story.boot("kiki");
@@ -174,6 +173,75 @@ fn a_power_loss_that_reopens_an_incident_counts_from_the_loss_but_no_time_twice(
         assert_eq!(outage(Level::WHOLE_OUTAGES, 102_100, is_reported_late), 7200);
         assert_eq!(outage(Level::WHOLE_OUTAGES, 100_000, is_reported_late), 9200);
         assert_eq!(outage(Level::VERDICTS, 102_100, is_reported_late), 1200, "as older members record it");
+    }
+}
+
+#[test]
+fn a_loss_soon_after_a_gap_of_the_same_server_counts_from_its_last_heartbeat() {
+    for (level, expected) in [(Level::GAP_REPORTS, 1000 + 3000), (Level::WHOLE_OUTAGES, 1000 + 7000)] {
+        let mut story = Story::at(level);
+        story.wait(1000).gap("kiki", 100_000, false);
+        story.wait(7000).lose("kiki", 3000);
+        assert_eq!(story.incident().outage(WallTime(story.now)).as_millis(), expected);
+        assert!(story.summary().ends_with("| kiki stopped responding"), "{}", story.summary());
+    }
+}
+
+/// kiki's cable is out for 2 s, and its lease expires for 100 ms after a `pause`.
+fn pull_cable(story: &mut Story, pause: u64) {
+    let lacks = |what: Option<&str>| {
+        let (resource, server, what) = ("app".into(), "kiki".into(), what.map(str::to_owned));
+        Command::Lacks { group: web(), epoch: Epoch(1), resource, server, what }
+    };
+    story.ok(lacks(Some("eth0 has no link")));
+    story.wait(2000).ok(lacks(None));
+    story.wait(pause + 100).gap("kiki", 102_000 + pause, false);
+}
+
+#[test]
+fn a_later_loss_of_all_servers_does_not_continue_the_incident_of_a_link() {
+    let mut story = Story::new();
+    pull_cable(&mut story, 0);
+    story.wait(8000);
+    ["kiki", "lala", "momo"].into_iter().for_each(|server| story.boot(server));
+    assert_eq!(story.state().incidents.all().map(|it| it.servers.len()).collect::<Vec<_>>(), [1, 3]);
+    assert_eq!(story.state().incidents.down[&web()].incident, Some(2));
+}
+
+#[test]
+fn a_lost_link_and_the_gap_that_follows_are_one_incident() {
+    let incidents = |level, pause| {
+        let mut story = Story::at(level);
+        pull_cable(&mut story, pause);
+        let all = story.state().incidents.all();
+        all.map(|it| (it.status(), it.outage(WallTime(story.now)).as_millis())).collect::<Vec<_>>()
+    };
+    assert_eq!(incidents(Level::GAP_REPORTS, 50), [(Status::Resolved, 2100)]);
+    let apart = [(Status::Resolved, 2000), (Status::Resolved, 100)];
+    assert_eq!(incidents(Level::GAP_REPORTS, 3000), apart, "the link was back long before");
+    assert_eq!(incidents(Level::WHOLE_OUTAGES, 50), apart, "as older members record it");
+}
+
+#[test]
+fn a_group_that_leaves_a_restarted_node_before_its_report_was_down_since_the_gap() {
+    let outage = |level, moves_after, is_back_first| {
+        let mut story = Story::at(level);
+        story.wait(4000).ok(started("kiki", 2, "boot-1"));
+        let gap = Gap { since: WallTime(100_000), until: WallTime(story.now), restarted: true };
+        story.wait(moves_after).ask_release("web", Reason::DependencyStopped { on: "mail".into() });
+        story.stop("web");
+        story.assign("web", "lala");
+        if is_back_first {
+            story.report("web", GroupState::Online);
+        }
+        story.ok(Command::ReportGap { server: "kiki".into(), gap });
+        story.report("web", GroupState::Online);
+        story.incident().outage(WallTime(story.now)).as_millis()
+    };
+    for is_back_first in [false, true] {
+        assert_eq!(outage(Level::GAP_REPORTS, 0, is_back_first), 4100);
+        assert_eq!(outage(Level::GAP_REPORTS, 60_000, is_back_first), 0, "a later move is planned");
+        assert_eq!(outage(Level::WHOLE_OUTAGES, 0, is_back_first), 0, "as older members record it");
     }
 }
 
@@ -233,6 +301,8 @@ fn a_forced_recovery_keeps_open_incidents_and_records_the_lost_quorum() {
         by_word: Default::default(),
     };
     story.fixture.state = force_recovery(story.state(), &survivor).unwrap().state;
+    let recovery = describe(story.state(), story.state().incidents.get(2).unwrap(), WallTime(story.now));
+    assert!(recovery.cause.ends_with("recovered the cluster by force"), "{recovery:?}");
     story.boot("lala");
     story.gap("lala", 100_100, false);
     story.start("web", "lala");
@@ -266,10 +336,10 @@ fn a_server_knows_its_own_incident_across_a_restart_and_reports_it_once() {
 
 #[test]
 fn a_restart_is_a_gap_unless_it_was_planned() {
-    for (last, expected) in [(LeaseState::Held, Some(WallTime(20_000))), (LeaseState::Planned, None)] {
+    for (last, expected) in [(LeaseState::Held, Some(WallTime(14_000))), (LeaseState::Planned, None)] {
         let mut log = LeaseLog::default();
         log.on(LeaseState::Held, WallTime(10_000));
-        log.on(last, WallTime(20_000));
+        log.on(last, WallTime(14_000));
         log.on(LeaseState::NotYet, WallTime(90_000));
         log.on(LeaseState::Held, WallTime(91_000));
         assert_eq!(log.next_report().map(|gap| gap.since), expected);

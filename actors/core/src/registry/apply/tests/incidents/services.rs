@@ -255,27 +255,39 @@ fn below_level_21_every_instance_counts_and_an_online_group_is_never_down() {
     assert_eq!(story.incident().status(), Status::Down);
 }
 
-#[test]
-fn the_outage_of_a_database_lasts_until_its_new_primary_has_committed() {
+/// `web` promotes `pg`, which has an instance on lala.
+fn with_database(level: Level) -> Story {
     let typed = |name: &str, key: &str, value: Value| {
         let (name, values) = (name.into(), BTreeMap::from([(key.to_owned(), value)]));
         ResourceConfig::of(ResourceKind::Typed(TypedConfig { name, values, per_server: BTreeMap::new() }))
     };
-    let record = |position: &str| {
-        let value = format!("primary=lala standbys=momo term=2 origin=kiki-1 timeline=3 position={position}");
-        Command::Note { name: "pg-sync:2:2".into(), server: None, value: Some(value), until_reboot: false }
-    };
+    let mut story = Story::at(level);
+    story.fixture.configure(|config| {
+        let resource = typed("ocf:tasuki:postgresql", "promotable", Value::Boolean(true));
+        let pg = crate::config::ResourceDefinition { resource, ..definition(Cardinality::Uniform) };
+        config.resources.insert("pg".into(), pg);
+        let promoted = typed("promoted", "of", Value::String("pg".into()));
+        config.groups.get_mut(&web()).unwrap().resources.insert("main".into(), promoted);
+    });
+    story.start("pg#2", "lala");
+    story
+}
+
+fn note(name: &str, value: String) -> Command {
+    Command::Note { name: name.into(), server: None, value: Some(value), until_reboot: false }
+}
+
+fn record(position: &str) -> Command {
+    note(
+        "pg-sync:2:2",
+        format!("primary=lala standbys=momo term=2 origin=kiki-1 timeline=3 position={position}"),
+    )
+}
+
+#[test]
+fn the_outage_of_a_database_lasts_until_its_new_primary_has_committed() {
     for (level, expected) in [(Level::WHOLE_OUTAGES, 21_100), (Level::VERDICTS, 1100)] {
-        let mut story = Story::new();
-        story.fixture.state.level.as_mut().unwrap().value = level;
-        story.fixture.configure(|config| {
-            let resource = typed("ocf:tasuki:postgresql", "promotable", Value::Boolean(true));
-            let pg = crate::config::ResourceDefinition { resource, ..definition(Cardinality::Uniform) };
-            config.resources.insert("pg".into(), pg);
-            let promoted = typed("promoted", "of", Value::String("pg".into()));
-            config.groups.get_mut(&web()).unwrap().resources.insert("main".into(), promoted);
-        });
-        story.start("pg#2", "lala");
+        let mut story = with_database(level);
         story.lose("kiki", 1000);
         story.ok(record("2:0/3000000"));
         story.start("web", "lala");
@@ -283,4 +295,35 @@ fn the_outage_of_a_database_lasts_until_its_new_primary_has_committed() {
         let outage = story.incident().outage(WallTime(story.now + 5000));
         assert_eq!((story.incident().status(), outage.as_millis()), (Status::Degraded, expected));
     }
+}
+
+#[test]
+fn commits_have_waited_before_their_report_but_not_during_an_earlier_outage() {
+    let outage = |level, served_for| {
+        let mut story = with_database(level);
+        story.lose("kiki", 1000);
+        story.ok(record("3:0/3000148"));
+        story.assign("web", "lala");
+        let mut report = GroupReport {
+            epoch: story.ownership("web").epoch,
+            server: "lala".into(),
+            state: GroupState::Online,
+            resources: BTreeMap::new(),
+            failed: None,
+        };
+        report.resources.insert(
+            "main".into(),
+            ResourceReport {
+                state: ResourceState::Online,
+                detail: String::new(),
+                since: WallTime(story.now),
+            },
+        );
+        story.ok(Command::Report { group: web(), report });
+        let health = "term=2 obstacle=standby checkpoint=0 flushed=0/1 replayed= slots=";
+        story.wait(served_for).ok(note("pg-health", health.to_owned()));
+        story.state().incidents.down[&web()].length(WallTime(story.now)).as_millis()
+    };
+    assert_eq!([60_000, 2000].map(|served_for| outage(Level::GAP_REPORTS, served_for)), [5000, 2000]);
+    assert_eq!(outage(Level::WHOLE_OUTAGES, 60_000), 0, "as older members record it");
 }
