@@ -139,8 +139,9 @@ impl Cluster {
         }
         let mut site = self.site();
         let Some(init) = machine.init() else { return false };
-        self.set_ports(machine, &["public", "interconnect"], |_| "down".to_owned());
+        // In this order, or its node would report the lost links.
         let pause = machine.pause();
+        self.set_ports(machine, &["public", "interconnect"], |_| "down".to_owned());
         let loop_devices = own_loop_devices(machine);
         machine.set_init(None);
         self.history.record(Event::Power { machine: machine.name().to_owned(), on: false });

@@ -51,6 +51,9 @@ pub struct Service {
     pub notices_hang: Option<Millis>,
     /// The interval of that check, and so the uncertainty of an outage's beginning.
     pub check_interval: Option<Millis>,
+    /// That check retries by itself, so Tasuki sees only its last failure.
+    #[serde(default)]
+    pub check_retries_itself: bool,
     /// The guard freezes or spares its processes at lease expiry, and stops none.
     pub rides_through: bool,
     /// Its group has `failover = "manual"`.
@@ -135,6 +138,7 @@ impl Service {
             monitor: None,
             notices_hang: None,
             check_interval: None,
+            check_retries_itself: false,
             rides_through: false,
             manual_failover: false,
             restart_by_hand: None,

@@ -8,8 +8,11 @@ use crate::{
     layout::{Service, TAKEOVER},
 };
 
-pub const CHECKER: Checker =
-    Checker { name: "truthful", check, exceptions: &[PLANNED, UNCHECKED, SAVED_TIME] };
+pub const CHECKER: Checker = Checker {
+    name: "truthful",
+    check,
+    exceptions: &[PLANNED, UNCHECKED, SAVED_TIME, OWN_RETRIES, RIDE_THROUGH, RETAINED, OPEN_FILES],
+};
 
 pub(super) const PLANNED: Exception = Exception {
     page: "incidents.md",
@@ -21,8 +24,26 @@ const UNCHECKED: Exception =
 
 const SAVED_TIME: Exception = Exception {
     page: "incidents.md",
-    sentence: "Every server also saves the time every 10 s, in `journal/leases.json`, so an outage of all servers is \
-               recorded too, up to 10 s too long.",
+    sentence: "If all servers were off, or a server or its node is back before it is declared lost, the outage counts \
+               from its last saved time, and is up to 10 s too long.",
+};
+const OWN_RETRIES: Exception = Exception {
+    page: "incidents.md",
+    sentence: "A monitor's `start_delay` is not counted, nor are the retries inside a check, such as those of \
+               `tasuki watch-database` or of the PostgreSQL agent.",
+};
+const RIDE_THROUGH: Exception = Exception {
+    page: "incidents.md",
+    sentence: "A ride-through counts from the expiry of the lease to the resume. Clients that were cut off with the \
+               server fail from the cut until TCP has retransmitted.",
+};
+const RETAINED: Exception = Exception {
+    page: "incidents.md",
+    sentence: "A group that needs no lease counts as down while its server is lost, although it may still run there.",
+};
+const OPEN_FILES: Exception = Exception {
+    page: "incidents.md",
+    sentence: "A group counts as down once its disk is unmounted, although its programs may still use their open files.",
 };
 
 /// For a client's timeout, an election and a busy host.
@@ -36,7 +57,10 @@ fn check(history: &History) -> Vec<Finding> {
             for (at, report) in reports(round.entries) {
                 findings.extend(silent_outage(history, round, service, &outages, at, report));
                 findings.extend(
-                    false_alarm(service, &outages, at, report).filter(|_| at + SLACK < history.end()),
+                    false_alarm(service, &outages, at, report)
+                        .filter(|_| at + SLACK < history.end())
+                        .map(|it| it.allow(RETAINED, is_retained(round, service)))
+                        .map(|it| it.allow(OPEN_FILES, has_action(history, round, &["unmount"]))),
                 );
                 findings.extend(online_without_power(history, service, at, report));
             }
@@ -44,6 +68,19 @@ fn check(history: &History) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn has_action(history: &History, round: Round<'_>, actions: &[&str]) -> bool {
+    let steps = round.number.checked_sub(1).and_then(|index| history.plan.rounds.get(index));
+    steps.into_iter().flatten().any(|step| actions.contains(&step.action.as_str()))
+}
+
+/// Whether the service's only server may have lost its lease.
+fn is_retained(round: Round<'_>, service: &Service) -> bool {
+    let [server] = &service.servers[..] else { return false };
+    [Impact::Lost(server.clone()), Impact::Isolated(server.clone()), Impact::Blackout]
+        .iter()
+        .any(|it| round.has(it))
 }
 
 /// Once clients have failed for longer than the checks need, `tasuki check` is not OK and an incident is open.
@@ -181,14 +218,23 @@ fn wrong_length(
         text,
     );
     let rebooted = round.entries.iter().any(|entry| matches!(entry.event, Event::Power { .. }));
+    let restarted = rebooted || has_action(history, round, &["kill", "hang"]);
+    let lacks_at_most = |limit: Millis| (recorded..recorded + tolerance + limit).contains(&seen);
+    let retries = service.notices_hang.filter(|_| hangs && service.check_retries_itself);
+    let is_cut_off = service.rides_through && has_action(history, round, &["cut-off"]);
     let finding = finding
         .allow(UNCHECKED, hangs && service.notices_hang.is_none())
-        .allow(SAVED_TIME, rebooted && (seen..seen + tolerance + 10_000).contains(&recorded));
+        .allow(SAVED_TIME, restarted && (seen..seen + tolerance + 10_000).contains(&recorded))
+        .allow(OWN_RETRIES, retries.is_some_and(lacks_at_most))
+        .allow(RIDE_THROUGH, is_cut_off && lacks_at_most(TAKEOVER))
+        .allow(RETAINED, recorded > seen && !rebooted && is_retained(round, service));
     (recorded.abs_diff(seen) > tolerance).then_some(finding)
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::{
         super::example::{Example, incident},
         *,
@@ -250,5 +296,26 @@ mod tests {
         assert_eq!(recorded(7_000), [""; 0]);
         assert_eq!(recorded(97), ["outage-too-short"]);
         assert_eq!(recorded(30_000), ["outage-too-long"]);
+    }
+
+    #[test]
+    fn a_short_record_is_allowed_only_for_the_documented_fault_and_up_to_its_bound() {
+        let is_allowed = |action: &str, check_retries_itself, seen: Millis| {
+            let mut example = Example::new();
+            example.reports(|_| ()).round(&[Impact::Hangs("web".to_owned())]);
+            example.requests(2_000, true).requests(2_000 + seen, false).requests(5_000 + seen, true);
+            example.reports(|report| report.incidents = vec![incident("resolved", 1_000)]);
+            let mut history = example.event(Event::RoundEnded { recovered: true }).finish();
+            history.plan = toml::from_str(&format!(
+                "workload = 'proxy'\nrounds = [[{{ action = '{action}', group = 'web' }}]]"
+            ))
+            .unwrap();
+            history.layout.services[0].check_retries_itself = check_retries_itself;
+            let finding = check(&history).into_iter().find(|finding| finding.kind == "outage-too-short");
+            finding.is_some_and(|finding| finding.allowed_by.is_some())
+        };
+        assert!(is_allowed("cut-off", false, 10_000) && !is_allowed("cut-off", false, 12_000));
+        assert!(is_allowed("service-hang", true, 24_000) && !is_allowed("service-hang", true, 26_000));
+        assert!(!is_allowed("service-hang", false, 10_000));
     }
 }

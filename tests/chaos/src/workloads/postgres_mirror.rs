@@ -35,6 +35,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         // Three checks of 10 s, 5 s apart, and then the monitor's start delay and interval.
         notices_hang: Some(80_000),
         check_interval: Some(5_000),
+        check_retries_itself: true,
         rides_through: true,
         restart_by_hand: Some(pg_ctl("restart")),
         reload_by_hand: Some(pg_ctl("reload")),

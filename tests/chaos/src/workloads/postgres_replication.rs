@@ -40,6 +40,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         // The agent connects every 5 s, and gives up after three timeouts of 5 s.
         notices_hang: Some(24_000),
         check_interval: Some(1_000),
+        check_retries_itself: true,
         rides_through: true,
         reload_by_hand: Some(reload),
         ..Service::new("db", &TRIO, ADDRESS, Protocol::Postgres)
