@@ -92,6 +92,7 @@ pub(super) struct Primary {
     commits: TestCommits,
     checkpoints: Checkpoints,
     without_connections: Stopwatch,
+    has_free_connections: bool,
     /// When positions are next written to the registry.
     publish: Timer,
     creating_slots: Background<Result<()>>,
@@ -114,6 +115,7 @@ impl Primary {
             commits: TestCommits::default(),
             checkpoints: Checkpoints::default(),
             without_connections: Stopwatch::default(),
+            has_free_connections: false,
             publish: Timer::default(),
             creating_slots: Background::default(),
             slot_failure: None,
@@ -134,18 +136,23 @@ impl Primary {
         if matches!(error, Error::NotReady) { Ok("promoted; recovering".to_owned()) } else { Err(error) }
     }
 
-    /// An obstacle that an earlier supervisor has reported stands until this one has seen a commit.
+    /// An obstacle that an earlier supervisor has reported stands until this one has seen that it is gone.
     fn obstacle(&self, instance: &Instance<'_>, symptoms: &Symptoms) -> Option<Obstacle> {
+        let stands = |obstacle: &Obstacle| match obstacle {
+            Obstacle::Connections => !self.has_free_connections,
+            _ => self.commits.acknowledged.is_none(),
+        };
         let stored = instance.snapshot.health.as_ref().filter(|health| health.term == self.term);
-        let standing =
-            stored.filter(|_| self.commits.acknowledged.is_none()).and_then(|health| health.obstacle);
-        symptoms.obstacle(instance.parameters.max_delay).or(standing)
+        symptoms
+            .obstacle(instance.parameters.max_delay)
+            .or(stored.and_then(|health| health.obstacle).filter(stands))
     }
 
+    /// For a round that has failed. Its symptoms may be incomplete, so one obstacle does not replace another.
     fn publish_obstacle(&self, instance: &mut Instance<'_>, obstacle: Option<Obstacle>) -> Result<()> {
         let mut health =
             instance.snapshot.health.clone().filter(|it| it.term == self.term).unwrap_or_default();
-        if health.obstacle != obstacle {
+        if health.obstacle.is_some() != obstacle.is_some() {
             (health.term, health.obstacle) = (self.term, obstacle);
             instance.registry.set_health(&health)?;
             instance.snapshot.health = Some(health);
@@ -164,6 +171,7 @@ impl Primary {
         symptoms.waits_for_standby =
             self.commits.waiting_backend().is_some_and(|pid| activity.waiting.contains(&pid));
         symptoms.excused = self.commits.excuse(symptoms.waits_for_standby);
+        self.has_free_connections = !activity.is_full;
         symptoms.without_connections = self.without_connections.observe(activity.is_full);
         if symptoms.needs_failover(parameters.max_delay, parameters.disk_timeout, !record.standbys.is_empty())
             && instance.registry.can_fail_over().is_ok_and(|can| can)
