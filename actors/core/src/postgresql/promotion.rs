@@ -217,9 +217,7 @@ pub fn current_score(record: &Record, server: &ServerName, reported: i64) -> i64
 /// however long its replay stalls. `running` are the other servers that have an instance.
 #[must_use]
 pub fn awaits_recovery(record: &Record, running: &BTreeSet<ServerName>, peers: &[Replica]) -> bool {
-    // The recorded primary replayed its WAL before it recorded itself. It follows no server, so it may not show that.
-    let has_recovered = |peer: &Replica| !peer.is_replaying || peer.server == record.primary;
-    let has_all = |peer: &Replica| record.names(&peer.server) && peer.contains(record) && has_recovered(peer);
+    let has_all = |peer: &Replica| record.names(&peer.server) && peer.contains(record) && !peer.is_replaying;
     record.holders().any(|holder| running.contains(holder)) && !peers.iter().any(has_all)
 }
 

@@ -253,7 +253,7 @@ impl World {
             }
             (Step::Crash(at), _) => {
                 (self.is_up[at], self.follows[at], self.has_caught_up[at]) = (false, false, false);
-                self.is_replaying[at] = self.record.0.primary.as_str() != NAMES[at];
+                self.is_replaying[at] = self.primary != Some(at);
                 if self.primary.take_if(|primary| *primary == at).is_some() {
                     self.follows = [false; 3];
                 }

@@ -421,7 +421,7 @@ fn r54_a_restarted_replica_waits_until_a_running_holder_has_replayed_its_wal() {
         waits("lala", &[]) && waits("lala", &replaying("lala")) && waits("lala", &[current("lala", 150)])
     );
     assert!(!waits("kiki lala", &[current("lala", 300)]));
-    assert!(!waits("kiki", &replaying("kiki")), "a former primary never asks for WAL");
+    assert!(waits("kiki", &replaying("kiki")), "its promotion may have been interrupted");
     assert!(waits("kiki momo", &[current("momo", 300)]), "an asynchronous standby proves nothing");
     assert!(!waits("momo", &[]) && !waits("", &[]), "no holder is to be expected");
 }
