@@ -13,7 +13,7 @@ use super::{
     tracker::Tracker,
 };
 use crate::{
-    config::AtLeaseEnd,
+    config::{AtLeaseEnd, ResourceKind},
     ids::{GroupName, ServerName},
     placement::survivors::lease_expiry_actions,
     reason::Reason,
@@ -246,7 +246,7 @@ impl Tracker<'_> {
         // A node that restarts on the same boot may be back before it is declared dead.
         let cause =
             if gap.restarted { Cause::ServerLost { server: server.clone() } } else { Cause::QuorumLost };
-        let known = lost_in.or_else(|| self.failure_before(server, gap));
+        let known = lost_in.or_else(|| self.link_failure_before(server, gap));
         let id = known.unwrap_or_else(|| self.incident_of_absence(server, cause, gap.since, true));
         if self.state.presence(server).is_some_and(|presence| presence.up) {
             self.on_back(server, gap.until);
@@ -275,24 +275,32 @@ impl Tracker<'_> {
         self.add_moved_groups(id, server, gap);
     }
 
-    /// The incident of a resource that failed on a server just before its lease expired, as an address does when the
-    /// cables are pulled.
-    fn failure_before(&self, server: &ServerName, gap: &Gap) -> Option<u64> {
-        let is_on_server = |id: &u64| {
-            self.log.get(*id).is_some_and(
-                |it| matches!(&it.cause, Cause::ResourceFailed { server: on, .. } if on == server),
-            )
+    /// The incident of an address that failed on a server just before its lease expired, as when both cables are pulled.
+    fn link_failure_before(&self, server: &ServerName, gap: &Gap) -> Option<u64> {
+        let is_of_link = |id: &u64| {
+            let Some(Cause::ResourceFailed { group, resource, server: on, .. }) =
+                self.log.get(*id).map(|it| &it.cause)
+            else {
+                return false;
+            };
+            let config = self.state.groups.get(group).and_then(|entry| entry.config.as_ref());
+            let failed = config.and_then(|config| config.value.resources.get(resource));
+            on == server && failed.is_some_and(|it| matches!(it.kind, ResourceKind::FloatingIp(_)))
         };
         let leads_to_gap = |outage: &&Outage| {
             (earlier(gap.since, TOGETHER)..=gap.since).contains(&outage.since)
                 && outage.until.is_none_or(|until| later(until, RENEWAL_TIME) >= gap.since)
         };
         let mut failures = self.log.outages().rev().filter(leads_to_gap).filter_map(|outage| outage.incident);
-        failures.find(is_on_server).filter(|_| !gap.restarted && self.state.level() >= Level::GAP_REPORTS)
+        failures.find(is_of_link).filter(|_| !gap.restarted && self.state.level() >= Level::GAP_REPORTS)
     }
 
     /// Moves the start of what was noticed only after a gap back to the gap's start: for one server, or for all.
     fn backdate(&mut self, id: u64, only: Option<&ServerName>, gap: &Gap) {
+        let began = if gap.restarted { later(gap.since, STAMP_INTERVAL) } else { gap.since };
+        let online = self.log.outages_of(id).filter_map(|outage| outage.online.clone());
+        let online: Vec<Phase> =
+            online.filter(|it| it.at > began && self.state.level() >= Level::GAP_REPORTS).collect();
         let Some(incident) = self.log.get_mut(id) else { return };
         let mut moved = Vec::new();
         for (server, absence) in
@@ -302,7 +310,9 @@ impl Tracker<'_> {
             let tolerance =
                 if gap.restarted && absence.heard { STAMP_INTERVAL + SLACK } else { Duration::ZERO };
             let is_during = absence.since <= later(gap.until, TOGETHER) && absence.lost.is_some();
-            if is_during && absence.since > later(gap.since, tolerance) {
+            // A server that has served again was lost a second time.
+            let has_served = online.iter().any(|it| it.server == *server && it.at <= absence.since);
+            if is_during && !has_served && absence.since > later(gap.since, tolerance) {
                 moved.push((server.clone(), absence.since));
                 // Another server's report must not move it again.
                 (absence.since, absence.heard) = (gap.since, true);
@@ -379,15 +389,15 @@ impl Tracker<'_> {
                 && outage.from.as_ref() == Some(server)
                 && (earlier(gap.until, RENEWAL_TIME)..=later(gap.until, SLACK)).contains(&outage.since)
         };
-        // A group may have moved to the server after its last saved time.
-        let since = |outage: &Outage| {
-            let before =
-                self.log.ended.iter().filter(|it| it.group == outage.group).filter_map(|it| it.until);
-            before.filter(|until| *until <= outage.since).fold(gap.since, WallTime::max)
-        };
-        let moved = self.log.outages().enumerate().filter(|(_, outage)| follows_gap(outage));
-        let moved: Vec<_> =
-            moved.map(|(index, outage)| (index, outage.group.clone(), since(outage))).collect();
+        let (mut back, mut moved) = (BTreeMap::new(), Vec::new());
+        for (index, outage) in self.log.outages().enumerate() {
+            // It may have come to the server after the saved time. If it has served there since the gap, it left as planned.
+            let since =
+                back.insert(&outage.group, outage.until).flatten().map_or(gap.since, |at| at.max(gap.since));
+            if follows_gap(outage) && since < gap.until {
+                moved.push((index, outage.group.clone(), since));
+            }
+        }
         for (index, group, since) in moved {
             match index < self.log.ended.len() {
                 true => self.log.join_ended(id, index, since, self.interrupts(&group, id)),

@@ -189,13 +189,62 @@ fn a_loss_soon_after_a_gap_of_the_same_server_counts_from_its_last_heartbeat() {
 
 /// kiki's cable is out for 2 s, and its lease expires for 100 ms after a `pause`.
 fn pull_cable(story: &mut Story, pause: u64) {
+    let address = ResourceConfig::of(ResourceKind::FloatingIp(crate::config::FloatingIpConfig {
+        address: [10, 0, 0, 7].into(),
+        prefix: 24,
+        device: None,
+        per_server: BTreeMap::new(),
+        extras: Default::default(),
+    }));
+    story.fixture.configure_web(|web| drop(web.resources.insert("ip".into(), address)));
     let lacks = |what: Option<&str>| {
-        let (resource, server, what) = ("app".into(), "kiki".into(), what.map(str::to_owned));
+        let (resource, server, what) = ("ip".into(), "kiki".into(), what.map(str::to_owned));
         Command::Lacks { group: web(), epoch: Epoch(1), resource, server, what }
     };
     story.ok(lacks(Some("eth0 has no link")));
     story.wait(2000).ok(lacks(None));
     story.wait(pause + 100).gap("kiki", 102_000 + pause, false);
+}
+
+#[test]
+fn the_failure_of_a_program_does_not_hide_a_lost_quorum() {
+    let mut story = Story::new();
+    story.report("web", GroupState::Error);
+    story.wait(9000).gap("kiki", 101_000, false);
+    let causes: Vec<_> = story.state().incidents.all().map(|it| it.cause.word()).collect();
+    assert_eq!(causes, ["resource-failed", "quorum-lost"]);
+}
+
+#[test]
+fn the_last_report_of_a_power_loss_does_not_backdate_a_second_loss() {
+    for (level, expected) in [(Level::GAP_REPORTS, 180_100), (Level::WHOLE_OUTAGES, 100_000)] {
+        let mut story = Story::at(level);
+        story.wait(60_000).lose("momo", 500);
+        for server in ["kiki", "lala"] {
+            story.boot(server);
+            story.gap(server, 100_000, true);
+        }
+        story.start("web", "kiki");
+        story.wait(21_000).lose("kiki", 1000);
+        story.wait(1000).boot("momo");
+        story.gap("momo", 100_000, true);
+        let since = story.state().incidents.down[&web()].since;
+        assert_eq!(since, WallTime(expected), "{level}");
+    }
+}
+
+#[test]
+fn a_group_that_has_served_on_a_restarted_node_leaves_it_as_planned() {
+    let mut story = Story::new();
+    story.wait(4000).ok(started("kiki", 2, "boot-1"));
+    let gap = Gap { since: WallTime(100_000), until: WallTime(story.now), restarted: true };
+    story.report("web", GroupState::OnlinePending);
+    story.wait(300).report("web", GroupState::Online);
+    story.wait(300).ask_release("web", Reason::OperatorMoved { by: "aoi".into() });
+    story.stop("web");
+    story.start("web", "lala");
+    story.ok(Command::ReportGap { server: "kiki".into(), gap });
+    assert_eq!(story.incident().outage(WallTime(story.now)).as_millis(), 4300);
 }
 
 #[test]
