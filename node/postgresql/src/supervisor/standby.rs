@@ -41,6 +41,8 @@ pub(super) struct Follower {
     has_fresh_copy: bool,
     rebuild_failure: (String, Timer),
     slots: Timer,
+    /// The last request for a checkpoint, with which a switchover begins, and when that is over.
+    switchover: (Option<u64>, Timer),
 }
 
 impl Follower {
@@ -178,13 +180,20 @@ impl Follower {
             let health = instance.snapshot.health.clone().filter(|health| health.term == record.term);
             instance.postgres.advance_slots(&health.unwrap_or_default().slots, seen.replayed)?;
         }
+        let (request, switchover) = (instance.snapshot.checkpoint, &mut self.switchover);
+        if switchover.0.replace(request).is_some_and(|before| before != request) {
+            switchover.1.set(RETRY_DELAY);
+        }
         let preferred =
             instance.members.get(&record.primary).and_then(|member| member.addresses.first().copied());
         if preferred == Some(address) {
             self.lookup.take();
             return Ok(String::new());
         }
-        if let Some(Ok(peer)) = self.ask_primary(instance, record, RETRY_DELAY) {
+        // It is not synchronous while it connects again, so a switchover could not promote it.
+        if self.switchover.1.is_due()
+            && let Some(Ok(peer)) = self.ask_primary(instance, record, RETRY_DELAY)
+        {
             instance.postgres.follow(peer.address, record.term)?;
         }
         Ok(format!(" at {address}"))
