@@ -22,9 +22,9 @@ fn power_loss(step: &Context<'_>) {
 /// Runs `meanwhile` while every machine is off.
 pub fn power_cycle_all(step: &Context<'_>, meanwhile: impl FnOnce()) {
     step.on_every_server(Impact::Lost);
-    // The switches go first, so that no server outlives another.
+    // The switches go first, so that no server outlives another. The links stay up, or the nodes would report them.
     for machine in &step.cluster.machines {
-        step.cluster.set_ports(machine, &["public", "interconnect"], |_| "down".to_owned());
+        step.cluster.set_ports(machine, &["public", "interconnect"], |_| "nomaster".to_owned());
     }
     for machine in &step.cluster.machines {
         step.cluster.power_off(machine);
