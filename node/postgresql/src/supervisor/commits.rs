@@ -60,6 +60,12 @@ impl TestCommits {
         self.excused
     }
 
+    /// Counts the time since the last call for a commit that still waits for a standby, and returns its whole wait.
+    pub fn count_wait_for_standby(&mut self) -> Duration {
+        self.without_commit.observe(true);
+        self.excuse(true)
+    }
+
     fn try_commit(&mut self, parameters: &Parameters) -> Result<Option<(u64, u64)>> {
         self.next.set(COMMIT_INTERVAL);
         let session = match &mut self.session {
@@ -76,9 +82,9 @@ impl TestCommits {
         session.poll(COMMIT_WAIT)?.map(|rows| json(first(&rows))).transpose()
     }
 
-    /// The process whose commit has not returned.
-    pub fn waiting_backend(&self) -> Option<i32> {
-        self.session.as_ref().filter(|_| self.is_pending).map(|session| session.backend)
+    /// Whether the commit has not returned, and its process is one of `backends`.
+    pub fn is_pending_in(&self, backends: &[i32]) -> bool {
+        self.is_pending && self.session.as_ref().is_some_and(|session| backends.contains(&session.backend))
     }
 
     pub fn was_refused(&self) -> bool {

@@ -148,7 +148,7 @@ impl Primary {
             .or(stored.and_then(|health| health.obstacle).filter(stands))
     }
 
-    /// For a round that has failed. Its symptoms may be incomplete, so one obstacle does not replace another.
+    /// For a round that has failed, or still waits. Its symptoms may be incomplete, so one obstacle does not replace another.
     fn publish_obstacle(&self, instance: &mut Instance<'_>, obstacle: Option<Obstacle>) -> Result<()> {
         let mut health =
             instance.snapshot.health.clone().filter(|it| it.term == self.term).unwrap_or_default();
@@ -168,8 +168,7 @@ impl Primary {
     ) -> Result<String> {
         let parameters = instance.parameters;
         let activity: Activity = instance.postgres.sample(ACTIVITY_QUERY)?;
-        symptoms.waits_for_standby =
-            self.commits.waiting_backend().is_some_and(|pid| activity.waiting.contains(&pid));
+        symptoms.waits_for_standby = self.commits.is_pending_in(&activity.waiting);
         symptoms.excused = self.commits.excuse(symptoms.waits_for_standby);
         self.has_free_connections = !activity.is_full;
         symptoms.without_connections = self.without_connections.observe(activity.is_full);
@@ -193,7 +192,7 @@ impl Primary {
         if self.checkpoints.completed.is_some_and(|done| done.request != occasion.request) {
             instance.hurry();
         }
-        let senders = self.await_standbys(instance, &record, &activity)?;
+        let senders = self.await_standbys(instance, &record, &activity, symptoms)?;
         let sample = Sample {
             setting: &activity.setting,
             is_enforced,
@@ -234,12 +233,14 @@ impl Primary {
         Ok(())
     }
 
-    /// The senders, once all have flushed the sampled position or `max_delay` has passed.
+    /// The senders, once all have flushed the sampled position or `max_delay` has passed. The test commit waits for
+    /// the same standbys, and is reported as soon as that is due.
     fn await_standbys(
-        &self,
+        &mut self,
         instance: &mut Instance<'_>,
         record: &Record,
         sampled: &Activity,
+        symptoms: &mut Symptoms,
     ) -> Result<Vec<Sender>> {
         let (deadline, mut senders) = (Instant::now() + instance.parameters.max_delay, sampled.senders());
         let mut pause = HURRIED_INTERVAL / 8;
@@ -254,9 +255,18 @@ impl Primary {
             if !is_joining && (now >= deadline || !standbys.iter().any(is_slow)) {
                 return Ok(senders);
             }
+            if let Some(obstacle) = symptoms.obstacle(instance.parameters.max_delay) {
+                let _the_end_of_the_round_repeats_it = self.publish_obstacle(instance, Some(obstacle));
+            }
             thread::sleep(pause);
             pause = (pause * 2).min(HURRIED_INTERVAL * 2);
-            senders = instance.postgres.sample::<Activity>(ACTIVITY_QUERY)?.senders();
+            let activity: Activity = instance.postgres.sample(ACTIVITY_QUERY)?;
+            if self.commits.is_pending_in(&activity.waiting) {
+                let waited = self.commits.count_wait_for_standby();
+                (symptoms.without_commit, symptoms.excused, symptoms.waits_for_standby) =
+                    (waited, waited, true);
+            }
+            senders = activity.senders();
         }
     }
 
