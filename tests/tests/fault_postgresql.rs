@@ -254,6 +254,23 @@ fn a_report_on_a_standby_is_ended_and_a_silent_recovery_is_promoted() {
 }
 
 #[test]
+fn a_paused_standby_that_has_lost_its_stream_connects_again_without_a_restart() {
+    let Some(stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    let [standby, _] = Stage::others(primary);
+    stage.write();
+    let started = stage.sql(standby, "SELECT pg_postmaster_start_time()");
+    stage.sql(standby, "SELECT pg_wal_replay_pause()");
+    stage.write();
+    until("the pause", || stage.sql(standby, "SELECT pg_get_wal_replay_pause_state()") == "paused");
+    stage.sql(standby, "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver");
+    stage.write();
+    stage.await_replay(standby);
+    assert_eq!(stage.sql(standby, "SELECT pg_postmaster_start_time()"), started);
+    stage.check_rows();
+}
+
+#[test]
 fn slots_follow_the_primary_and_only_the_chosen_standbys_are_synchronous() {
     let Some(mut stage) = Stage::start("slots = \"archiver\"") else { return };
     let old = stage.primary();

@@ -223,6 +223,11 @@ impl Follower {
             if registry.is_unmanaged()? {
                 return Ok(DEFERRED.to_owned());
             }
+            // Resuming would end the recovery at a target, or the server if a limit is too low.
+            if !seen.replica.is_restored && !postgres.is_paused_by_settings(seen)? {
+                postgres.query("SELECT pg_wal_replay_resume()")?;
+                return Ok("resuming its paused replay, in order to connect".to_owned());
+            }
             files::remove(&postgres.file(InData::RecoverySignal))?;
             return start(instance, None);
         }
