@@ -14,11 +14,11 @@ use tasuki_core::{
     },
 };
 use tasuki_identity::create_cluster;
-use tasuki_render::stored_text;
 
 use crate::support::{
     AT, FakeNode, Registry, app_of,
     engine::{engine, found},
+    program::{run, served},
 };
 
 fn viewer() -> Caller {
@@ -43,7 +43,7 @@ fn app(node: std::sync::Arc<FakeNode>) -> (App, tempfile::TempDir) {
 /// The displayed texts of the alerts of one kind.
 fn displayed(registry: &Registry, kind: &str) -> Vec<String> {
     let alerts = registry.0.alerts.kept.iter().filter(|alert| alert.kind == kind);
-    alerts.map(|alert| stored_text::alert(&alert.text).into_owned()).collect()
+    alerts.map(|alert| registry.0.events().of_alert(alert).english()).collect()
 }
 
 #[test]
@@ -142,4 +142,28 @@ async fn events_resume_from_a_revision_without_a_gap_or_report_one() {
     let gap = events.next().await.unwrap();
     assert!(gap.kind == "events-lost" && gap.text.contains("are no longer kept"), "{gap:?}");
     assert!(events.next().await.unwrap().revision > Some(Revision(2)));
+}
+
+#[tokio::test]
+async fn a_pipe_gets_the_words_of_the_screen_and_the_stored_ones_and_json_stays() {
+    let (app, _identity) = app(FakeNode::new(registry(), true));
+    let (data, _stop) = served(app).await;
+    let history = run(data.path(), &["history", "-n", "1"]).await.out;
+    for part in
+        ["server lala was lost", "no lease request for 1000 ms", "server lala (incarnation 1) is gone"]
+    {
+        assert!(history.contains(part), "{history}");
+    }
+    let json = run(data.path(), &["history", "-n", "1", "--json"]).await.json();
+    assert_eq!(json[0]["what"], "server lala (incarnation 1) is gone");
+}
+
+#[test]
+fn an_alert_is_stored_as_a_kind_with_fields() {
+    let state = registry().0;
+    let stored = serde_json::to_value(&state).unwrap();
+    let reason = serde_json::json!({"kind": "lease_expired", "fields": {"silence": "1000"}});
+    let event = serde_json::json!({"kind": "server_is_lost", "fields": {"server": "lala", "reason": reason}});
+    assert_eq!(stored["incidents"]["events"]["alerts"]["1"], event);
+    assert_eq!(serde_json::from_value::<tasuki_core::registry::State>(stored).unwrap(), state);
 }

@@ -20,6 +20,7 @@
 //! | [`recovery`] | escalation after a failure |
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
+//! | [`events`] | what changes and alerts report, and its wording |
 //! | [`incidents`] | faults and the outages that they cause |
 //! | [`verdict`] | whether each service works |
 //! | [`drill`] | whether a drill may run, and when it aborts |
@@ -36,6 +37,7 @@
 pub mod alerts;
 pub mod config;
 pub mod drill;
+pub mod events;
 pub mod format;
 pub mod group;
 pub mod ids;

@@ -1,11 +1,12 @@
-//! The reasons for decisions, which are stored in the log with them. Their `Display` texts are stored in the
-//! history, so they must be the same in every version.
+//! The reasons for decisions, which are stored in the log with them. The `Display` text of each is the stored
+//! sentence of its event.
 
 use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    events::{Event, kinds},
     ids::{GroupName, MonitorName, PoolName, ResourceName, ServerName},
     time::millis,
 };
@@ -114,66 +115,53 @@ impl Reason {
     pub fn said(_: String) -> Option<Self> {
         None
     }
+
+    pub(crate) fn event(&self) -> Event {
+        match self {
+            Self::ClusterStarted => kinds::cluster_starting(),
+            Self::OperatorStarted { by } => kinds::operator_started(by),
+            Self::OperatorStopped { by } => kinds::operator_stopped(by),
+            Self::OperatorMoved { by } => kinds::operator_moved(by),
+            Self::OperatorRestarted { by } => kinds::operator_restarted(by),
+            Self::ServerGone { server } => kinds::owner_lost(server),
+            Self::ServerLeaving { server } => kinds::owner_leaving(server),
+            Self::ClusterStopping => kinds::cluster_stopping(),
+            Self::StartFailed { resource, server } => kinds::start_failed(resource, server),
+            Self::ResourceFailed { resource, server } => kinds::resource_failed(resource, server),
+            Self::HomeIsBack { server } => kinds::home_returned(server),
+            Self::StillWanted => kinds::still_wanted(),
+            Self::NotConfigured => kinds::not_configured(),
+            Self::MonitorFound { monitor, server } => kinds::check_failed(monitor, server),
+            Self::FailedTooOften { resource, server } => kinds::failed_too_often(resource, server),
+            Self::DependencyStopped { on } => kinds::dependency_stopped(on),
+            Self::PulledUp { by } => kinds::dependency_started(by),
+            Self::NeededBy { group } => kinds::needed_by(group),
+            Self::PoolChanged { server } => kinds::pool_left(server),
+            Self::PoolsFilled { pools } => {
+                kinds::pools_rebalanced(pools.iter().map(PoolName::as_str).collect::<Vec<_>>().join(", "))
+            }
+            Self::ServerJoined { server, avoids } => kinds::can_run_apart(server, avoids),
+            Self::ServerStarted { server } => kinds::owner_started(server),
+            Self::LeaseRanOut { silent } => kinds::lease_expired(silent.as_millis()),
+            Self::SaidSo => kinds::clean_shutdown(),
+            Self::Fenced { server, by } if by.is_empty() => kinds::confirmed_off(server),
+            Self::Fenced { server, by } => kinds::fenced_by(server, by),
+            Self::Lacks { resource, server } => kinds::network_lost(resource, server),
+            Self::InstanceStopped { on } => kinds::instance_stopped(on),
+            Self::ServerOnStandby { server } => kinds::owner_on_standby(server),
+            Self::MaintenanceOver => kinds::maintenance_over(),
+            Self::RuleUnmet { group, unmet } => kinds::rule_unmet(group, unmet),
+            Self::AttributeUnchanged => kinds::attribute_unchanged(),
+            Self::StandbyOver => kinds::standby_over(),
+            Self::SuspensionOver => kinds::suspension_over(),
+            #[cfg(not(feature = "level-1"))]
+            Self::Said { text } => Event::text(text),
+        }
+    }
 }
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ClusterStarted => f.write_str("the group starts with the cluster"),
-            Self::OperatorStarted { by } => write!(f, "{by} started it"),
-            Self::OperatorStopped { by } => write!(f, "{by} stopped it"),
-            Self::OperatorMoved { by } => write!(f, "{by} moved it"),
-            Self::ServerGone { server } => write!(f, "its server {server} is gone"),
-            Self::ServerLeaving { server } => write!(f, "its server {server} is shutting down"),
-            Self::ClusterStopping => f.write_str("the cluster is shutting down"),
-            Self::StartFailed { resource, server } => {
-                write!(f, "resource {resource} did not start on {server}")
-            }
-            Self::ResourceFailed { resource, server } => {
-                write!(f, "resource {resource} failed on {server}")
-            }
-            Self::HomeIsBack { server } => write!(f, "its home server {server} is back"),
-            Self::StillWanted => f.write_str("it is wanted online and nobody runs it"),
-            Self::NotConfigured => f.write_str("the configuration no longer places it there"),
-            Self::MonitorFound { monitor, server } => {
-                write!(f, "monitor {monitor} found it failed on {server}")
-            }
-            Self::FailedTooOften { resource, server } => {
-                write!(f, "resource {resource} failed too often on {server}")
-            }
-            Self::DependencyStopped { on } => write!(f, "{on}, which it depends on, is not up there"),
-            Self::PulledUp { by } => write!(f, "{by}, which it depends on, has started"),
-            Self::NeededBy { group } => write!(f, "{group} needs it"),
-            Self::PoolChanged { server } => write!(f, "{server} is in none of its server pools any more"),
-            Self::PoolsFilled { pools } => {
-                let pools: Vec<&str> = pools.iter().map(PoolName::as_str).collect();
-                write!(f, "server pools {} are filled by importance", pools.join(", "))
-            }
-            Self::ServerJoined { server, avoids } => {
-                write!(f, "{server} has joined, and it need not share a server with {avoids}")
-            }
-            Self::ServerStarted { server } => write!(f, "it starts with its server {server}"),
-            Self::LeaseRanOut { silent } => {
-                write!(f, "no lease request for {} ms", silent.as_millis())
-            }
-            Self::SaidSo => f.write_str("it said that it has stopped"),
-            Self::Fenced { server, by } if by.is_empty() => {
-                write!(f, "an operator confirmed that {server} is off")
-            }
-            Self::Fenced { server, by } => write!(f, "{server} was fenced by {by}"),
-            Self::Lacks { resource, server } => {
-                write!(f, "what {resource} needs of the outside is missing on {server}, and not elsewhere")
-            }
-            Self::InstanceStopped { on } => write!(f, "{on}, which it promotes, does not run there any more"),
-            Self::ServerOnStandby { server } => write!(f, "its server {server} is on standby"),
-            Self::OperatorRestarted { by } => write!(f, "{by} restarted it"),
-            Self::MaintenanceOver => f.write_str("the maintenance period ended"),
-            Self::RuleUnmet { group, unmet } => write!(f, "{group} requires {unmet}"),
-            Self::AttributeUnchanged => f.write_str("the value has not changed since its agent set it"),
-            Self::StandbyOver => f.write_str("its time on standby is over"),
-            Self::SuspensionOver => f.write_str("the time for which it was suspended is over"),
-            #[cfg(not(feature = "level-1"))]
-            Self::Said { text } => f.write_str(text),
-        }
+        f.write_str(&self.event().stored())
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tasuki_core::{
     config::instances,
+    events::EventLog,
     ids::{GroupName, ResourceName},
     registry::{Change, Key, State},
 };
@@ -50,6 +51,15 @@ fn object_name(key: &Key) -> Option<String> {
 }
 
 impl App {
+    /// The events of the history and of the alerts.
+    ///
+    /// # Errors
+    /// Not allowed.
+    pub fn events(&self, by: &Caller) -> Result<EventLog, AppError> {
+        by.must_be(Role::Viewer)?;
+        Ok(self.redacted().events().clone())
+    }
+
     /// The newest changes to the named object, oldest first; to all objects if `name` is empty.
     ///
     /// # Errors

@@ -46,6 +46,7 @@ const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("MirrorSnapshots/Export", &["mirror snapshot"]),
     ("MirrorSnapshots/Delete", &["mirror snapshot"]),
     ("Registry/History", &["registry history", "history"]),
+    ("Wording/Events", &["history", "alert list"]),
 ];
 
 /// Methods without a command, with the reason.

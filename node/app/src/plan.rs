@@ -393,7 +393,7 @@ pub fn picture(state: &State, view: &View, node: &NodeStatus) -> ClusterSnapshot
         history: Default::default(),
         versions: Default::default(),
         tokens: Default::default(),
-        ..state.clone()
+        ..state.clone().without_events()
     });
     snapshot.fit.retain(|server| view.peers.get(server).is_none_or(|p| p.gossip != GossipState::Dead));
     snapshot.at = super::wall_now();

@@ -9,8 +9,12 @@ use tasuki_app::{
     registry::HISTORY_SHOWN,
     wall_now,
 };
-use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
+use tasuki_core::{
+    events::EventLog,
+    registry::alerts::{ALERTS_LIMIT, Alert, Severity},
+};
 use tasuki_render::{spans::since, stored_text};
+use tasuki_rpc::client::Client;
 
 use super::{
     Context,
@@ -74,17 +78,20 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
                 text: text.unwrap_or_default(),
                 unseen,
             };
-            let alerts = if context.out.json || filter.text.is_empty() {
-                client.alert_list(Some(filter), limit).await?
-            } else {
-                // The node searches only the stored text, and the table shows a reworded one.
+            // The node searches only the stored text, and the table shows a reworded one.
+            let searches_here = !context.out.json && !filter.text.is_empty();
+            let mut alerts = if searches_here {
                 let others = AlertFilter { text: String::new(), ..filter.clone() };
-                let mut alerts = client.alert_list(Some(others), Some(ALERTS_LIMIT)).await?;
-                alerts.retain(|alert| stored_text::alert_contains(alert, &filter.text));
-                alerts.drain(..alerts.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN)));
-                alerts
+                client.alert_list(Some(others), Some(ALERTS_LIMIT)).await?
+            } else {
+                client.alert_list(Some(filter.clone()), limit).await?
             };
-            context.out.show(&alerts, |alerts| render(alerts, context.out.color))?;
+            let events = events_of(context, &client, &alerts).await;
+            if searches_here {
+                alerts.retain(|alert| stored_text::alert_contains_with(alert, &events, &filter.text));
+                alerts.drain(..alerts.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN)));
+            }
+            context.out.show(&alerts, |alerts| render(alerts, &events, context.out.color))?;
         }
         AlertVerb::Seen { ids, all } => {
             let ids: BTreeSet<u64> = if all {
@@ -109,9 +116,17 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
+/// The events that word these alerts. `--json` prints the stored sentences, and needs none.
+pub(super) async fn events_of(context: &Context, client: &Client, alerts: &[Alert]) -> EventLog {
+    match alerts.iter().map(|alert| alert.id).min() {
+        Some(first) if !context.out.json => client.events(None, Some(first)).await,
+        _ => EventLog::default(),
+    }
+}
+
 /// Renders alerts as a table.
 #[must_use]
-pub fn render(alerts: &[Alert], color: bool) -> String {
+pub fn render(alerts: &[Alert], events: &EventLog, color: bool) -> String {
     if alerts.is_empty() {
         return "no alerts".to_owned();
     }
@@ -130,7 +145,7 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
             alert.at.to_string().into(),
             Cell::new(level, style),
             alert.server.to_string().into(),
-            stored_text::alert(&alert.text).into_owned().into(),
+            events.of_alert(alert).english().into(),
             alert.code.clone().into(),
             seen.into(),
         ]

@@ -1,8 +1,13 @@
 //! `tasuki event watch`
 
+use std::io::{self, IsTerminal as _};
+
 use clap::Subcommand;
 use tasuki_app::AppError;
-use tasuki_core::ids::Revision;
+use tasuki_core::{
+    events::{ChangeEvent, EventLog},
+    ids::Revision,
+};
 
 use super::{Context, output::Style};
 
@@ -23,9 +28,17 @@ pub enum EventVerb {
 
 pub(super) async fn perform(context: &Context, verb: EventVerb) -> Result<(), AppError> {
     let EventVerb::Watch { object, from } = verb;
-    let mut events = context.connect().await?.event_watch(object, from.map(Revision)).await?;
+    let client = context.connect().await?;
+    let (mut events, mut log) = (client.event_watch(object, from.map(Revision)).await?, EventLog::default());
+    // Scripts get the stored sentences.
+    let interactive = !context.out.json && io::stdout().is_terminal();
     loop {
-        context.out.line(&events.next().await?, |event| {
+        let event = events.next().await?;
+        if interactive && event.revision.is_some_and(|revision| log.recorded(revision).is_none()) {
+            log = client.events(event.revision, None).await;
+        }
+        let recorded = event.revision.and_then(|revision| log.recorded(revision));
+        context.out.line(&event, |event| {
             let color = context.out.color;
             format!(
                 "{}  {}  {}  {}  {}",
@@ -33,7 +46,7 @@ pub(super) async fn perform(context: &Context, verb: EventVerb) -> Result<(), Ap
                 event.server,
                 Style::Bold.paint(&event.kind, color),
                 event.object,
-                event.text
+                recorded.map_or_else(|| event.text.clone(), ChangeEvent::english)
             )
         })?;
     }

@@ -6,9 +6,13 @@ use clap::Args;
 use serde::{Deserialize as _, Serialize, Serializer, ser::Error as _};
 use serde_json::Value;
 use tasuki_app::{AppError, registry::HISTORY_SHOWN, wall_now};
-use tasuki_core::registry::{Change, Key, state::HISTORY_LIMIT};
+use tasuki_core::{
+    events::{EventLog, fill},
+    registry::{Change, Key, state::HISTORY_LIMIT},
+};
 pub use tasuki_render::spans::Since;
 use tasuki_render::{spans::since, stored_text};
+use tasuki_rpc::client::Client;
 
 use super::{
     Context,
@@ -32,11 +36,13 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
     let HistoryArgs { name, limit, since } = arguments;
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     let shown = limit.unwrap_or(if since.is_some() { HISTORY_LIMIT } else { HISTORY_SHOWN });
-    // Scripts that read the table get every change in its stored wording.
+    // A script that reads the table also gets the transitional states.
     let interactive = !context.out.json && io::stdout().is_terminal();
     // Changes that are hidden on a terminal do not count towards the limit.
     let asked = if interactive || since.is_some() { HISTORY_LIMIT } else { shown };
-    let mut changes = context.connect().await?.registry_history(String::new(), Some(asked), name).await?;
+    let client = context.connect().await?;
+    let mut changes = client.registry_history(String::new(), Some(asked), name).await?;
+    let events = events_of(context, &client, &changes).await;
     let now = wall_now();
     if let Some(since) = &since {
         if changes.len() >= HISTORY_LIMIT && changes.first().is_some_and(|first| since.covers(first.at, now))
@@ -46,14 +52,26 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
         changes.retain(|change| since.covers(change.at, now));
     }
     if interactive {
-        changes.retain(|change| !stored_text::is_passing(change));
+        changes.retain(|change| !events.of_change(change).is_transitional());
     }
     changes.drain(..changes.len().saturating_sub(shown));
     context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
         true => "no changes".to_owned(),
-        false if interactive => render(changes, context.out.color),
-        false => render_changes(changes, context.out.color),
+        false if interactive => render_with(changes, &events, context.out.color),
+        false => render_for_scripts(changes, &events, context.out.color),
     })
+}
+
+/// The events that word these changes. `--json` prints the stored sentences, and needs none.
+pub(super) async fn events_of(
+    context: &Context,
+    client: &Client,
+    changes: impl IntoIterator<Item = &Change>,
+) -> EventLog {
+    match changes.into_iter().map(|change| change.revision).min() {
+        Some(first) if !context.out.json => client.events(Some(first), None).await,
+        _ => EventLog::default(),
+    }
 }
 
 /// Serializes changes with an extra `paths` field, which gives `keys` as `tasuki registry list` names them.
@@ -81,26 +99,44 @@ fn add_paths(value: &mut Value) {
     }
 }
 
-/// Renders one row per change, reworded for people.
+const HEADING: [&str; 6] = ["REVISION", "TIME", "AUTHOR", "CHANGE", "REASON", "STORED AS"];
+
+/// Renders one row per change, reworded for people from its stored sentence.
 #[must_use]
 pub fn render(changes: &[Change], color: bool) -> String {
-    render_changes(&stored_text::changes(changes), color)
+    render_with(changes, &EventLog::default(), color)
 }
 
-fn render_changes(changes: &[Change], color: bool) -> String {
-    let rows: Vec<Vec<Cell>> = changes
-        .iter()
-        .map(|change| {
-            vec![
-                change.revision.to_string().into(),
-                change.at.to_string().into(),
-                Cell::new(&change.author, Style::Dim),
-                change.what.as_str().into(),
-                change.reason.clone().unwrap_or_default().into(),
-            ]
-        })
-        .collect();
-    table(&["REVISION", "TIME", "AUTHOR", "CHANGE", "REASON"], &rows, color)
+fn render_with(changes: &[Change], events: &EventLog, color: bool) -> String {
+    let rows: Vec<_> = stored_text::changes_in(&fill, changes, events).iter().map(|it| row(it, "")).collect();
+    table(&HEADING, &rows, color)
+}
+
+/// A search finds both what a terminal shows and the stored sentences, which scripts have always got. A change without
+/// an event keeps its row as it was.
+fn render_for_scripts(changes: &[Change], events: &EventLog, color: bool) -> String {
+    let both = |(stored, worded): (&Change, Change)| {
+        if events.recorded(stored.revision).is_none() {
+            return row(stored, "");
+        }
+        let what = Some(&stored.what).filter(|what| **what != worded.what);
+        let reason = stored.reason.as_ref().filter(|_| stored.reason != worded.reason);
+        row(&worded, &what.into_iter().chain(reason).cloned().collect::<Vec<_>>().join(": "))
+    };
+    let rows: Vec<_> =
+        changes.iter().zip(stored_text::changes_in(&fill, changes, events)).map(both).collect();
+    table(&HEADING, &rows, color)
+}
+
+fn row(change: &Change, stored_as: &str) -> Vec<Cell> {
+    vec![
+        change.revision.to_string().into(),
+        change.at.to_string().into(),
+        Cell::new(&change.author, Style::Dim),
+        change.what.as_str().into(),
+        change.reason.clone().unwrap_or_default().into(),
+        stored_as.into(),
+    ]
 }
 
 #[cfg(test)]

@@ -32,13 +32,17 @@ pub(super) async fn perform(context: &Context, verb: IncidentVerb) -> Result<(),
             let all = client.incident_list(open, limit.and_then(|limit| usize::try_from(limit).ok())).await?;
             context.out.show(&all, |all| incidents::list(all, wall_now(), color))
         }
-        IncidentVerb::Show { id } => context.out.show(&client.incident_show(id).await?, |incident| {
-            let mut text = incidents::show(incident, wall_now(), color);
-            if !incident.alerts.is_empty() {
-                text.push('\n');
-                text.push_str(&alert::render(&incident.alerts, color));
-            }
-            text
-        }),
+        IncidentVerb::Show { id } => {
+            let incident = client.incident_show(id).await?;
+            let events = alert::events_of(context, &client, &incident.alerts).await;
+            context.out.show(&incident, |incident| {
+                let mut text = incidents::show(incident, wall_now(), color);
+                if !incident.alerts.is_empty() {
+                    text.push('\n');
+                    text.push_str(&alert::render(&incident.alerts, &events, color));
+                }
+                text
+            })
+        }
     }
 }

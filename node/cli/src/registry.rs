@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use tasuki_app::{AppError, registry::ItemView};
+use tasuki_core::events::EventLog;
 use tasuki_core::ids::Revision;
 
 use super::{
     Context, backup,
-    history::WithPaths,
+    history::{WithPaths, events_of},
     local::{self, LocalVerb},
     output::{Cell, table},
 };
@@ -89,10 +90,11 @@ pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(),
         }
         RegistryVerb::History { prefix, limit } => {
             let limit = usize::try_from(limit).ok();
-            let changes = context.connect().await?.registry_history(prefix, limit, None).await?;
-            let color = context.out.color;
+            let client = context.connect().await?;
+            let changes = client.registry_history(prefix, limit, None).await?;
+            let (events, color) = (events_of(context, &client, &changes).await, context.out.color);
             context.out.show(&WithPaths(&changes), |WithPaths(changes)| {
-                tasuki_render::changes(changes, color).join("\n")
+                tasuki_render::changes_with(changes, &events, color).join("\n")
             })
         }
         RegistryVerb::Backup { file } => backup::create(context, file).await,
@@ -120,15 +122,19 @@ fn render_list(items: &[ItemView], revision: Revision, color: bool) -> String {
 }
 
 async fn watch(context: &Context, prefix: String, after: Option<Revision>) -> Result<(), AppError> {
-    let mut changes = context.connect().await?.registry_watch(after, prefix).await?;
+    let client = context.connect().await?;
+    let (mut changes, mut events) = (client.registry_watch(after, prefix).await?, EventLog::default());
     loop {
         let watched = changes.next().await?;
         if watched.gap {
             context.out.say("earlier changes are no longer kept");
         }
+        if events.recorded(watched.change.revision).is_none() {
+            events = events_of(context, &client, [&watched.change]).await;
+        }
         let color = context.out.color;
         context.out.line(&WithPaths(&watched.change), |WithPaths(change)| {
-            tasuki_render::changes(std::slice::from_ref(*change), color).join("\n")
+            tasuki_render::changes_with(std::slice::from_ref(*change), &events, color).join("\n")
         })?;
     }
 }

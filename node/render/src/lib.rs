@@ -25,6 +25,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     config::{AtLeaseEnd, HeartbeatPath},
+    events::{EventLog, fill},
     membership::view::PathState,
     registry::{
         Change,
@@ -448,9 +449,15 @@ fn format_duration(seconds: u64) -> String {
     }
 }
 
-/// Renders the output of `tasuki explain`.
+/// Like [`explanation_with`], without events.
 #[must_use]
 pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> String {
+    explanation_with(explanation, &EventLog::default(), now, color)
+}
+
+/// Renders the output of `tasuki explain`.
+#[must_use]
+pub fn explanation_with(explanation: &Explanation, events: &EventLog, now: WallTime, color: bool) -> String {
     let mut text = groups(std::slice::from_ref(&explanation.group), now, color);
     let heading = |title: &str| format!("\n{}\n", Style::Bold.paint(title, color));
     text.push_str(&heading("Reasons"));
@@ -474,26 +481,32 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
     for failure in &explanation.failures {
         text.push_str(&format!("  {failure}\n"));
     }
-    let recent_changes: Vec<Change> =
-        explanation.history.iter().filter(|change| !stored_text::is_passing(change)).cloned().collect();
+    let mut recent_changes = explanation.history.clone();
+    recent_changes.retain(|change| !events.of_change(change).is_transitional());
     if !recent_changes.is_empty() {
         text.push_str(&heading("Recent changes"));
     }
-    for line in changes(&recent_changes, color) {
+    for line in changes_with(&recent_changes, events, color) {
         text.push_str(&format!("  {line}\n"));
     }
     text
 }
 
-/// Renders one line per change.
+/// Like [`changes_with`], without events.
 #[must_use]
 pub fn changes(all: &[Change], color: bool) -> Vec<String> {
+    changes_with(all, &EventLog::default(), color)
+}
+
+/// Renders one line per change.
+#[must_use]
+pub fn changes_with(all: &[Change], events: &EventLog, color: bool) -> Vec<String> {
     let line = |change: &Change| {
         let why = change.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
         let line = format!("{:>6}  {}  {}{why}", change.revision, change.at, change.what);
         format!("{line}  {}", Style::Dim.paint(&format!("({})", change.author), color))
     };
-    stored_text::changes(all).iter().map(line).collect()
+    stored_text::changes_in(&fill, all, events).iter().map(line).collect()
 }
 
 // Former names.

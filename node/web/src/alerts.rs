@@ -2,7 +2,10 @@
 
 use maud::{Markup, html};
 use tasuki_app::{AppError, alerts::AlertFilter, wall_now};
-use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
+use tasuki_core::{
+    events::EventLog,
+    registry::alerts::{ALERTS_LIMIT, Alert, Severity},
+};
 use tasuki_render::{spans::since, stored_text};
 
 use super::{
@@ -31,8 +34,8 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
         unseen: fields.contains_key("unseen"),
     };
     let mut alerts = seen.app.alert_list(seen.by, Some(filter), Some(ALERTS_LIMIT))?;
-    let text = field("text");
-    alerts.retain(|alert| text.is_empty() || stored_text::alert_contains(alert, text));
+    let (text, events) = (field("text"), seen.events());
+    alerts.retain(|alert| text.is_empty() || stored_text::alert_contains_with(alert, &events, text));
     alerts.drain(..alerts.len().saturating_sub(MAX_ALERTS_SHOWN));
     let search = html! {
         form.search method="get" action="/alerts" {
@@ -53,12 +56,12 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     };
     let parts = vec![
         Part { id: "search", content: search },
-        Part { id: "alerts", content: table(&alerts, seen.may_act()) },
+        Part { id: "alerts", content: table(&alerts, &events, seen.may_act()) },
     ];
     Ok(Page::new(t!("Alerts"), parts))
 }
 
-fn table(alerts: &[Alert], may_act: bool) -> Markup {
+fn table(alerts: &[Alert], events: &EventLog, may_act: bool) -> Markup {
     let unseen: Vec<String> =
         alerts.iter().filter(|one| one.id > 0 && one.seen.is_none()).map(|one| one.id.to_string()).collect();
     html! {
@@ -79,7 +82,7 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
                         td data-label=(t!("Time")) { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
                         td data-label=(t!("Level")) { (severity_badge(alert)) }
                         td data-label=(t!("Server")) { (alert.server) }
-                        td data-label=(t!("Message")) { (language::sentence(stored_text::alert(&alert.text))) }
+                        td data-label=(t!("Message")) { (language::event(&events.of_alert(alert))) }
                         td data-label=(t!("Code")) { (alert.code) }
                         td data-label=(t!("Acknowledged by")) { @if let Some(seen) = &alert.seen { (seen.by) } }
                     }

@@ -39,7 +39,7 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
 /// The newest `most` changes that concern `about` (all if it is empty), worded for display.
 pub fn changes(seen: &PageContext<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
     // Transitional states are filtered out, so fetch more than needed.
-    let mut changes = told(&seen.app.history(seen.by, about, Some(2 * most))?);
+    let mut changes = told(seen, &seen.app.history(seen.by, about, Some(2 * most))?);
     changes.drain(..changes.len().saturating_sub(most));
     Ok(changes)
 }
@@ -48,25 +48,25 @@ pub fn changes(seen: &PageContext<'_>, about: &str, most: usize) -> Result<Vec<C
 fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
     let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
     changes.retain(|change| change.at.0 < until.0 + 1000);
-    let mut changes = told(&changes);
+    let mut changes = told(seen, &changes);
     changes.drain(..changes.len().saturating_sub(MAX_EVENTS_SHOWN));
     Ok(changes)
 }
 
-/// Drops transitional states and words the rest for display.
-pub fn told(changes: &[Change]) -> Vec<Change> {
-    let changes: Vec<Change> =
-        changes.iter().filter(|change| !stored_text::is_passing(change)).cloned().collect();
-    stored_text::changes(&changes)
+/// Drops transitional states and words the rest in the request's language.
+pub fn told(seen: &PageContext<'_>, changes: &[Change]) -> Vec<Change> {
+    let (events, mut changes) = (seen.events(), changes.to_vec());
+    changes.retain(|change| !events.of_change(change).is_transitional());
+    stored_text::changes_in(&language::fill_event, &changes, &events)
 }
 
-/// The reason for a change. An operator's own words are not translated.
+/// The reason for a change. An operator's own words are shown as they are.
 fn reason(change: &Change) -> Markup {
     let reason = change.reason.clone().unwrap_or_default();
     if matches!(change.author, Author::Operator(_)) {
         html! { (reason) }
     } else {
-        language::sentence(reason)
+        language::code_spans(&reason)
     }
 }
 
@@ -81,7 +81,7 @@ pub fn table(changes: &[Change]) -> Markup {
                 tbody { @for change in changes.iter().rev() {
                     tr {
                         td data-label=(t!("Time")) { (at(change.at)) }
-                        td data-label=(t!("Event")) { (language::sentence(&change.what)) }
+                        td data-label=(t!("Event")) { (language::code_spans(&change.what)) }
                         td data-label=(t!("Reason")) { (reason(change)) }
                         td data-label=(t!("By")) { (generated(&change.author)) }
                         td data-label=(t!("Revision")) { (change.revision) }

@@ -40,7 +40,7 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
         Part { id: "timeline", content: lane(seen, &name) },
         Part {
             id: "lately",
-            content: html! { h2 { (t!("Recent events")) } (events::table(&events::told(&why.history))) },
+            content: html! { h2 { (t!("Recent events")) } (events::table(&events::told(seen, &why.history))) },
         },
     ];
     Ok(Page::new(t!("Group {name}", name), parts))

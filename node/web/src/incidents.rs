@@ -14,7 +14,6 @@ use tasuki_core::{
     registry::{Level, alerts::Alert, state::GroupState},
     time::WallTime,
 };
-use tasuki_render::stored_text;
 
 use crate::{
     condition::Condition,
@@ -237,6 +236,7 @@ fn outage_table(outages: &[OutageReport]) -> Markup {
 }
 
 fn alert_table(seen: &PageContext<'_>, alerts: &[Alert]) -> Markup {
+    let events = seen.events();
     let unseen = alerts.iter().filter(|alert| alert.id > 0 && alert.seen.is_none());
     let unseen: Vec<String> = unseen.map(|alert| alert.id.to_string()).collect();
     html! {
@@ -254,7 +254,7 @@ fn alert_table(seen: &PageContext<'_>, alerts: &[Alert]) -> Markup {
                     tr {
                         td data-label=(t!("Time")) { (at(alert.at)) }
                         td data-label=(t!("Server")) { (alert.server) }
-                        td data-label=(t!("Message")) { (language::sentence(stored_text::alert(&alert.text))) }
+                        td data-label=(t!("Message")) { (language::event(&events.of_alert(alert))) }
                         td data-label=(t!("Code")) { (alert.code) }
                     }
                 } }

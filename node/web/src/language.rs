@@ -13,8 +13,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, Response, Uri, header, request::Parts},
 };
 use maud::{Markup, PreEscaped, Render as _, html};
+use tasuki_core::events::{Event, fill};
 
-use self::catalog::{Catalog, fill};
+use self::catalog::Catalog;
 use crate::requests::fields;
 
 /// The query field that chooses a language.
@@ -218,6 +219,15 @@ pub fn generated(english: impl Display) -> String {
 /// Like [`generated`], for a sentence that may name a command or a key.
 pub fn sentence(english: impl Display) -> Markup {
     code_spans(&generated(english))
+}
+
+/// Fills the template of an event in the request's language.
+pub fn fill_event(english: &str, fields: &[(&str, String)]) -> String {
+    catalog().and_then(|catalog| catalog.event(english, fields)).unwrap_or_else(|| fill(english, fields))
+}
+
+pub fn event(event: &Event) -> Markup {
+    code_spans(&event.render(&fill_event))
 }
 
 /// Renders what stands between backticks as code. A text with an odd number of them is shown as it is.

@@ -7,6 +7,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     config::instances::resource_of,
+    events::EventLog,
     ids::{GroupName, ResourceName, ServerName},
     registry::state::{MonitorState, ResourceState},
     time::WallTime,
@@ -109,6 +110,11 @@ impl<'a> PageContext<'a> {
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
         let report = app.cluster_report(by).await?;
         Ok(Self { app, by, status: report.status, services: report.services })
+    }
+
+    /// Read these after the changes or alerts that they word, so that the newest have theirs.
+    pub fn events(&self) -> EventLog {
+        self.app.events(self.by).unwrap_or_default()
     }
 
     /// Whether actions are offered.

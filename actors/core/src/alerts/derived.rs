@@ -1,10 +1,11 @@
 //! Derives alerts from registry changes and from one server's events.
 //!
-//! Every server derives the first sort itself when it applies the change, and ids and texts must be the same
-//! everywhere. A new kind, case or wording therefore needs a new feature level.
+//! Every server derives the first sort itself when it applies the change, and ids and events must be the same
+//! everywhere. A new kind or case therefore needs a new feature level.
 
 use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
+    events::{ChangeEvent, Event, kinds as event},
     ids::{Revision, ServerName},
     incidents::local::Gap,
     membership::{fencing::is_guarded, readiness},
@@ -21,38 +22,45 @@ use crate::{
 };
 
 /// The longest alert text, in characters.
-const MAX_TEXT_CHARS: usize = 500;
+pub(crate) const MAX_TEXT_CHARS: usize = 500;
 
 struct Finding {
     kind: &'static str,
     server: ServerName,
     object: String,
-    /// `Ok` raises the alert with this text; `Err` resolves it.
-    text: Result<String, String>,
+    /// `Ok` raises the alert; `Err` resolves it.
+    event: Result<Event, Event>,
 }
 
 /// The alerts for a change that was just applied, without ids. A resolution is included only if its alert is
 /// active.
 #[must_use]
 pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
+    of_change(state, change).into_iter().map(|(alert, _)| alert).collect()
+}
+
+/// Like [`noted`], with the event of each alert.
+pub(crate) fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
     let mut found = Vec::new();
     for key in &change.keys {
         collect_findings(state, change, key, &mut found);
     }
     // A final failure raises one alert, not two.
-    if found.iter().any(|finding| finding.kind == "group-failed" && finding.text.is_ok()) {
+    if found.iter().any(|finding| finding.kind == "group-failed" && finding.event.is_ok()) {
         found.retain(|finding| finding.kind != "resource-failed");
     }
     let alert = |finding: Finding| {
         let kind = kinds::kind(finding.kind)?;
-        let over = finding.text.is_err();
+        let over = finding.event.is_err();
         let lasting =
             ActiveCondition { kind: kind.word.to_owned(), object: finding.object.clone(), found_by: None };
         if over && !state.alerts.lasting.contains(&lasting) {
             return None;
         }
-        let text = finding.text.unwrap_or_else(|over| over);
-        Some(build_alert(kind, change.at, finding.server, finding.object, &text, over))
+        let mut event = finding.event.unwrap_or_else(|over| over);
+        let alert = build_alert(kind, change.at, finding.server, finding.object, &event.stored(), over);
+        event.edit_outside_text(&|text| *text = shorten(text));
+        Some((alert, event))
     };
     found.into_iter().filter_map(alert).collect()
 }
@@ -61,8 +69,8 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
     let is_now = |modified: Revision| modified == change.revision;
     // From this level on, planned work raises nothing, and nothing is resolved while it is down.
     let has_incidents = state.level() >= Level::INCIDENTS;
-    let mut emit = |kind, server: &ServerName, object: String, text| {
-        found.push(Finding { kind, server: server.clone(), object, text });
+    let mut emit = |kind, server: &ServerName, object: String, event| {
+        found.push(Finding { kind, server: server.clone(), object, event });
     };
     match key {
         Key::Presence(server) => {
@@ -73,8 +81,8 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             };
             let object = format!("server/{server}");
             let left = match leftovers::describe(&presence.leftovers) {
-                left if left.is_empty() => Err(format!("{server} has stopped its leftover resources")),
-                left => Ok(format!("{server} could not stop {left}")),
+                left if left.is_empty() => Err(event::leftovers_are_gone(server)),
+                left => Ok(event::leftovers_remain(server, left)),
             };
             emit("leftover", server, object.clone(), left);
             // R36: a server with a fencing device stays up until it is fenced.
@@ -82,12 +90,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 state.level() >= Level::AWAITED && presence.revoked.is_some() && is_guarded(state, server);
             match &presence.down_because {
                 None if is_unfenced && state.incidents.is_away(server) => {
-                    emit("server-lost", server, object, Ok(format!("{server} is lost, and not fenced yet")));
+                    emit("server-lost", server, object, Ok(event::server_is_not_fenced(server)));
                 }
-                _ if presence.up => emit("server-lost", server, object, Err(format!("{server} is back"))),
+                _ if presence.up => emit("server-lost", server, object, Err(event::server_is_back(server))),
                 None | Some(Reason::SaidSo) => {}
                 Some(_) if has_incidents && !state.incidents.is_away(server) => {}
-                Some(why) => emit("server-lost", server, object, Ok(format!("{server} is lost: {why}"))),
+                Some(why) => {
+                    emit("server-lost", server, object, Ok(event::server_is_lost(server, why.event())))
+                }
             }
         }
         Key::Ownership(group) => {
@@ -102,14 +112,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                         && ownership.release.is_none()
                         && state.incidents.has_failed(group))
             {
-                let text = format!("{group} fails over to {owner}: {}", assigned.reason);
-                emit("group-failover", owner, format!("group/{group}"), Ok(text));
+                let event = event::group_fails_over(group, owner, assigned.reason.event());
+                emit("group-failover", owner, format!("group/{group}"), Ok(event));
             }
             if let (None, Some(previous)) = (&ownership.owner, &ownership.previous)
                 && has_incidents
                 && entry.target.value == Target::Offline
             {
-                emit("group-failed", previous, format!("group/{group}"), Err(format!("{group} is offline")));
+                emit("group-failed", previous, format!("group/{group}"), Err(event::group_is_offline(group)));
             }
         }
         Key::Report(group) => {
@@ -118,25 +128,32 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             else {
                 return;
             };
-            let text = match report.state {
+            let event = match report.state {
                 GroupState::Error => {
                     let failed = report.failed.as_ref().map(|failed| &failed.resource);
                     let detail = failed.and_then(|name| Some((name, report.resources.get(name)?)));
-                    let why = detail.map(|(name, resource)| format!(": {name} {}", resource.detail));
-                    Ok(format!("{group} has failed on {}{}", report.server, why.unwrap_or_default()))
+                    Ok(match detail {
+                        Some((name, it)) => {
+                            event::group_has_failed_with(group, &report.server, name, &it.detail)
+                        }
+                        None => event::group_has_failed(group, &report.server),
+                    })
                 }
-                GroupState::Online => Err(format!("{group} is online again on {}", report.server)),
+                GroupState::Online => Err(event::group_is_online(group, &report.server)),
                 GroupState::Offline if has_incidents => return,
-                GroupState::Offline => Err(format!("{group} is offline")),
+                GroupState::Offline => Err(event::group_is_offline(group)),
                 GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => return,
             };
-            emit("group-failed", &report.server, format!("group/{group}"), text);
+            emit("group-failed", &report.server, format!("group/{group}"), event);
         }
         // The text comes from the failure itself.
         Key::Failures(group) => {
-            if let (Some(reason), Author::Server(server)) = (&change.reason, &change.author) {
-                let text = format!("{}: {reason}", change.what);
-                emit("resource-failed", server, format!("group/{group}"), Ok(text));
+            let stored =
+                || ChangeEvent::new(Event::text(&change.what), change.reason.as_ref().map(Event::text));
+            let failure = state.events().recorded(change.revision).cloned().unwrap_or_else(stored);
+            if let (Some(reason), Author::Server(server)) = (failure.reason, &change.author) {
+                let event = event::failure_was_counted(failure.event, reason);
+                emit("resource-failed", server, format!("group/{group}"), Ok(event));
             }
         }
         Key::MonitorReports(monitor) => {
@@ -146,53 +163,48 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             let reports = entry.reports.iter();
             for (server, report) in reports.filter(|(_, report)| is_now(report.modified)) {
                 let detail = &report.value.detail;
-                let text = match report.value.state {
-                    MonitorState::Error => Ok(format!("{monitor} finds on {server}: {detail}")),
-                    MonitorState::Normal => {
-                        Err(format!("{monitor} finds nothing wrong on {server} any more"))
-                    }
-                    MonitorState::Unused => Err(format!("{monitor} does not look on {server} any more")),
-                    MonitorState::Caution if degrades => {
-                        Err(format!("monitor {monitor} no longer reports a failure on {server}"))
-                    }
+                let event = match report.value.state {
+                    MonitorState::Error => Ok(event::monitor_fails(monitor, server, detail)),
+                    MonitorState::Normal => Err(event::monitor_has_recovered(monitor, server)),
+                    MonitorState::Unused => Err(event::monitor_is_inactive(monitor, server)),
+                    MonitorState::Caution if degrades => Err(event::monitor_only_warns(monitor, server)),
                     MonitorState::Caution | MonitorState::Unknown => continue,
                 };
                 let object = format!("monitor/{monitor}/{server}");
-                emit("monitor-error", server, object.clone(), text);
-                let text = match report.value.state {
+                emit("monitor-error", server, object.clone(), event);
+                let event = match report.value.state {
                     MonitorState::Caution if degrades => {
-                        Ok(format!("monitor {monitor} is degraded on {server}: {detail}"))
+                        Ok(event::monitor_is_degraded(monitor, server, detail))
                     }
-                    _ => Err(format!("monitor {monitor} is no longer degraded on {server}")),
+                    _ => Err(event::monitor_is_not_degraded(monitor, server)),
                 };
-                emit("monitor-degraded", server, object, text);
+                emit("monitor-degraded", server, object, event);
             }
         }
         Key::Fencing(server) => {
             let fencing = state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
             let Some(fencing) = fencing.filter(|fencing| is_now(fencing.modified)) else { return };
-            let text = match &fencing.value.state {
-                FencingState::Failed => Ok(format!(
-                    "{server} could not be fenced, and what it ran waits: {}",
+            let event = match &fencing.value.state {
+                FencingState::Failed => Ok(event::fencing_blocks_failover(
+                    server,
                     fencing
                         .value
                         .tries
                         .last()
                         .and_then(|tried| tried.error.as_deref())
-                        .unwrap_or("no device")
+                        .unwrap_or("no device"),
                 )),
-                FencingState::Confirmed { .. } => Err(format!("{server} is fenced")),
-                FencingState::Lifted => Err(format!("{server} is let in again")),
+                FencingState::Confirmed { .. } => Err(event::server_is_fenced(server)),
+                FencingState::Lifted => Err(event::server_is_unfenced(server)),
                 FencingState::Requested => return,
             };
-            emit("fence-failed", server, format!("server/{server}"), text);
+            emit("fence-failed", server, format!("server/{server}"), event);
         }
         Key::Note(name) if name == readiness::ATTRIBUTE && state.level() >= Level::VERDICTS => {
             for server in state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up))
             {
-                let text =
-                    state.blocked_ports_text(server).ok_or_else(|| format!("{server} has no blocked port"));
-                emit("port-blocked", server, format!("server/{server}"), text);
+                let event = state.blocked_ports_event(server).ok_or_else(|| event::ports_are_open(server));
+                emit("port-blocked", server, format!("server/{server}"), event);
             }
         }
         Key::Note(name) if state.level() >= Level::POSTGRESQL => {
@@ -200,37 +212,37 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             let Some(record) = state.records(resource).next() else { return };
             let (primary, object) = (&record.primary, format!("database/{resource}"));
             if *name == Health::name(resource) {
-                let text = match state.database_health(resource).and_then(|health| health.obstacle) {
-                    Some(obstacle) => Ok(format!("{resource} does not commit on {primary}: {obstacle}")),
-                    None => Err(format!("{resource} commits again on {primary}")),
+                let event = match state.database_health(resource).and_then(|health| health.obstacle) {
+                    Some(obstacle) => Ok(event::commits_wait(resource, primary, obstacle)),
+                    None => Err(event::commits_succeed(resource, primary)),
                 };
-                emit("commits-wait", primary, object, text);
+                emit("commits-wait", primary, object, event);
             } else if *name == record.name(resource) && record.is_confirmed() {
-                let text = match record.standbys.is_empty() {
-                    true => Ok(format!("{resource} has no synchronous standby, so it cannot fail over")),
-                    false => Err(format!("{resource} has a synchronous standby again")),
+                let event = match record.standbys.is_empty() {
+                    true => Ok(event::standby_is_missing(resource)),
+                    false => Err(event::standby_is_back(resource)),
                 };
-                emit("no-standby", primary, object, text);
+                emit("no-standby", primary, object, event);
             }
         }
         Key::Volume(volume) => {
             let Some(item) = state.volumes.get(volume).filter(|item| is_now(item.modified)) else { return };
             let group = state.groups.get(&item.value.group).and_then(|entry| entry.config.as_ref());
             for server in group.iter().flat_map(|config| &config.value.servers) {
-                let text = if item.value.good.contains(server) {
-                    Err(format!("the copy of {volume} on {server} is up to date again"))
+                let event = if item.value.good.contains(server) {
+                    Err(event::replica_is_up_to_date(volume, server))
                 } else {
-                    Ok(format!("the copy of {volume} on {server} is not up to date"))
+                    Ok(event::replica_is_outdated(volume, server))
                 };
-                emit("copy-behind", server, format!("volume/{volume}/{server}"), text);
+                emit("copy-behind", server, format!("volume/{volume}/{server}"), event);
             }
             if let Some(server) = &item.value.opened_by {
-                let text = if item.value.differences().is_empty() {
-                    Err(format!("the replicas of {volume} no longer differ"))
+                let event = if item.value.differences().is_empty() {
+                    Err(event::replicas_agree(volume))
                 } else {
-                    Ok(format!("the replicas of {volume} differ: one of them has corrupt data"))
+                    Ok(event::replicas_differ(volume))
                 };
-                emit("replicas-differ", server, format!("volume/{volume}"), text);
+                emit("replicas-differ", server, format!("volume/{volume}"), event);
             }
         }
         _ => {}
@@ -238,13 +250,13 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
 }
 
 /// The alert for a reported gap that was a loss of the quorum.
-pub(crate) fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<Alert> {
+pub(crate) fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<(Alert, Event)> {
     state
         .incidents
         .quorum_loss_of(server)
         .filter(|incident| incident.servers[server].gap == Some(gap.since))?;
-    let text = format!("{server} had no quorum from {} to {}", gap.since, gap.until);
-    Some(build_alert(kinds::kind("quorum-lost")?, at, server.clone(), "cluster".to_owned(), &text, false))
+    let (kind, event) = (kinds::kind("quorum-lost")?, event::quorum_was_lost(server, gap.since, gap.until));
+    Some((build_alert(kind, at, server.clone(), "cluster".to_owned(), &event.stored(), false), event))
 }
 
 /// The alert for an event on this server, and the peer that must be up for it to be meaningful, if any.
@@ -283,10 +295,14 @@ fn build_alert(
         kind: kind.word.to_owned(),
         object,
         code: code.to_owned(),
-        text: text.chars().take(MAX_TEXT_CHARS).collect(),
+        text: shorten(text),
         over,
         seen: None,
     }
+}
+
+fn shorten(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).collect()
 }
 
 /// Splits a leading error code off a text such as `TSK-1808: …`.

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{kinds, notification::Notification};
 use crate::{
     config::{ClusterSettings, NotifyChannel, NotifyFilter},
+    events::EventLog,
     ids::ServerName,
     monitor::ProbeRequest,
     registry::{
@@ -56,15 +57,19 @@ pub fn next(state: &State, channel: NotifyChannel) -> Option<Message> {
     (!alerts.is_empty()).then(|| Message::of(&settings.name, alerts))
 }
 
+/// One line that names the most severe alert.
+pub(super) fn summary(alerts: &[Arc<Alert>], wording: impl Fn(&Alert) -> String) -> String {
+    let first = alerts.iter().rev().max_by_key(|alert| (!alert.over, alert.severity));
+    let mut text = first.map_or_else(String::new, |alert| wording(alert));
+    if alerts.len() > 1 {
+        write!(text, " (and {} more)", alerts.len() - 1).unwrap_or_default();
+    }
+    text
+}
+
 impl Message {
     pub(super) fn of(cluster: &str, alerts: Vec<Arc<Alert>>) -> Self {
-        // The summary names the most severe alert.
-        let first = alerts.iter().rev().max_by_key(|alert| (!alert.over, alert.severity));
-        let mut text = first.map_or_else(String::new, |alert| alert.text.clone());
-        if alerts.len() > 1 {
-            write!(text, " (and {} more)", alerts.len() - 1).unwrap_or_default();
-        }
-        Self { cluster: cluster.to_owned(), text, alerts }
+        Self { cluster: cluster.to_owned(), text: summary(&alerts, |alert| alert.text.clone()), alerts }
     }
 
     /// A test notification.
@@ -105,6 +110,8 @@ impl Message {
         else {
             return Vec::new();
         };
-        receiver.requests(&Notification::of_alerts(self.clone(), &last.server, last.at, None), json)
+        let notification =
+            Notification::of_alerts(self.clone(), &EventLog::default(), &last.server, last.at, None);
+        receiver.requests(&notification, json)
     }
 }

@@ -4,9 +4,10 @@ use std::{fmt::Write as _, net::SocketAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::message::Message;
+use super::message::{Message, summary};
 use crate::{
     config::{WEB_GROUP, web_address},
+    events::EventLog,
     ids::ServerName,
     incidents::{Cause, Incident, describe, span},
     registry::{
@@ -88,7 +89,13 @@ pub(super) struct Thread {
 
 impl Notification {
     /// Alerts that belong to no incident. `web` is the web manager's URL.
-    pub(super) fn of_alerts(message: Message, me: &ServerName, now: WallTime, web: Option<&str>) -> Self {
+    pub(super) fn of_alerts(
+        message: Message,
+        events: &EventLog,
+        me: &ServerName,
+        now: WallTime,
+        web: Option<&str>,
+    ) -> Self {
         let id = format!("{}.{}", message.to(), message.alerts.first().map_or(0, |alert| alert.at.0));
         let Message { cluster, text, alerts } = message;
         let condition = match &alerts[..] {
@@ -106,11 +113,12 @@ impl Notification {
         let link = web.map(|web| format!("{web}/alerts"));
         let details = format!(
             "{}\nCurrent state of cluster {cluster}: `tasuki cluster status`. All alerts: {}. Error codes: docs/errors.\n",
-            lines(&alerts),
+            lines(&alerts, events),
             link.as_ref().map_or_else(|| "`tasuki alert list`".to_owned(), |link| format!("<{link}>")),
         );
+        let summary = summary(&alerts, |alert| events.of_alert(alert).english());
         Self {
-            subject: one_line(&format!("[{cluster}] {text}")),
+            subject: one_line(&format!("[{cluster}] {summary}")),
             key: format!("tasuki/{cluster}/{matter}"),
             first: status != NotificationStatus::Resolved,
             severity: alerts.iter().map(|alert| alert.severity).max().unwrap_or(Severity::Info),
@@ -152,7 +160,7 @@ impl Notification {
         };
         writeln!(details, "Next: {}\nMore: {more}", text.next).unwrap_or_default();
         if !alerts.is_empty() {
-            write!(details, "\n{}", lines(&alerts)).unwrap_or_default();
+            write!(details, "\n{}", lines(&alerts, state.events())).unwrap_or_default();
         }
         let mut notification = Self::of_thread((state, me, now), text.headline, details, status, thread);
         notification.severity = incident.severity();
@@ -235,7 +243,8 @@ impl Notification {
     /// The message of `tasuki alert test`.
     #[must_use]
     pub fn trial(cluster: &str, me: &ServerName, now: WallTime) -> Self {
-        let notification = Self::of_alerts(Message::trial(cluster, me, now), me, now, None);
+        let notification =
+            Self::of_alerts(Message::trial(cluster, me, now), &EventLog::default(), me, now, None);
         Self { status: NotificationStatus::Test, ..notification }
     }
 
@@ -283,12 +292,13 @@ fn one_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-fn lines(alerts: &[Arc<Alert>]) -> String {
+fn lines(alerts: &[Arc<Alert>], events: &EventLog) -> String {
     let mut lines = String::new();
     for alert in alerts {
         let level = if alert.over { "over" } else { alert.severity.word() };
         let page = if alert.code.is_empty() { String::new() } else { format!(" ({})", alert.code) };
-        writeln!(lines, "{}  {level}: {}{page}", alert.at, one_line(&alert.text)).unwrap_or_default();
+        let text = one_line(&events.of_alert(alert).english());
+        writeln!(lines, "{}  {level}: {text}{page}", alert.at).unwrap_or_default();
     }
     lines
 }

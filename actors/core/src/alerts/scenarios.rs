@@ -487,3 +487,15 @@ fn port_465_has_tls_from_the_start() {
     };
     assert_eq!([None, Some(25), Some(465)].map(starts_in_plain), [true, true, false]);
 }
+
+#[test]
+fn a_mail_has_the_wording_for_people_and_its_alerts_the_stored_one() {
+    for level in [Level::GAP_REPORTS, Level::EVENTS] {
+        let mut history = History::at(level, webhook(NotifyFilter::default()));
+        history.lose("kiki");
+        history.fail_over();
+        let got = history.pass(60);
+        assert!(got[0].details.contains("web fails over to lala: kiki was lost"), "{}", got[0].details);
+        assert_eq!(got[0].alerts[1].text, "web fails over to lala: its server kiki is gone");
+    }
+}

@@ -145,7 +145,13 @@ impl<'a> Schedule<'a> {
     }
 
     fn of_alerts(&self, message: Message) -> Notification {
-        Notification::of_alerts(message, self.me, self.now, web_url(self.state).as_deref())
+        Notification::of_alerts(
+            message,
+            self.state.events(),
+            self.me,
+            self.now,
+            web_url(self.state).as_deref(),
+        )
     }
 
     fn batch(&self, message: Message, command: impl FnOnce(u64) -> AlertCommand) -> Option<Due> {

@@ -199,23 +199,6 @@ fn online_since(state: &State, group: &GroupName, resource: &ResourceName) -> Op
     matches!(report.state, ResourceState::Online | ResourceState::Intermediate).then_some(report.since)
 }
 
-/// Follows "drill of GROUP" in the history.
-impl fmt::Display for DrillStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Begin { fault, server, .. } => write!(f, "begins with fault {fault} on {server}"),
-            Self::Inject { killed, .. } if killed.is_empty() => f.write_str("injects its fault"),
-            Self::Inject { killed, .. } => {
-                let names: Vec<&str> = killed.iter().map(ResourceName::as_str).collect();
-                write!(f, "kills the processes of {}", names.join(", "))
-            }
-            Self::Abort { .. } => f.write_str("is aborted"),
-            Self::End { restore: true, .. } => f.write_str("ends and restores the fail counts"),
-            Self::End { restore: false, .. } => f.write_str("ends"),
-        }
-    }
-}
-
 impl Drill {
     #[must_use]
     pub fn awaits_injection(&self, now: WallTime) -> bool {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cause, Incident, Outage, Phase, later};
 use crate::{
+    events::EventLog,
     ids::{GroupName, MonitorName},
     registry::Shared,
     time::WallTime,
@@ -46,6 +47,9 @@ pub struct Incidents {
     /// The health check that must pass to end a group's outage. Needs level 21.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) failed_checks: BTreeMap<GroupName, MonitorName>,
+    /// See [`State::events`](crate::registry::State::events). `State` is public and exhaustive, so it cannot have this field.
+    #[serde(default, skip_serializing_if = "EventLog::is_empty")]
+    pub(crate) events: EventLog,
 }
 
 /// A failure that the group's next report turns into an outage.
@@ -59,7 +63,11 @@ pub struct PendingFailure {
 impl Incidents {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.last == 0 && self.last_outage == 0 && self.down.is_empty() && self.pending.is_empty()
+        self.last == 0
+            && self.last_outage == 0
+            && self.down.is_empty()
+            && self.pending.is_empty()
+            && self.events.is_empty()
     }
 
     #[must_use]

@@ -75,16 +75,6 @@ impl DetectSetting {
     }
 }
 
-impl fmt::Display for DetectSetting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let detect = self.detect.as_millis();
-        match &self.late {
-            Some(late) => write!(f, "`detect` is {detect} ms now: {late}"),
-            None => write!(f, "`detect` is {detect} ms now: everybody renews its lease in time"),
-        }
-    }
-}
-
 /// A late lease renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Late")]

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 use super::view::{PathState, View};
 use crate::{
     config::{ClusterSettings, HeartbeatPath, ResourceKind},
+    events::{Event, kinds},
     ids::{NetworkName, ServerName, VolumeName},
     registry::{Command, Level, State},
 };
@@ -197,12 +198,16 @@ impl State {
         published.into_iter().flat_map(str::split_whitespace).filter_map(BlockedPort::decode).collect()
     }
 
-    /// Names the ports to which a server cannot connect. An alert stores this text, so a new wording needs a new
-    /// feature level.
+    /// Names the ports to which a server cannot connect.
     #[must_use]
     pub fn blocked_ports_text(&self, server: &ServerName) -> Option<String> {
+        self.blocked_ports_event(server).map(|event| event.stored())
+    }
+
+    /// An alert stores the text of each port, so a new wording of that needs a new feature level.
+    pub(crate) fn blocked_ports_event(&self, server: &ServerName) -> Option<Event> {
         let ports: Vec<String> = self.blocked_ports(server).iter().map(ToString::to_string).collect();
-        (!ports.is_empty()).then(|| format!("{server} cannot open a connection to {}", ports.join(", ")))
+        (!ports.is_empty()).then(|| kinds::ports_are_blocked(server, ports.join(", ")))
     }
 
     /// Whether two members can call each other on some network, as far as they have reported.

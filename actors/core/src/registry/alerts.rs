@@ -127,18 +127,6 @@ pub enum AlertCommand {
     Delivered { receiver: String, step: ProgressStep },
 }
 
-impl fmt::Display for AlertCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Note { alert } => write!(f, "alert of {}: {}", alert.server, alert.text),
-            Self::Seen { ids } if ids.len() == 1 => f.write_str("an alert was seen"),
-            Self::Seen { ids } => write!(f, "{} alerts were seen", ids.len()),
-            Self::Told { outlet, to } => write!(f, "people were told of alerts up to {to} by {outlet}"),
-            Self::Delivered { receiver, step } => write!(f, "receiver {receiver} is up to date with {step}"),
-        }
-    }
-}
-
 impl Alerts {
     #[must_use]
     pub fn is_empty(&self) -> bool {

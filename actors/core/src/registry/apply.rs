@@ -12,9 +12,11 @@ use super::{
     admission::JoinCredentials, alerts::AlertCommand, level,
 };
 use crate::{
+    events::{ChangeEvent, Event, kinds},
     ids::RaftId,
     incidents,
     planted::{self, Planted},
+    reason::Reason,
     time::WallTime,
 };
 
@@ -89,7 +91,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
             && level >= Level::PAGING
         || state.only_advances(&proposal.command);
     let before = incidents::Before::of(state, proposal);
-    let what = isolation::describe(state, &proposal.command);
+    let event = (!is_frequent).then(|| event_of(state, &proposal.command));
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
     change.perform(proposal)?;
@@ -97,15 +99,34 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     let Change { keys, raft_id, .. } = change;
     state.revision = state.revision.next();
     let revision = state.revision;
-    if is_frequent {
+    let Some(event) = event else {
         return Ok(Reply::Applied { revision, raft_id }); // too frequent for the history
-    }
+    };
     incidents::follow(state, proposal, before, &keys);
-    let reason = proposal.reason.as_ref().map(ToString::to_string);
-    let what = what.unwrap_or_else(|| proposal.command.to_string());
-    state.record(proposal.author.clone(), proposal.at, what, reason, keys);
+    let event = ChangeEvent::new(event, proposal.reason.as_ref().map(Reason::event));
+    state.record(proposal.author.clone(), proposal.at, event, keys);
     alerts::follow(state, &proposal.command);
     Ok(Reply::Applied { revision, raft_id })
+}
+
+/// The event of a command, which may depend on the `state` before it.
+fn event_of(state: &State, command: &Command) -> Event {
+    let specific = match command {
+        _ if state.level() < Level::AWAITED => None,
+        Command::RevokeGroups { server, groups, .. } if groups.is_empty() => {
+            Some(kinds::server_awaited(server))
+        }
+        Command::ServerStarted { server, incarnation, .. } => {
+            let same = state.presence(server).filter(|presence| presence.incarnation == *incarnation);
+            same.map(|_| kinds::server_returned(server))
+        }
+        Command::Release { group, epoch, .. } => {
+            let owner = state.groups.get(group).and_then(|entry| entry.ownership.value.owner.as_ref());
+            owner.map(|owner| kinds::group_must_leave_server(group, epoch, owner))
+        }
+        _ => None,
+    };
+    specific.unwrap_or_else(|| command.event())
 }
 
 /// One change in progress. Every arm finishes its checks before its first write, so that a refusal changes

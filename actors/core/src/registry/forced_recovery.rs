@@ -17,6 +17,7 @@ use super::{
     state::ServerMode,
 };
 use crate::{
+    events::{ChangeEvent, kinds},
     ids::{Epoch, Generation, Lineage, RaftId, ServerName, VolumeName},
     incidents,
     mirror::{DiskState, handshake::LocalCopy},
@@ -212,12 +213,12 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
     keep_desired_state(&mut state, old, me);
     incidents::follow_recovery(&mut state, old, me, survivor.at);
     let generations = keep_volumes(&mut state, old, survivor);
-    if let Some(change) = state.history.back_mut() {
+    if let Some(change) = state.history.pop_back() {
         let others = old.others(me);
         let others: Vec<&str> = others.iter().map(ServerName::as_str).collect();
-        let mut noted = (**change).clone();
-        noted.reason = Some(format!("recovered on {me}, without {}", others.join(", ")));
-        *change = noted.into();
+        let event =
+            ChangeEvent::new(first.command.event(), Some(kinds::recovered_by_force(me, others.join(", "))));
+        state.record(first.author, first.at, event, change.keys.clone());
     }
     Ok(RecoveredRegistry { state, raft_id, generations })
 }

@@ -99,23 +99,6 @@ pub enum KeysCommand {
     Uses { server: ServerName, key: Fingerprint },
 }
 
-impl fmt::Display for KeysCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Begin { server, .. } => write!(f, "new keys for the cluster, made on {server}"),
-            Self::Have { server, stage: Stage::Taken | Stage::Known, .. } => {
-                write!(f, "{server} trusts the new keys")
-            }
-            Self::Have { server, .. } => write!(f, "{server} uses the new keys"),
-            Self::Finish { .. } => f.write_str("servers change over to the new keys"),
-            Self::Certify { server, until, .. } => {
-                write!(f, "the certificate of server {server} ends on {}", until.date())
-            }
-            Self::Uses { server, .. } => write!(f, "server {server} has changed its key"),
-        }
-    }
-}
-
 /// One member's keys: the current set, and during a rotation the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberKeySets<K> {

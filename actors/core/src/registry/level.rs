@@ -83,11 +83,13 @@ impl Level {
     /// A server's report of a gap covers the groups that have left it since, continues the incident of its link, and
     /// backdates no later loss. A database is down from before its report that commits wait.
     pub const GAP_REPORTS: Self = Self(23);
+    /// Changes and derived alerts are also stored as [events](crate::events).
+    pub const EVENTS: Self = Self(24);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::GAP_REPORTS;
+pub const KNOWN: Level = Level::EVENTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -1,7 +1,7 @@
 //! The registry's state of mirrored volumes. Only commands of a volume's owner and of operators change it
 //! (R25, R35).
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -165,36 +165,6 @@ pub enum VolumeCommand {
     Force { server: ServerName },
     /// Deletes the state of a volume that is closed and no longer configured.
     Forget,
-}
-
-impl fmt::Display for VolumeCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |servers: &BTreeSet<ServerName>| {
-            servers.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ")
-        };
-        match self {
-            Self::Form { good, .. } => write!(f, "formed; good copies: {}", list(good)),
-            Self::Open { server, epoch, without, .. } if without.is_empty() => {
-                write!(f, "opened on {server}, epoch {epoch}")
-            }
-            Self::Open { server, epoch, without, .. } => {
-                write!(f, "opened on {server}, epoch {epoch}, without {}", list(without))
-            }
-            Self::Outdate { server, copies, .. } => {
-                write!(f, "{server} goes on without the copy on {}", list(copies))
-            }
-            Self::UpToDate { copy, .. } => write!(f, "the copy on {copy} is up to date"),
-            Self::Resize { size, .. } => write!(f, "grown to {size} bytes"),
-            Self::Verified { server, different, complete, .. } => {
-                let partly = if *complete { "" } else { "partly " };
-                let result = if different.is_empty() { "no difference" } else { "the replicas differ" };
-                write!(f, "{partly}verified by {server}: {result}")
-            }
-            Self::Close { server, epoch } => write!(f, "closed on {server}, epoch {epoch}"),
-            Self::Force { server } => write!(f, "the copy on {server} is the good one by an operator's word"),
-            Self::Forget => f.write_str("configured no more"),
-        }
-    }
 }
 
 // Former names.

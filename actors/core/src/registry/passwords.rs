@@ -41,17 +41,6 @@ pub enum PasswordCommand {
     Withdraw { name: String },
 }
 
-impl fmt::Display for PasswordCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Set { name, role, .. } => {
-                write!(f, "{name} may log in to the web manager with a password, as {role}")
-            }
-            Self::Withdraw { name } => write!(f, "{name} has no password any more"),
-        }
-    }
-}
-
 /// A login link that every server accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginLink {

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     config::{ClusterConfig, ClusterSettings, PoolConfig, ResourceDefinition, TypeConfig},
+    events::{ChangeEvent, Event},
     ids::{
         Epoch, GroupName, Incarnation, Lineage, MonitorName, PoolName, RaftId, ResourceName, Revision,
         ServerName, TypeName, VolumeName,
@@ -302,19 +303,15 @@ impl State {
         self.groups.iter().filter(move |(_, g)| g.ownership.value.owner.as_ref() == Some(server))
     }
 
-    pub(crate) fn record(
-        &mut self,
-        author: Author,
-        at: WallTime,
-        what: String,
-        reason: Option<String>,
-        keys: Vec<Key>,
-    ) {
+    pub(crate) fn record(&mut self, author: Author, at: WallTime, event: ChangeEvent, keys: Vec<Key>) {
         if self.history.len() >= HISTORY_LIMIT {
             self.history.pop_front();
         }
-        let change = Change { revision: self.revision, author, at, what, reason, keys };
-        self.history.push_back(Arc::new(change));
+        let (what, reason) = (event.event.stored(), event.reason.as_ref().map(Event::stored));
+        self.history.push_back(Arc::new(Change { revision: self.revision, author, at, what, reason, keys }));
+        if self.level() >= Level::EVENTS {
+            self.incidents.events.record_change(self.revision, event);
+        }
     }
 }
 

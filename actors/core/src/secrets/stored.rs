@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{SecretValues, secrets_in_variable, tokens_in};
 use crate::{
+    alerts::derived::MAX_TEXT_CHARS,
     config::{ClusterConfig, FenceKind, MonitorKind, Receiver, ResourceKind, Value, passwords_in},
     incidents::Cause,
     registry::{Author, Change, State},
@@ -71,21 +72,42 @@ impl SecretValues {
                 mask(detail);
             }
         }
-        for alert in state.alerts.kept.iter_mut().filter(|alert| self.occurs_in(&alert.text)) {
-            self.mask_quotation(&mut Arc::make_mut(alert).text);
+        self.redact_alerts(&mut state);
+        self.redact_history(&mut state);
+        state
+    }
+
+    fn redact_alerts(&self, state: &mut State) {
+        for alert in &mut state.alerts.kept {
+            // The event of a long alert has more of the output than its sentence.
+            let is_long = alert.text.len() >= MAX_TEXT_CHARS;
+            if (is_long || self.occurs_in(&alert.text))
+                && let Some(event) = state.incidents.events.alert_mut(alert.id)
+            {
+                event.edit_outside_text(&|text| *text = self.mask(text));
+            }
+            if self.occurs_in(&alert.text) {
+                self.mask_quotation(&mut Arc::make_mut(alert).text);
+            }
         }
+    }
+
+    fn redact_history(&self, state: &mut State) {
         for change in &mut state.history {
             if change.reason.iter().chain([&change.what]).any(|text| self.occurs_in(text)) {
-                let Change { what, reason, author, .. } = Arc::make_mut(change);
+                let Change { what, reason, author, revision, .. } = Arc::make_mut(change);
+                let mask_reason = |reason: &mut String| match author {
+                    Author::Server(_) => *reason = self.mask(reason),
+                    _ => self.mask_quotation(reason),
+                };
                 self.mask_quotation(what);
-                match (reason, author) {
-                    (Some(detail), Author::Server(_)) => mask(detail),
-                    (Some(reason), _) => self.mask_quotation(reason),
-                    (None, _) => {}
+                reason.iter_mut().for_each(mask_reason);
+                if let Some(change) = state.incidents.events.change_mut(*revision) {
+                    change.event.edit_outside_text(&|text| *text = self.mask(text));
+                    change.reason.iter_mut().for_each(|reason| reason.edit_outside_text(&mask_reason));
                 }
             }
         }
-        state
     }
 
     fn occurs_in(&self, text: &str) -> bool {

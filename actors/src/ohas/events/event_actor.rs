@@ -50,11 +50,12 @@ impl Actor for EventActor {
         }
         for change in registry.history.iter().filter(|change| change.revision > state.emitted) {
             let event = Event::of(change, state.context.me(), state.context.ports.clock.now());
+            let text = registry.events().of_change(change).english();
             // Log failures as warnings, so that they are easy to find afterwards.
             if noted(&registry, change).iter().any(Alert::is_bad_news) {
-                tracing::warn!(revision = change.revision.0, "{}", event.text);
+                tracing::warn!(revision = change.revision.0, "{text}");
             } else {
-                tracing::info!(revision = change.revision.0, "{}", event.text);
+                tracing::info!(revision = change.revision.0, "{text}");
             }
             let _ = state.context.events.send(event); // there may be no subscriber
         }

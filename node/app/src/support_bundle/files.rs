@@ -158,8 +158,8 @@ impl App {
 /// A line for each change that is kept, oldest first.
 fn history_text(state: &State) -> String {
     let line = |change: &Arc<Change>| {
-        let because = change.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
-        format!("{} {}  {}: {}{because}\n", change.revision, change.at, change.author, change.what)
+        let text = state.events().of_change(change).english();
+        format!("{} {}  {}: {text}\n", change.revision, change.at, change.author)
     };
     state.history.iter().map(line).collect()
 }

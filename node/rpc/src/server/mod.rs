@@ -45,6 +45,7 @@ mod type_;
 mod verdict;
 mod vote;
 mod web;
+mod wording;
 
 use tasuki_app::App;
 use tasuki_core::ids::Lineage;
@@ -96,6 +97,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     vote::serve,
     web::serve,
     web::serve_links,
+    wording::serve,
 ];
 
 fn handler_table() -> HandlerTable {

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use tasuki_render::stored_text::match_template;
+use tasuki_core::events::{fill, match_template};
 
 /// How deeply patterns nest. It bounds the work for a text that contains a program's output.
 const MAX_DEPTH: usize = 6;
@@ -14,12 +14,15 @@ pub struct Catalog<'a> {
     script_messages: String,
     /// The most specific first.
     patterns: Vec<Pattern<'a>>,
+    /// The index of each pattern, by its English text without the placeholders' kinds.
+    by_template: BTreeMap<String, usize>,
 }
 
 /// A generated text with placeholders. `generated.txt` describes their kinds.
 struct Pattern<'a> {
     /// The English text, in the syntax of [`match_template`].
     template: String,
+    english: &'a str,
     /// Its longest literal part, which rules most texts out cheaply.
     anchor: &'a str,
     placeholders: Vec<&'a str>,
@@ -32,7 +35,16 @@ impl<'a> Catalog<'a> {
         let mut patterns: Vec<_> = entries(generated).map(Pattern::new).collect();
         patterns
             .sort_by_key(|pattern| Reverse(literal_parts(&pattern.template).map(str::len).sum::<usize>()));
-        Self { literals: entries(pages).collect(), script_messages: script_messages.to_string(), patterns }
+        let template = |pattern: &Pattern<'_>| {
+            ["{*", "{+", "{?"].iter().fold(pattern.english.to_owned(), |it, kind| it.replace(kind, "{"))
+        };
+        let by_template = patterns.iter().map(template).zip(0..).collect();
+        Self {
+            literals: entries(pages).collect(),
+            script_messages: script_messages.to_string(),
+            patterns,
+            by_template,
+        }
     }
 
     pub fn literal(&self, english: &str) -> Option<&'a str> {
@@ -45,6 +57,17 @@ impl<'a> Catalog<'a> {
 
     pub fn generated(&self, english: &str) -> Option<String> {
         self.by_pattern(english, MAX_DEPTH)
+    }
+
+    /// Looks the template of an event up. Of its fields, only states and roles are translated.
+    pub fn event(&self, english: &str, fields: &[(&str, String)]) -> Option<String> {
+        let pattern = self.patterns.get(*self.by_template.get(english)?)?;
+        let translated = |(name, value): &(&'_ str, String)| {
+            let is_state = pattern.placeholders.iter().any(|it| it.strip_prefix('+') == Some(name));
+            is_state.then(|| self.generated(value)).flatten().unwrap_or_else(|| value.clone())
+        };
+        let fields: Vec<_> = fields.iter().map(|field| (field.0, translated(field))).collect();
+        Some(fill(pattern.translation, &fields))
     }
 
     fn by_pattern(&self, english: &str, depth: usize) -> Option<String> {
@@ -74,7 +97,7 @@ impl<'a> Pattern<'a> {
             template.replace(&format!("{{{placeholder}}}"), kind)
         });
         let anchor = literal_parts(english).max_by_key(|part| part.len()).unwrap_or_default();
-        Self { template, anchor, placeholders, translation }
+        Self { template, english, anchor, placeholders, translation }
     }
 }
 
@@ -96,12 +119,4 @@ pub fn literal_parts(text: &str) -> impl Iterator<Item = &str> {
 
 pub fn placeholder_name(placeholder: &str) -> &str {
     placeholder.trim_start_matches(['*', '+', '?'])
-}
-
-/// Replaces each `{name}`. Inserted values are not scanned for placeholders.
-pub fn fill(template: &str, arguments: &[(&str, String)]) -> String {
-    let value =
-        |wanted: &str| arguments.iter().find(|(name, _)| *name == wanted).map(|(_, value)| value.as_str());
-    let values = placeholders(template).map(|name| value(name).unwrap_or(name));
-    literal_parts(template).zip(values.chain([""])).flat_map(|(literal, value)| [literal, value]).collect()
 }

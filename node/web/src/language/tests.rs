@@ -8,6 +8,7 @@ use std::{
 
 use axum::http::Request;
 use tasuki_core::{
+    events::Field,
     reason::Reason,
     registry::{Author, state::ResourceState},
 };
@@ -161,6 +162,31 @@ fn generated_sentences_are_translated_with_their_reasons() {
         "db は kiki で異常 (メンテナンス中。something new)"
     );
     assert_eq!(japanese(|| generated("db is something new; Online")), "db is something new; Online");
+}
+
+#[test]
+fn every_event_is_translated() {
+    let has_words = |template: &&str| literal_parts(template).any(|part| part.contains(char::is_alphabetic));
+    let templates = Event::templates().filter(has_words);
+    let missing: Vec<_> = templates.filter(|template| JAPANESE.event(template, &[]).is_none()).collect();
+    assert!(missing.is_empty(), "Add these to node/web/src/language/ja/generated.txt: {missing:#?}");
+}
+
+#[test]
+fn an_event_is_translated_by_its_kind_and_its_texts_are_not() {
+    let text = |value: &str| Field::Text(value.to_owned());
+    let fails_over = |reason| {
+        Event::new(
+            "group_fails_over",
+            [("group", text("db")), ("server", text("lala")), ("reason", Field::Event(reason))],
+        )
+    };
+    let shown = |event: Event| japanese(|| event.render(&fill_event));
+    let lost = Event::new("owner_lost", [("server", text("kiki"))]);
+    assert_eq!(shown(fails_over(lost)), "db を lala へフェイルオーバ: kiki がダウンしました");
+    assert_eq!(shown(fails_over(Event::text("kiki was lost"))), "db を lala へフェイルオーバ: kiki was lost");
+    let fields = [("group", text("Error")), ("state", text("Online")), ("server", text("up"))];
+    assert_eq!(shown(Event::new("group_reported", fields)), "Error は up で起動済");
 }
 
 #[test]

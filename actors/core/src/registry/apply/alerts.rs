@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Change;
 use crate::{
-    alerts::derived::{noted, of_gap},
+    alerts::derived::{of_change, of_gap},
     alerts::progress,
     config::NotifyChannel,
     registry::{
@@ -21,7 +21,9 @@ impl Change<'_> {
         let (revision, at) = (self.state.revision.next(), self.at);
         let alerts = &mut self.state.alerts;
         match command {
-            AlertCommand::Note { alert } => alerts.record_alert(alert.clone()),
+            AlertCommand::Note { alert } => {
+                alerts.record_alert(alert.clone());
+            }
             AlertCommand::Seen { ids } => {
                 let by = match author {
                     Author::Operator(name) => name.clone(),
@@ -43,16 +45,16 @@ impl Change<'_> {
 }
 
 impl Alerts {
-    /// A lasting condition is recorded once when it begins, and once when it is resolved.
-    fn record_alert(&mut self, mut alert: Alert) {
+    /// A lasting condition is recorded once when it begins, and once when it is resolved. Returns the id of a new alert.
+    fn record_alert(&mut self, mut alert: Alert) -> Option<u64> {
         if let Some(lasting) = alert.lasting() {
             let changed =
                 if alert.over { self.lasting.remove(&lasting) } else { self.lasting.insert(lasting) };
             if !changed {
-                return;
+                return None;
             }
         } else if self.kept.iter().rev().take(DEDUP_WINDOW).any(|known| alert.is_same_as(known)) {
-            return; // a retry after a lost reply
+            return None; // a retry after a lost reply
         }
         self.last += 1;
         (alert.id, alert.seen) = (self.last, None);
@@ -60,6 +62,7 @@ impl Alerts {
             self.kept.pop_front();
         }
         self.kept.push_back(Arc::new(alert));
+        Some(self.last)
     }
 }
 
@@ -79,13 +82,16 @@ pub(super) fn follow(state: &mut State, command: &Command) {
         }
     }
     progress::follow(state);
-    let mut derived = noted(state, &change);
+    let mut derived = of_change(state, &change);
     if let Command::ReportGap { server, gap } = command {
         derived.extend(of_gap(state, change.at, server, gap));
     }
-    for alert in derived {
-        if !state.incidents.has_alert_like(state, &alert) {
-            state.alerts.record_alert(alert);
+    for (alert, event) in derived {
+        if !state.incidents.has_alert_like(state, &alert)
+            && let Some(id) = state.alerts.record_alert(alert)
+            && state.level() >= Level::EVENTS
+        {
+            state.incidents.events.record_alert(id, event);
         }
     }
     let mut incidents = std::mem::take(&mut state.incidents);

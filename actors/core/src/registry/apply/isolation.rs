@@ -10,25 +10,11 @@ use crate::{
     membership::fencing::is_guarded,
     reason::Reason,
     registry::{
-        Command, Key, Level, Refusal, State,
+        Key, Level, Refusal,
         state::{GroupAssignment, StartEvent, Target},
     },
     time::WallTime,
 };
-
-/// The history's text for a command whose meaning depends on the `state` before it.
-pub(super) fn describe(state: &State, command: &Command) -> Option<String> {
-    match command {
-        _ if state.level() < Level::AWAITED => None,
-        Command::RevokeGroups { server, groups, .. } if groups.is_empty() => {
-            Some(format!("server {server} is lost, and its groups wait for it"))
-        }
-        Command::ServerStarted { server, incarnation, .. } => {
-            (state.presence(server)?.incarnation == *incarnation).then(|| format!("server {server} is back"))
-        }
-        _ => None,
-    }
-}
 
 impl Change<'_> {
     /// Always changes the presence, which voids every copy of this proposal that is still in flight. A group that

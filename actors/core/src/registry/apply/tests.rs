@@ -33,6 +33,7 @@ mod claims;
 mod cluster;
 mod configuration;
 mod drift;
+mod events;
 mod facts;
 mod failures;
 mod fencing;

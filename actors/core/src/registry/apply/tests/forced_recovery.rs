@@ -198,3 +198,16 @@ fn r35_recovery_from_a_backup_trusts_no_replica_and_exceeds_all_its_epochs() {
     let volume = &state.volumes[&data()].value;
     assert_eq!((&volume.good, volume.generation), (&set(&["lala"]), Generation(5)));
 }
+
+#[test]
+fn the_recovery_is_one_change_with_its_event() {
+    let mut fixture = with_good_replicas(&["kiki", "lala"]);
+    fixture.raise_to_newest_level();
+    let state = force_recover(&fixture.state, copy(4, DiskState::Consistent), false).state;
+    assert_eq!(state.history.len(), fixture.state.history.len() + 1);
+    let (change, events) = (state.history.back().unwrap(), state.events());
+    assert_eq!(change.reason.as_deref(), Some("recovered on lala, without kiki, momo"));
+    let reason = events.recorded(change.revision).and_then(|it| it.reason.as_ref());
+    assert_eq!(reason.map(crate::events::Event::kind), Some("recovered_by_force"));
+    assert!(events.recorded(fixture.state.revision).is_some(), "earlier events are kept");
+}

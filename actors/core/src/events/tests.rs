@@ -1,0 +1,45 @@
+use std::collections::BTreeSet;
+
+use super::{
+    kinds::{self, ACTIONS, ALERTS, CHANGES, REASONS, STEPS},
+    template::placeholders,
+    *,
+};
+
+#[test]
+fn kinds_are_unique_and_their_templates_use_their_fields() {
+    let mut names = BTreeSet::new();
+    for kind in kinds::all() {
+        assert!(names.insert(kind.name), "{} occurs twice", kind.name);
+        let in_the_past = kinds::IN_THE_PAST.iter().filter(|(_, name, _)| *name == kind.name);
+        let templates = [kind.stored, kind.english].into_iter().chain(in_the_past.map(|row| row.2));
+        let used: BTreeSet<_> = templates.flat_map(placeholders).collect();
+        assert_eq!(used, kind.fields.iter().copied().collect(), "{}", kind.name);
+    }
+    assert!(kinds::IN_THE_PAST.iter().all(|(_, name, _)| names.contains(name)));
+}
+
+#[test]
+fn a_stored_sentence_is_parsed_into_the_event_that_wrote_it() {
+    for table in [CHANGES, REASONS, STEPS, ACTIONS, ALERTS] {
+        for kind in table.iter().filter(|kind| placeholders(kind.stored).count() == kind.fields.len()) {
+            let fields = kind.fields.iter().map(|name| (*name, Field::Text(format!("some-{name}"))));
+            let event = Event::new(kind.name, fields);
+            assert_eq!(kinds::parse(table, &event.stored()), event);
+        }
+    }
+}
+
+/// Servers of different versions apply the same log, so they must store the same.
+#[test]
+fn what_is_stored_never_changes() {
+    let line = |kind: &Kind| format!("{}({}) = {}", kind.name, kind.fields.join(", "), kind.stored);
+    let now: BTreeSet<String> = kinds::all().map(line).collect();
+    let released: BTreeSet<String> = include_str!("stored.txt").lines().map(str::to_owned).collect();
+    assert_eq!(released.difference(&now).collect::<Vec<_>>(), [""; 0], "these were changed");
+    assert_eq!(
+        now.difference(&released).collect::<Vec<_>>(),
+        [""; 0],
+        "add these to stored.txt, with a new level"
+    );
+}
