@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Checker, Exception, Finding, seconds, truthful::PLANNED};
-use crate::history::{History, Impact, Incident, Message, Millis, messages, reports};
+use crate::history::{Event, History, Impact, Incident, Message, Millis, messages, reports};
 
 pub const CHECKER: Checker =
     Checker { name: "truthful", check, exceptions: &[RETRIED, SUBSTITUTE, REPEATED, FLAPS, PLANNED] };
@@ -153,7 +153,7 @@ fn early_resolution(
     Some(Finding::new("resolved-while-down", at, &still_down.group, text).allow(PLANNED, planned))
 }
 
-/// One step opens one incident for a service.
+/// One step opens one incident for a service. The power cut with which a step repairs a failed disk is a second fault.
 fn split_outages(history: &History, incidents: &BTreeMap<u64, Tracked<'_>>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for round in history.rounds().filter(|round| round.steps() == 1 && !round.host_stalled()) {
@@ -163,9 +163,14 @@ fn split_outages(history: &History, incidents: &BTreeMap<u64, Tracked<'_>>) -> V
                 span.contains(&tracked.opened)
                     && tracked.incident.groups.iter().any(|name| service.includes(name))
             };
-            let ids: BTreeSet<u64> =
-                incidents.values().filter(concerns).map(|tracked| tracked.incident.id).collect();
-            if ids.len() > 1 {
+            let opened: Vec<&Tracked<'_>> = incidents.values().filter(concerns).collect();
+            let ids: BTreeSet<u64> = opened.iter().map(|tracked| tracked.incident.id).collect();
+            let mut cuts =
+                round.entries.iter().filter(|it| matches!(it.event, Event::Power { on: false, .. }));
+            let has_second_fault = cuts.any(|cut| {
+                opened.iter().any(|it| it.opened < cut.at) && opened.iter().any(|it| it.opened > cut.at)
+            });
+            if ids.len() > 1 + usize::from(has_second_fault) {
                 let text = format!("one fault opened the incidents {ids:?} for {}", service.group);
                 findings.push(Finding::new("several-incidents", span.end, &service.group, text));
             }
@@ -180,7 +185,6 @@ mod tests {
         super::example::{Example, incident},
         *,
     };
-    use crate::history::Event;
 
     /// The clients fail from 2 s on. An incident opens at 8 s, and is resolved at 30 s.
     fn with_messages(served_again: Millis, sent: &[(Millis, &str, u64)]) -> Vec<&'static str> {
@@ -229,5 +233,26 @@ mod tests {
             example.at(6_000).event(Event::RoundEnded { recovered: true }).violations(&CHECKER),
             ["several-incidents"]
         );
+    }
+
+    #[test]
+    fn a_power_cut_after_the_first_incident_may_open_one_more() {
+        let with_cut = |cut_at, later: &[u64]| {
+            let mut example = Example::new();
+            example.round(&[Impact::Hangs("web".to_owned())]);
+            for (at, ids) in [(3_000, &[1][..]), (5_000, later)] {
+                if cut_at == at - 1_000 {
+                    example.at(cut_at).event(Event::Power { machine: "kiki".to_owned(), on: false });
+                }
+                example.at(at).reports(|report| {
+                    report.incidents =
+                        ids.iter().map(|id| Incident { id: *id, ..incident("resolved", 0) }).collect();
+                });
+            }
+            example.at(6_000).event(Event::RoundEnded { recovered: true }).violations(&CHECKER)
+        };
+        assert_eq!(with_cut(4_000, &[1, 2]), [""; 0]);
+        assert_eq!(with_cut(2_000, &[1, 2]), ["several-incidents"]);
+        assert_eq!(with_cut(4_000, &[1, 2, 3]), ["several-incidents"]);
     }
 }
