@@ -263,7 +263,8 @@ fn a_paused_standby_that_has_lost_its_stream_connects_again_without_a_restart() 
     stage.sql(standby, "SELECT pg_wal_replay_pause()");
     stage.write();
     until("the pause", || stage.sql(standby, "SELECT pg_get_wal_replay_pause_state()") == "paused");
-    stage.sql(standby, "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver");
+    let sender = format!("pg_stat_replication WHERE application_name LIKE '{}@%'", SERVERS[standby]);
+    assert_eq!(stage.sql(primary, &format!("SELECT pg_terminate_backend(pid) FROM {sender}")), "t");
     stage.write();
     stage.await_replay(standby);
     assert_eq!(stage.sql(standby, "SELECT pg_postmaster_start_time()"), started);

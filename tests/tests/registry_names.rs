@@ -12,9 +12,10 @@ use std::{
 };
 
 /// The sources below `actors/core/src` that define the types of log entries and snapshots.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "drill/record.rs",
     "registry",
+    "events",
     "incidents",
     "reason.rs",
     "config",

@@ -81,8 +81,12 @@ fn is_word(field: &str) -> bool {
 /// rendered.
 pub(super) fn parse(kinds: &'static [Kind], sentence: &str) -> Event {
     let matches = kinds.iter().filter_map(|kind| Some((kind, match_named(sentence, kind.stored, is_word)?)));
-    let complete = matches.filter(|(kind, values)| kind.fields.len() == values.len());
-    complete.max_by_key(|(kind, _)| literal_length(kind.stored)).map_or_else(
+    let fitting = matches.filter(|(kind, values)| {
+        // Outside text follows a colon and ends the sentence, so no other field reaches into it.
+        let inner = &values[..values.len() - usize::from(kind.stored.ends_with('}'))];
+        kind.fields.len() == values.len() && !inner.iter().any(|value| value.contains(": "))
+    });
+    fitting.max_by_key(|(kind, _)| literal_length(kind.stored)).map_or_else(
         || text(sentence),
         |(kind, values)| {
             let values = values.into_iter().map(|value| Field::Text(value.to_owned()));

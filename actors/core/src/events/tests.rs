@@ -30,6 +30,19 @@ fn a_stored_sentence_is_parsed_into_the_event_that_wrote_it() {
     }
 }
 
+#[test]
+fn outside_text_that_ends_like_a_sentence_of_tasukis_stays_outside_text() {
+    for kind in kinds::all() {
+        let output = fill(kind.stored, &[]);
+        let change = kinds::attribute_set("score", "the cluster", &output);
+        assert_eq!(Event::from_stored_change(&change.stored()), change);
+        let alert = kinds::monitor_fails("m", "kiki", &output);
+        assert_eq!(Event::from_stored_alert(&alert.stored()), alert);
+        let reason = format!("app: {output}");
+        assert_eq!(Event::from_stored_reason(&reason).english(), reason);
+    }
+}
+
 /// Servers of different versions apply the same log, so they must store the same.
 #[test]
 fn what_is_stored_never_changes() {

@@ -357,7 +357,8 @@ fn nothing_changes_below_level_15_and_the_raise_finds_what_is_down() {
     story.report("web", GroupState::Offline);
     story.lose("kiki", 1000);
     assert_eq!(story.alert_kinds(), ["group-failed", "-group-failed", "server-lost"]);
-    assert_eq!(story.state().incidents, Default::default());
+    // The fixture began at the newest level.
+    assert_eq!(story.state().clone().without_events().incidents, Default::default());
     story.ok(Command::RaiseLevel { level: Level::INCIDENTS });
     assert_eq!((story.incident().status(), &story.incident().groups[..]), (Status::Down, &[web()][..]));
 }
