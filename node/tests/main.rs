@@ -40,3 +40,4 @@ mod surface_parity;
 mod verdict;
 mod web;
 mod what_if;
+mod wording;

@@ -20,22 +20,26 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
-use crate::support::{AT, Registry, golden, node_status, view};
+use crate::support::{AT, Registry, for_people, golden, node_status, view};
 
 const NOW: WallTime = WallTime(AT.0 + 192_000);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
 fn render_status(registry: &Registry, heard: &[&str], voters: &[&str], confirmed: bool) -> String {
-    tasuki_render::cluster(
-        &status::cluster(&registry.0, &view(heard), &node_status(voters), confirmed),
-        NOW,
-        false,
-    )
+    for_people(|| {
+        tasuki_render::cluster(
+            &status::cluster(&registry.0, &view(heard), &node_status(voters), confirmed),
+            NOW,
+            false,
+        )
+    })
 }
 
 fn explained(registry: &Registry) -> String {
-    let explanation = explain(&registry.0, &"web".into());
-    explanation.map_or_else(|error| error.to_string(), |e| tasuki_render::explanation(&e, NOW, false))
+    for_people(|| {
+        let explanation = explain(&registry.0, &"web".into());
+        explanation.map_or_else(|error| error.to_string(), |e| tasuki_render::explanation(&e, NOW, false))
+    })
 }
 
 #[test]
@@ -171,7 +175,9 @@ fn a_server_with_a_bad_path_is_up_with_caution_and_late_beats_are_warned_of() {
     path.jitter = ms(41);
     path.tight = Some(JitterWarning { worst: ms(210), patience: ms(300), fits: ms(1400) });
     let value = status::cluster(&registry.0, &view, &node_status(&ALL), true);
-    golden("status/caution.txt", &tasuki_render::cluster(&value, NOW, false));
+    let render =
+        || tasuki_render::cluster(&status::cluster(&registry.0, &view, &node_status(&ALL), true), NOW, false);
+    golden("status/caution.txt", &for_people(render));
     assert!(value.servers.iter().map(|server| server.caution).eq([false, true, false]));
     let server = serde_json::to_value(&value.servers[1]).unwrap();
     assert_eq!(server["paths"][1]["state_for_ms"], 4000);

@@ -38,7 +38,7 @@ use tasuki_rpc::server::routes;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{self, AT, FakeNode, Registry, golden};
+use crate::support::{self, AT, FakeNode, Registry, for_people, golden};
 
 /// Three servers, `web` on kiki; its start took 1.2 s, its stop 300 ms.
 fn registry() -> Registry {
@@ -54,8 +54,10 @@ fn registry() -> Registry {
 }
 
 fn planned(supposed: &PlanScenario) -> String {
-    let plan = plan::forecast(&ClusterSnapshot::of(registry().0), supposed, "aoi").unwrap();
-    render::steps(&plan, false) + "\n"
+    for_people(|| {
+        let plan = plan::forecast(&ClusterSnapshot::of(registry().0), supposed, "aoi").unwrap();
+        render::steps(&plan, false) + "\n"
+    })
 }
 
 #[test]

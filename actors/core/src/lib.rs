@@ -20,7 +20,8 @@
 //! | [`recovery`] | escalation after a failure |
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
-//! | [`events`] | what changes and alerts report, and its wording |
+//! | [`events`] | what changes and alerts report |
+//! | [`wording`] | sentences for programs, and for people in their language |
 //! | [`incidents`] | faults and the outages that they cause |
 //! | [`verdict`] | whether each service works |
 //! | [`drill`] | whether a drill may run, and when it aborts |
@@ -61,6 +62,7 @@ pub mod timing;
 pub mod types;
 pub mod verdict;
 pub mod wall_clock;
+pub mod wording;
 
 // Former names.
 #[doc(hidden)]

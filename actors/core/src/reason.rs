@@ -1,14 +1,15 @@
 //! The reasons for decisions, which are stored in the log with them. The `Display` text of each is the stored
 //! sentence of its event.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    events::{Event, kinds},
+    events::{Event, Placement, kinds},
     ids::{GroupName, MonitorName, PoolName, ResourceName, ServerName},
     time::millis,
+    wording::{Worded, Wording, display_stable},
 };
 
 /// Why a group starts, moves, stops or stays.
@@ -116,6 +117,12 @@ impl Reason {
         None
     }
 
+    /// Why a group has arrived on its server, or has left it.
+    #[must_use]
+    pub fn in_the_past(&self, placement: Placement, wording: Wording) -> String {
+        self.event().worded_in_the_past(placement, wording)
+    }
+
     pub(crate) fn event(&self) -> Event {
         match self {
             Self::ClusterStarted => kinds::cluster_starting(),
@@ -160,8 +167,10 @@ impl Reason {
     }
 }
 
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.event().stored())
+display_stable!(Reason);
+
+impl Worded for Reason {
+    fn worded(&self, wording: Wording) -> String {
+        self.event().worded(wording)
     }
 }

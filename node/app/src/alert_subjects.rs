@@ -16,11 +16,8 @@ pub(crate) fn concerns_resource(state: &State, alert: &Alert, name: &str) -> boo
             let group = GroupName::from(group);
             let config = state.groups.get(&group).and_then(|entry| entry.config.as_ref());
             let is_member = config.is_some_and(|config| config.value.resources.contains_key(&resource));
-            let mut words =
-                alert.text.split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter));
-            let is_named = words.any(|word| word == resource.as_str());
             resource_of(&group).as_ref() == Some(&resource)
-                || is_member && (is_named || alert.kind != "resource-failed")
+                || is_member && (alert.kind != "resource-failed" || is_failure_of(state, alert, &resource))
         }
         (Some("monitor"), Some(monitor)) => {
             let entry = state.monitors.get(&MonitorName::from(monitor));
@@ -28,4 +25,14 @@ pub(crate) fn concerns_resource(state: &State, alert: &Alert, name: &str) -> boo
         }
         _ => false,
     }
+}
+
+fn is_failure_of(state: &State, alert: &Alert, resource: &ResourceName) -> bool {
+    let event = state.events().of_alert(alert);
+    if let Some(failed) = event.nested("change").and_then(|change| change.field("resource")) {
+        return failed == resource.as_str();
+    }
+    // A group's report names its failed resources only in its text, and an alert from before level 24 has no fields.
+    let mut words = alert.text.split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter));
+    words.any(|word| word == resource.as_str())
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{Automatic, instances},
+    events::Placement,
     ids::{GroupName, ResourceName, ServerName},
     membership::{
         fencing::is_guarded,
@@ -15,6 +16,7 @@ use tasuki_core::{
         plan::Input,
         report::{CandidateStatus, Rejection, Report, Rule, UnitLocation, report},
     },
+    reason::Reason,
     registry::{
         Author, Change, Key, State,
         state::{ClusterMode, FailureCount, FailureKind, FailureRecord, GroupEntry, Target},
@@ -28,6 +30,7 @@ use super::{
     monitors, postgresql,
     status::{self, GroupStatus},
     wall_now,
+    wording::{self, say, term, times, worded},
 };
 
 /// The number of changes in an explanation.
@@ -94,7 +97,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let not_there = others.map(|(server, status)| {
         let mut other = explain_other_server(state, entry, server, status);
         if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
-            other.because.push(format!("it also lacks something that the group needs: {what}"));
+            other.because.push(say!("it also lacks something that the group needs: {what}", what));
         }
         other.because.extend(super::rules::unmet_preferences(state, name, server));
         other
@@ -140,22 +143,27 @@ fn placement_reasons(
     let ownership = &entry.ownership.value;
     let mut reasons = Vec::new();
     match (&ownership.owner, &ownership.assigned) {
-        (Some(owner), Some(assigned)) => reasons.push(format!(
-            "{owner} owns it since {} (epoch {}): {}",
-            assigned.at, ownership.epoch, assigned.reason
+        (Some(owner), Some(assigned)) => reasons.push(say!(
+            "{owner} owns it since {time} (epoch {epoch}): {reason}",
+            owner,
+            time = assigned.at,
+            epoch = ownership.epoch,
+            reason = assigned.reason.in_the_past(Placement::Arrived, wording::current())
         )),
-        (Some(owner), None) => reasons.push(format!("{owner} owns it (epoch {})", ownership.epoch)),
+        (Some(owner), None) => {
+            reasons.push(say!("{owner} owns it (epoch {epoch})", owner, epoch = ownership.epoch))
+        }
         (None, _) => match &ownership.previous {
-            Some(previous) => reasons.push(format!("it has no owner; the last one was {previous}")),
-            None => reasons.push("it has never had an owner".to_owned()),
+            Some(previous) => reasons.push(say!("it has no owner; the last one was {previous}", previous)),
+            None => reasons.push(say!("it has never had an owner")),
         },
     }
     match report.map(|report| &report.place) {
         Some(UnitLocation::Leaves { because, .. }) if ownership.release.is_none() => {
-            reasons.push(format!("it is about to leave: {because}"));
+            reasons.push(say!("it is about to leave: {reason}", reason = worded(because)));
         }
-        Some(UnitLocation::Goes { server }) => reasons.push(format!("{server} is about to get it")),
-        Some(UnitLocation::Nowhere { because }) => reasons.push(because.to_string()),
+        Some(UnitLocation::Goes { server }) => reasons.push(say!("{server} is about to get it", server)),
+        Some(UnitLocation::Nowhere { because }) => reasons.push(worded(because)),
         Some(UnitLocation::Owned { .. } | UnitLocation::Leaves { .. }) | None => {}
     }
     let mut others = report.into_iter().flat_map(|report| &report.servers);
@@ -163,61 +171,76 @@ fn placement_reasons(
         !matches!(status, CandidateStatus::Owner | CandidateStatus::Rejected { .. })
     };
     if ownership.owner.is_some() && !others.any(can_take_over) {
-        reasons.push("no other server could take it now".to_owned());
+        reasons.push(say!("no other server could take it now"));
     }
     if let (Some(owner), Some(UnitLocation::Owned { .. })) =
         (&ownership.owner, report.map(|report| &report.place))
         && state.standby(owner).is_some()
     {
-        reasons.push(format!(
-            "{owner} is on standby: the group moves once it can run elsewhere with everything colocated with it"
+        reasons.push(say!(
+            "{owner} is on standby: the group moves once it can run elsewhere with everything colocated with it",
+            owner
         ));
     }
     let inactive_monitors = monitors::of_group(state, name, entry).into_iter().filter_map(|monitor| {
-        Some(format!("monitor {} is {}: its failures trigger no recovery", monitor.name, monitor.aside()?))
+        Some(say!(
+            "monitor {monitor} is {state}: its failures trigger no recovery",
+            monitor = monitor.name,
+            state = monitor.aside()?
+        ))
     });
     reasons.extend(inactive_monitors);
     if let Some(release) = &ownership.release {
-        let next = release.to.as_ref().map_or_else(String::new, |to| format!(", to go to {to}"));
-        reasons.push(format!("its owner is asked to stop it{next}: {}", release.reason));
+        let reason = worded(&release.reason);
+        reasons.push(match &release.to {
+            Some(server) => {
+                say!("its owner is asked to stop it, to go to {server}: {reason}", server, reason)
+            }
+            None => say!("its owner is asked to stop it: {reason}", reason),
+        });
     }
     if let Some(vacated) = &ownership.vacated {
-        reasons.push(format!("it was given up: {}", vacated.reason));
+        let reason = vacated.reason.in_the_past(Placement::Left, wording::current());
+        reasons.push(say!("it was given up: {reason}" => "it was released: {reason}", reason));
         if let Some(to) = &vacated.to {
-            reasons.push(format!("{to} is chosen as the next owner"));
+            reasons.push(say!("{to} is chosen as the next owner", to));
         }
     }
     if entry.target.value == Target::Offline && ownership.owner.is_some() {
-        reasons.push("its desired state is offline".to_owned());
+        reasons.push(say!("its desired state is offline"));
     }
     if let Some(report) = status::current_report(entry) {
         if let Some(failed) = &report.failed {
-            let what = describe_failure(failed.kind);
-            reasons.push(format!("resource {} {what}", failed.resource));
+            let what = term(describe_failure(failed.kind));
+            reasons.push(say!("resource {resource} {what}", resource = failed.resource, what));
         }
         for (resource, report) in report.resources.iter().filter(|(_, r)| !r.detail.is_empty()) {
-            reasons.push(format!("resource {resource}: {}", report.detail));
+            reasons.push(say!("resource {resource}: {detail}", resource, detail = report.detail));
         }
     }
     reasons.extend(report.and_then(|report| report.withheld.as_ref()).map(ToString::to_string));
     if let Some((resource, what)) = status::unmet_requirement(state, name, entry) {
-        reasons.push(format!("{resource} waits: {what}; it moves once another server is known to have it"));
+        reasons.push(say!(
+            "{resource} waits: {what}; it moves once another server is known to have it",
+            resource,
+            what
+        ));
     }
     reasons.extend(state.wait_for_others(name).map(|waits| format!("it {waits}")));
     if state.in_maintenance(name) {
-        reasons.push("it is in maintenance: it is not checked, recovered, started or moved".to_owned());
+        reasons.push(say!("it is in maintenance: it is not checked, recovered, started or moved"));
     }
     match state.cluster_mode() {
         ClusterMode::Running => {}
         ClusterMode::Suspended => {
-            reasons.push("the cluster is suspended: nothing starts, stops or moves automatically".to_owned());
+            reasons.push(say!("the cluster is suspended: nothing starts, stops or moves automatically"));
         }
-        ClusterMode::Stopping(_) => reasons.push("the cluster is shutting down".to_owned()),
+        ClusterMode::Stopping(_) => reasons.push(say!("the cluster is shutting down")),
     }
     match &entry.config {
-        None => reasons.push("the configuration no longer has it".to_owned()),
+        None => reasons.push(say!("the configuration no longer has it")),
         Some(config) if config.value.failover == Automatic::Manual => {
-            reasons.push("its failover is manual: after a failure it waits for an operator".to_owned());
+            reasons.push(say!("its failover is manual: after a failure it waits for an operator"));
         }
         Some(_) => {}
     }
@@ -227,22 +250,29 @@ fn placement_reasons(
 /// The effect of a silent server on the group. Empty below feature level 12.
 fn lease_expiry_reasons(state: &State, group: &GroupStatus) -> Vec<String> {
     if let Some(server) = &group.retained_on {
-        return vec![format!(
+        return vec![say!(
             "it needs no lease and may still be running on {server}, so no other server gets it; if {server} is \
-             powered off, `tasuki fence confirm {server} --yes` frees it"
+             powered off, `tasuki fence confirm {server} --yes` frees it",
+            server
         )];
     }
     let mut reasons = group.lease_expiry_sentences();
     let (Some(owner), Some(own_delay)) = (&group.server, group.failover_delay_ms) else { return reasons };
     let longest = if is_guarded(state, owner) { server_delay(state, owner) } else { Duration::ZERO };
     if longest > Duration::from_millis(own_delay) {
-        reasons.push(format!(
-            "it waits {longest:?}: {owner} is fenced only after the longest failover delay of its groups"
+        reasons.push(say!(
+            "it waits {longest}: {owner} is fenced only after the longest failover delay of its groups",
+            longest = format!("{longest:?}"),
+            owner
         ));
     }
     let paused_until = state.presence(owner).and_then(|presence| presence.paused_until);
     if let Some(until) = paused_until.filter(|_| !pause_left(state, owner, wall_now()).is_zero()) {
-        reasons.push(format!("{owner} has an announced pause: nothing is taken from it until {until}"));
+        reasons.push(say!(
+            "{owner} has an announced pause: nothing is taken from it until {until}",
+            owner,
+            until
+        ));
     }
     reasons
 }
@@ -253,52 +283,70 @@ fn explain_other_server(
     server: &ServerName,
     status: &CandidateStatus,
 ) -> OtherServer {
+    let down = state.presence(server).filter(|presence| !presence.up);
+    let is_down = |reason: &Reason| say!("it is down: {reason}", reason = worded(reason));
     let (available, mut because) = match status {
         // Not reached: the owner is filtered out.
         CandidateStatus::Owner => (true, Vec::new()),
         CandidateStatus::Rejected { why: why @ Rejection::NotFit { resource, .. } } => {
             let status = postgresql::instance_status(state, resource, server);
-            (false, [why.to_string()].into_iter().chain(status).collect())
+            (false, [worded(why)].into_iter().chain(status).collect())
         }
-        CandidateStatus::Rejected { why } => (false, vec![why.to_string()]),
-        CandidateStatus::Best { by } => {
-            let text = "it is the best eligible server";
-            (true, vec![by.map_or_else(|| text.to_owned(), |by| format!("{text}: {by}"))])
+        CandidateStatus::Rejected { why: why @ Rejection::Down { .. } } => {
+            let reason = down.and_then(|down| down.down_because.as_ref());
+            (false, vec![reason.map_or_else(|| worded(why), is_down)])
         }
-        CandidateStatus::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
+        CandidateStatus::Rejected { why } => (false, vec![worded(why)]),
+        CandidateStatus::Best { by: None } => (true, vec![say!("it is the best eligible server")]),
+        CandidateStatus::Best { by: Some(by) } => {
+            (true, vec![say!("it is the best eligible server: {by}", by = worded(by))])
+        }
+        CandidateStatus::Worse { than, by } => {
+            (true, vec![say!("{than} is better: {by}", than, by = worded(by))])
+        }
         // The reasons about the owner say why the group has not moved.
-        CandidateStatus::Stays { by: by @ (Rule::Required | Rule::Confirmed | Rule::Healthy) } => {
-            (true, vec![format!("it would be better: {by}")])
+        CandidateStatus::Stays { by }
+            if matches!(by, Rule::Required | Rule::Confirmed | Rule::Healthy)
+                || entry.ownership.value.release.is_some() =>
+        {
+            (true, vec![say!("it would be better: {by}", by = worded(by))])
         }
         CandidateStatus::Stays { by } => {
-            let leaves = entry.ownership.value.release.is_some();
-            let but = if leaves { String::new() } else { format!(", but {}", why_not_moved(entry, server)) };
-            (true, vec![format!("it would be better: {by}{but}")])
+            let obstacle = term(why_not_moved(entry, server));
+            (true, vec![say!("it would be better: {by}, but {obstacle}", by = worded(by), obstacle)])
         }
     };
     // List every evident reason, not only the first.
     let config = entry.config.as_ref().map(|config| &config.value);
     let listed = config.is_some_and(|config| config.servers.contains(server));
-    let down = state.presence(server).filter(|presence| !presence.up);
     if let (false, Some(down)) = (listed, down) {
         because.push(match &down.down_because {
-            Some(reason) => format!("it is down: {reason}"),
-            None => "it is down: it has not started yet".to_owned(),
+            Some(reason) => is_down(reason),
+            None => say!("it is down: it has not started yet"),
         });
     }
     let failures = &entry.failures.value;
-    let count = |what: &str, count: FailureCount| {
-        (count.retries + count.failovers > 0).then(|| {
-            format!("{what} there: {} retries used, handed on {} times", count.retries, count.failovers)
+    let count = |what: &str, FailureCount { retries, failovers }| {
+        (retries + failovers > 0).then(|| {
+            let (restarted, moved) = (times(retries), times(failovers));
+            say!(
+                "{what}: {retries} retries used, handed on {failovers} times"
+                    => "{what}: restarted {restarted}, failed over {moved}",
+                what, retries, failovers, restarted, moved
+            )
         })
     };
     for (resource, by_server) in &failures.counts {
         let used = by_server.get(server).copied().unwrap_or_default();
-        because.extend(count(&format!("resource {resource} failed"), used));
+        because.extend(count(&say!("resource {resource} failed there", resource), used));
     }
     for (monitor, by_server) in &failures.monitors {
         let used = by_server.get(server).copied().unwrap_or_default();
-        because.extend(count(&format!("monitor {monitor} found it failed"), used));
+        let what = say!(
+            "monitor {monitor} found it failed there" => "monitor {monitor} reported a failure there",
+            monitor
+        );
+        because.extend(count(&what, used));
     }
     OtherServer { server: server.clone(), available, because }
 }
@@ -321,11 +369,16 @@ fn failures(state: &State, entry: &GroupEntry) -> Vec<String> {
     let mut all: Vec<(&FailureRecord, String)> = kept
         .flat_map(|(resource, records)| {
             records.iter().map(move |one| {
-                let how = describe_failure(one.kind);
+                let how = term(describe_failure(one.kind));
                 let message = failure_message(state, resource, one)
                     .map(|message| format!(": {message}"))
                     .unwrap_or_default();
-                (one, format!("{}: resource {resource} {how} on {}{message}", one.at, one.server))
+                let (time, server) = (one.at, &one.server);
+                (
+                    one,
+                    say!("{time}: resource {resource} {how} on {server}", time, resource, how, server)
+                        + &message,
+                )
             })
         })
         .collect();

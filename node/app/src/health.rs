@@ -9,9 +9,12 @@ use tasuki_core::{
     verdict::{EvidenceKind, Verdict},
 };
 
-use super::status::{
-    ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus, ServiceStatus,
-    count_verdicts,
+use super::{
+    status::{
+        ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus, ServiceStatus,
+        count_verdicts,
+    },
+    wording::{say, term},
 };
 
 /// The values are the exit codes of a Nagios-style check.
@@ -52,8 +55,7 @@ pub fn health(status: &ClusterStatus) -> Health {
 pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health {
     let mut found = Vec::new();
     if !status.confirmed {
-        let answer = status.survival.sentence(false);
-        found.push((HealthLevel::Critical, answer.trim_start_matches("no: ").to_owned()));
+        found.push((HealthLevel::Critical, status.survival.no_quorum()));
     }
     found.extend(service_problems(status, services));
     found.extend(
@@ -62,16 +64,19 @@ pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health
     found.extend(open_ended(status).map(|why| (HealthLevel::Warning, why)));
     match status.mode {
         ModeName::Running => {}
-        ModeName::Suspended => found.push((HealthLevel::Warning, "the cluster is suspended".to_owned())),
-        ModeName::Stopping => found.push((HealthLevel::Warning, "the cluster is shutting down".to_owned())),
+        ModeName::Suspended => found.push((HealthLevel::Warning, say!("the cluster is suspended"))),
+        ModeName::Stopping => found.push((HealthLevel::Warning, say!("the cluster is shutting down"))),
     }
     let bad = status
         .monitors
         .iter()
         .filter(|monitor| matches!(monitor.state, MonitorState::Caution | MonitorState::Error));
-    found.extend(
-        bad.map(|monitor| (HealthLevel::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
-    );
+    found.extend(bad.map(|monitor| {
+        (
+            HealthLevel::Warning,
+            say!("monitor {monitor} is {state}", monitor = monitor.name, state = term(monitor.state)),
+        )
+    }));
     // A busy forecast is no fault.
     let warnings =
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
@@ -88,7 +93,7 @@ pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health
         || status.servers.len() > 2
         || services.iter().any(|service| service.kind == EvidenceKind::NoSpareVote);
     if status.confirmed && is_built_to && !status.survival.survives {
-        found.push((HealthLevel::Warning, "the cluster cannot lose one more server".to_owned()));
+        found.push((HealthLevel::Warning, say!("the cluster cannot lose one more server")));
     }
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     let Some((level, _)) = found.first() else {
@@ -101,8 +106,8 @@ pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health
 fn open_ended(status: &ClusterStatus) -> impl Iterator<Item = String> {
     let servers = status.servers.iter().filter(|server| server.standby && server.standby_until.is_none());
     let groups = status.groups.iter().filter(|group| group.maintenance && group.maintenance_until.is_none());
-    let servers = servers.map(|server| format!("{} is on standby without an end", server.name));
-    servers.chain(groups.map(|group| format!("{} is in maintenance without an end", group.name)))
+    let servers = servers.map(|server| say!("{server} is on standby without an end", server = server.name));
+    servers.chain(groups.map(|group| say!("{group} is in maintenance without an end", group = group.name)))
 }
 
 fn healthy_summary(status: &ClusterStatus, services: &[ServiceStatus]) -> String {
@@ -170,22 +175,29 @@ fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {
         GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => HealthLevel::Warning,
         GroupState::Offline | GroupState::Error => HealthLevel::Critical,
     };
-    let on = group_problem.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
+    let (group, state) = (&group_problem.name, term(group_problem.shown_state()));
+    let problem = match &group_problem.server {
+        Some(server) => say!("{group} is {state} on {server}", group, state, server),
+        None => say!("{group} is {state}", group, state),
+    };
     let why = group_problem.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
-    Some((level, format!("{} is {}{on}{why}", group_problem.name, group_problem.shown_state())))
+    Some((level, problem + &why))
 }
 
 fn server_problem(server_problem: &ServerStatus) -> Option<(HealthLevel, String)> {
-    let how = match server_problem.state {
-        ServerState::NotJoined => "has not joined",
-        ServerState::Down => "is down",
-        ServerState::Leaving => "is leaving",
-        ServerState::NotHeard => "does not answer",
-        ServerState::Up if server_problem.silent => "is silent",
-        ServerState::Up if server_problem.caution => "has lost heartbeats on some networks",
+    let server = &server_problem.name;
+    let problem = match server_problem.state {
+        ServerState::NotJoined => say!("{server} has not joined", server),
+        ServerState::Down => say!("{server} is down", server),
+        ServerState::Leaving => say!("{server} is leaving", server),
+        ServerState::NotHeard => say!("{server} does not answer", server),
+        ServerState::Up if server_problem.silent => say!("{server} is silent", server),
+        ServerState::Up if server_problem.caution => {
+            say!("{server} has lost heartbeats on some networks", server)
+        }
         ServerState::Up | ServerState::Heard | ServerState::Joined => return None,
     };
-    Some((HealthLevel::Warning, format!("{} {how}", server_problem.name)))
+    Some((HealthLevel::Warning, problem))
 }
 
 // Former names.

@@ -16,6 +16,7 @@ use super::{
     App, AppError, Caller, Role,
     error::{Exit, Problem},
     plan::picture,
+    wording::{say, worded},
 };
 
 /// The code of the refusal, and of the warning in a dry run.
@@ -52,16 +53,16 @@ pub fn refuse(hazards: &[Hazard]) -> Result<(), AppError> {
 pub fn refusal(hazards: &str) -> AppError {
     AppError::Coded {
         code: CODE.to_owned(),
-        message: format!("nothing was changed: {hazards}"),
+        message: say!("nothing was changed: {hazards}", hazards),
         remedy: REMEDY.to_owned(),
         exit: Exit::Refused,
     }
 }
 
 fn describe(hazards: &[Hazard]) -> Option<String> {
-    let mut clauses: Vec<String> = hazards.iter().take(MAX_SHOWN).map(ToString::to_string).collect();
+    let mut clauses: Vec<String> = hazards.iter().take(MAX_SHOWN).map(worded).collect();
     if hazards.len() > MAX_SHOWN {
-        clauses.push(format!("and {} more", hazards.len() - MAX_SHOWN));
+        clauses.push(say!("and {count} more", count = hazards.len() - MAX_SHOWN));
     }
     (!clauses.is_empty()).then(|| clauses.join("; "))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{GroupName, ServerName},
-    incidents::{Description, Incident, Outage, Phase, Status, describe},
+    incidents::{Description, Incident, Outage, Phase, Status, describe_in},
     registry::{
         State,
         alerts::{Alert, Severity},
@@ -98,7 +98,8 @@ impl IncidentReport {
     /// Without its outages and alerts.
     #[must_use]
     pub fn of(state: &State, incident: &Incident, now: WallTime) -> Self {
-        let Description { headline, cause, did, next } = describe(state, incident, now);
+        let Description { headline, cause, did, next } =
+            describe_in(crate::wording::current(), state, incident, now);
         Self {
             id: incident.id,
             status: incident.status(),

@@ -73,6 +73,7 @@ mod user_space;
 pub mod versions;
 pub mod votes;
 pub mod web;
+pub mod wording;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

@@ -16,7 +16,9 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::{App, AppError, Caller, Role, fences::confirmation_required, user_space, wall_after};
+use super::{
+    App, AppError, Caller, Role, fences::confirmation_required, user_space, wall_after, wording::say,
+};
 
 /// One monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +48,8 @@ impl MonitorStatus {
     #[must_use]
     pub fn aside(&self) -> Option<String> {
         self.suspended.then(|| match self.suspended_until {
-            Some(until) => format!("suspended until {until}"),
-            None => "suspended".to_owned(),
+            Some(until) => say!("suspended until {until}", until),
+            None => say!("suspended"),
         })
     }
 }

@@ -29,6 +29,7 @@ use super::{
     error::Exit,
     mirrors::differing_disks,
     status::{self, ServerState},
+    wording::{self, say, worded},
 };
 
 /// A scenario: events that happen at the same time.
@@ -67,7 +68,7 @@ pub struct Plan {
     pub down: Vec<GroupName>,
     /// The forecast reached a stable state.
     pub settled: bool,
-    /// How it would end.
+    /// How it would end, and then any warnings. `; ` separates them in every wording.
     pub ending: String,
     /// In the current state, a standby, move or stop of the scenario stops other groups too and needs `force`.
     #[serde(default)]
@@ -104,7 +105,7 @@ pub struct MatrixRow {
     pub down: Vec<GroupName>,
     /// The forecast reached a stable state.
     pub settled: bool,
-    /// How it would end.
+    /// How it would end, and then any warnings. `; ` separates them in every wording.
     pub ending: String,
     /// The cluster would lose quorum.
     #[serde(default)]
@@ -162,7 +163,8 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
     let resolved = with_destination(snapshot, scenario);
     let scenario = resolved.as_ref().unwrap_or(scenario);
     let Forecast { steps, interruptions, down, ended } =
-        forecast::forecast(snapshot, &scenario.changes(&snapshot.state), by).map_err(forecast_error)?;
+        forecast::forecast_in(wording::current(), snapshot, &scenario.changes(&snapshot.state), by)
+            .map_err(forecast_error)?;
     // A server that is lost without losing power is cut off by the scenario's links.
     let cut_off = steps.iter().filter_map(|step| match &step.what {
         StepKind::Lost { server } if !scenario.cable_cut.is_empty() => Some(server.clone()),
@@ -173,16 +175,19 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
     let steps = steps.into_iter().map(|step| PlanStep {
         after_ms: step.after_ms,
         kind: step.what.word().to_owned(),
-        text: step.what.to_string(),
+        text: worded(&step.what),
         group: step.what.group().cloned(),
         server: step.what.server().cloned(),
-        reason: step.reason.map(|reason| reason.to_string()),
+        reason: step.reason.as_ref().map(worded),
     });
     let (settled, ending) = describe_outcome(&ended, &isolated);
-    let ending = ending
-        + &describe_leftovers(snapshot, &ended, &[])
-        + &describe_differences(&snapshot.state, &interruptions)
-        + &redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions);
+    let clauses = [
+        vec![ending],
+        describe_leftovers(snapshot, &ended, &[]),
+        describe_differences(&snapshot.state, &interruptions),
+        redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions),
+    ];
+    let ending = clauses.concat().join("; ");
     let needs_force = needs_force(snapshot, scenario, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
@@ -231,10 +236,11 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
         };
         let isolated = isolated_groups(snapshot, &row.ended, &row.cut_off, off);
         let (settled, ending) = describe_outcome(&row.ended, &isolated);
-        let ending = ending + &describe_leftovers(snapshot, &row.ended, &row.cut_off);
+        let ending =
+            [vec![ending], describe_leftovers(snapshot, &row.ended, &row.cut_off)].concat().join("; ");
         MatrixRow {
             kind: kind.to_owned(),
-            loss: row.loss.to_string(),
+            loss: worded(&row.loss),
             cut_off: row.cut_off,
             interruptions: row.interruptions,
             down: row.down,
@@ -248,18 +254,27 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
 
 /// Describes the resources that keep running or are frozen on servers that lose their lease: all servers if
 /// quorum is lost, otherwise the isolated ones.
-fn describe_leftovers(snapshot: &ClusterSnapshot, ended: &ForecastOutcome, cut_off: &[ServerName]) -> String {
+fn describe_leftovers(
+    snapshot: &ClusterSnapshot,
+    ended: &ForecastOutcome,
+    cut_off: &[ServerName],
+) -> Vec<String> {
     let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
     let spared = spared(&snapshot.state, |server| all || cut_off.contains(server));
-    spared.iter().map(|one| format!("; {one}")).collect()
+    spared.iter().map(worded).collect()
 }
 
 /// Names the disks with known differences whose group changes to the other replica.
-fn describe_differences(state: &State, interruptions: &[Interruption]) -> String {
+fn describe_differences(state: &State, interruptions: &[Interruption]) -> Vec<String> {
     let moved = differing_disks(state).filter_map(|(disk, group)| {
         let moves = interruptions.iter().find(|one| one.group == *group && one.from != one.to)?;
         let to = moves.to.as_ref()?;
-        Some(format!("; the replicas of {disk} differ, so {group} may read corrupt data on {to} (TSK-1911)"))
+        Some(say!(
+            "the replicas of {disk} differ, so {group} may read corrupt data on {to} (TSK-1911)",
+            disk,
+            group,
+            to
+        ))
     });
     moved.collect()
 }
@@ -277,28 +292,44 @@ fn isolated_groups(
 
 fn describe_outcome(ended: &ForecastOutcome, isolated: &IsolatedGroups) -> (bool, String) {
     let (settled, ending) = match ended {
-        ForecastOutcome::NoQuorum { voters, left, needed } if isolated.spares_some() => {
-            (true, format!("no quorum: {left} of {voters} voters are left, {needed} are needed"))
-        }
-        ForecastOutcome::Settled => (true, "then nothing more follows".to_owned()),
+        ForecastOutcome::NoQuorum { voters, left, needed } if isolated.spares_some() => (
+            true,
+            say!("no quorum: {left} of {voters} voters are left, {needed} are needed", left, voters, needed),
+        ),
+        ForecastOutcome::Settled => (true, say!("then nothing more follows" => "the cluster is then stable")),
         ForecastOutcome::NoQuorum { voters, left, needed } => (
             true,
-            format!(
+            say!(
                 "no quorum: {left} of {voters} voters are left, {needed} are needed; every server stops what \
-                 it runs"
+                 it runs",
+                left,
+                voters,
+                needed
             ),
         ),
         ForecastOutcome::Unfinished { rounds } => (
             false,
-            format!("not at rest after {rounds} rounds of deciding: what is shown is only the beginning"),
+            say!(
+                "not at rest after {rounds} rounds of deciding: what is shown is only the beginning"
+                    => "no stable state after {rounds} placement rounds: only the first steps are shown",
+                rounds
+            ),
         ),
         ForecastOutcome::Waiting { groups } => {
             let names: Vec<&str> = groups.iter().map(GroupName::as_str).collect();
-            (false, format!("{} should stop and wait for others that do not", names.join(", ")))
+            let ending = say!(
+                "{groups} should stop and wait for others that do not"
+                    => "{groups} cannot stop until other groups do",
+                groups = names.join(", ")
+            );
+            (false, ending)
         }
-        ForecastOutcome::Stuck { refusal } => (false, format!("what is decided next is refused: {refusal}")),
+        ForecastOutcome::Stuck { refusal } => (
+            false,
+            say!("what is decided next is refused: {refusal}" => "the next decision is refused: {refusal}", refusal),
+        ),
     };
-    (settled, if isolated.spares_some() { format!("{ending}; {isolated}") } else { ending })
+    (settled, if isolated.spares_some() { format!("{ending}; {}", worded(isolated)) } else { ending })
 }
 
 fn forecast_error(error: ForecastError) -> AppError {

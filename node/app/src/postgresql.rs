@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tokio::time::timeout;
 
-use super::{App, Caller, status, wall_after};
+use super::{App, Caller, status, wall_after, wording::say};
 
 /// The code of a primary that does not commit.
 pub(crate) const OBSTRUCTED: &str = "TSK-1968";
@@ -61,7 +61,7 @@ pub(crate) fn records<'a>(state: &'a State, group: &'a GroupName) -> impl Iterat
 pub(crate) fn instance_status(state: &State, resource: &str, server: &ServerName) -> Option<String> {
     let report = status::current_report(state.instance_on(resource, server)?.1)?;
     let detail = &report.resources.get(&ResourceName::from(resource))?.detail;
-    (!detail.is_empty()).then(|| format!("resource {resource}: {detail}"))
+    (!detail.is_empty()).then(|| say!("resource {resource}: {detail}", resource, detail))
 }
 
 impl App {

@@ -10,7 +10,11 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::{App, AppError, Caller, Role, error::Exit};
+use super::{
+    App, AppError, Caller, Role,
+    error::Exit,
+    wording::{self, worded},
+};
 
 /// The default number of rounds in a list.
 pub const SHOWN: usize = 20;
@@ -125,8 +129,8 @@ fn to_round(entry: Entry) -> Round {
 
 fn decision_line(decided: &RecordedDecision) -> DecisionLine {
     DecisionLine {
-        what: decided.command.to_string(),
-        reason: decided.reason.to_string(),
+        what: worded(&decided.command),
+        reason: worded(&decided.reason),
         read: decided.read.iter().map(|(key, revision)| format!("{key}@{revision}")).collect(),
     }
 }
@@ -169,7 +173,8 @@ pub(super) async fn read_blocking<T: Send + 'static>(
     dir: PathBuf,
     read: impl FnOnce(&Path) -> Result<T, AppError> + Send + 'static,
 ) -> Result<T, AppError> {
-    tokio::task::spawn_blocking(move || read(&dir))
+    let wording = wording::current();
+    tokio::task::spawn_blocking(move || wording::sync_scope(wording, || read(&dir)))
         .await
         .map_err(|error| AppError::Failed(format!("reading the journal: {error}")))?
 }

@@ -20,6 +20,7 @@ use super::{
     mirrors::differing_disks,
     monitors::{self, MonitorStatus},
     plan, wall_now,
+    wording::{self, Wording, say, worded},
 };
 
 mod groups;
@@ -306,10 +307,8 @@ pub(super) fn cluster_with_cache(
         leader: node.raft.leader.clone().filter(|_| confirmed),
         term: node.raft.term,
         survival,
-        warnings: servers
-            .iter()
-            .flat_map(|server| &server.paths)
-            .filter_map(|p| p.too_tight.clone())
+        warnings: jitter_warnings(state, view, &servers)
+            .into_iter()
             .chain(one_way_warnings(state, view))
             .chain(blocked_port_warnings(state))
             .chain(latency_warnings(state, view))
@@ -365,8 +364,29 @@ fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
 /// One warning for each mirrored disk whose replicas are known to differ.
 fn difference_warnings(state: &State) -> impl Iterator<Item = String> {
     differing_disks(state).map(|(disk, _)| {
-        format!("TSK-1911: the replicas of {disk} differ; see `tasuki mirror status {disk}`")
+        say!("TSK-1911: the replicas of {disk} differ; see `tasuki mirror status {disk}`", disk)
     })
+}
+
+/// In the stable wording, one warning for each path. Otherwise one for all, which recommends the largest value.
+fn jitter_warnings(state: &State, view: &View, servers: &[ServerStatus]) -> Vec<String> {
+    if matches!(wording::current(), Wording::Stable) {
+        return servers
+            .iter()
+            .flat_map(|server| &server.paths)
+            .filter_map(|path| path.too_tight.clone())
+            .collect();
+    }
+    let peers = servers.iter().filter_map(|server| view.peers.get(&server.name));
+    let better = peers.flat_map(|peer| peer.paths.values()).filter_map(|path| Some(path.tight?.fits)).max();
+    let now = state.timing().map_or(Duration::ZERO, |timing| timing.detect);
+    Vec::from_iter(better.map(|better| {
+        say!(
+            "detect = {now} is too low for the heartbeat jitter; use {better} (TSK-1790)",
+            now = format!("{now:?}"),
+            better = format!("{better:?}")
+        )
+    }))
 }
 
 /// Heartbeat paths that work in one direction only.
@@ -444,7 +464,7 @@ fn server_status(
         },
         because: match witness {
             Some((_, because)) => because,
-            None => presence.and_then(|p| p.down_because.as_ref()).map(ToString::to_string),
+            None => presence.and_then(|p| p.down_because.as_ref()).map(worded),
         },
         version: presence.and_then(|p| Some(p.speaks.as_ref()?.version.clone())),
         level: presence.and_then(|p| Some(p.speaks.as_ref()?.level)),

@@ -70,7 +70,11 @@ use std::{
 use clap::{ArgMatches, FromArgMatches as _};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
-use tasuki_app::{AppError, error::Exit};
+use tasuki_app::{
+    AppError,
+    error::Exit,
+    wording::{self, Wording},
+};
 use tasuki_rpc::client::{Client, NodeEndpoint, ResponseFlags};
 
 use self::{
@@ -99,7 +103,7 @@ impl Context {
 
     async fn connect(&self) -> Result<Client, AppError> {
         let client = self.target_node().connect().await?;
-        Ok(client.taking_old(self.response_flags.clone()).idempotent(self.options.idempotent))
+        Ok(client.taking_old(self.response_flags.clone()).idempotent(self.options.idempotent).worded())
     }
 
     /// Whether the last request for a change made one. True if the node does not say.
@@ -168,7 +172,20 @@ pub fn run_parsed(
             | AdminCommand::Group(group::GroupVerb::Status { .. })
             | AdminCommand::Explain { .. }
     );
-    run_command(options, builder, shows_staleness, async |context| perform(context, noun, matches).await)
+    run_command(options, builder, shows_staleness, async |context| {
+        wording::scope(wording_of(&noun, context.out.json), Box::pin(perform(context, noun, matches))).await
+    })
+}
+
+/// Programs also read a drill's report, and the output of the compatibility commands.
+fn wording_of(noun: &AdminCommand, json: bool) -> Wording {
+    match (noun, json) {
+        (AdminCommand::Check { .. }, true) => Wording::Check,
+        (AdminCommand::Drill(_) | AdminCommand::Faces(_) | AdminCommand::StandIn { .. }, _) | (_, true) => {
+            Wording::Stable
+        }
+        (_, false) => Wording::English,
+    }
 }
 
 /// Runs a command that [`AdminCommand`] has no variant for. `None` if `matches` has another.

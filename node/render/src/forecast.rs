@@ -1,6 +1,6 @@
 //! Summaries of a forecast.
 
-use tasuki_app::plan::MatrixRow;
+use tasuki_app::{plan::MatrixRow, wording::say};
 
 use crate::stored_text;
 
@@ -8,18 +8,20 @@ use crate::stored_text;
 #[must_use]
 pub fn happens(row: &MatrixRow) -> String {
     let moves = row.interruptions.iter().filter_map(|one| {
-        let at_least = if one.unknown.is_empty() { "" } else { "over " };
-        let (to, ms) = (one.to.as_ref()?, one.total_ms()?);
-        Some(format!("{} to {to} ({at_least}{})", one.group, time(ms)))
+        let (group, server, time) = (&one.group, one.to.as_ref()?, time(one.total_ms()?));
+        Some(match one.unknown.is_empty() {
+            true => say!("{group} to {server} ({time})", group, server, time),
+            false => say!("{group} to {server} (over {time})", group, server, time),
+        })
     });
     let moves: Vec<String> = moves.collect();
     match (row.cut_off.is_empty(), row.kind.as_str()) {
         (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
-            "none: every server is reachable on another path".to_owned()
+            say!("none: every server is reachable on another path")
         }
         _ if !row.settled || row.no_quorum => stored_text::ending(&row.ending),
         // Also a lost quorum reported by an older node, which does not set `no_quorum`; `down` lists the groups.
-        _ if moves.is_empty() => "nothing moves".to_owned(),
+        _ if moves.is_empty() => say!("nothing moves"),
         _ => moves.join(", "),
     }
 }

@@ -22,6 +22,7 @@ use tasuki_app::{
         ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus,
         ServiceStatus, count_verdicts,
     },
+    wording::say,
 };
 use tasuki_core::{
     config::{AtLeaseEnd, HeartbeatPath},
@@ -181,14 +182,14 @@ pub fn note(server: &ServerStatus) -> String {
     let because = because.filter(|_| matches!(server.state, ServerState::Down | ServerState::NotHeard));
     let health = match (because, server.lease_left_ms) {
         (Some(because), _) => Some(stored_text::reason(because).into_owned()),
-        (None, Some(0)) => Some("no lease".to_owned()),
+        (None, Some(0)) => Some(say!("no lease")),
         (None, _) => out_of_band_note(server),
     };
     let standby = server.standby.then(|| match server.standby_until {
-        Some(until) => format!("on standby until {until}"),
-        None => "on standby".to_owned(),
+        Some(until) => say!("on standby until {until}", until),
+        None => say!("on standby"),
     });
-    let pause = server.paused_until.map(|until| format!("pause announced until {until}"));
+    let pause = server.paused_until.map(|until| say!("pause announced until {until}", until));
     health.into_iter().chain(standby).chain(pause).collect::<Vec<_>>().join("; ")
 }
 
@@ -200,7 +201,7 @@ fn out_of_band_note(server: &ServerStatus) -> Option<String> {
     let out_of_band_only =
         !heard.is_empty() && heard.iter().all(|path| HeartbeatPath::is_evidence_only(path));
     let names: Vec<&str> = heard.iter().map(|path| path.as_str()).collect();
-    out_of_band_only.then(|| format!("heard only on {}", names.join(", ")))
+    out_of_band_only.then(|| say!("heard only on {paths}", paths = names.join(", ")))
 }
 
 #[allow(clippy::cast_precision_loss, reason = "microseconds of a round trip, shown with two digits")]
@@ -262,10 +263,10 @@ pub fn group_because(group: &GroupStatus) -> String {
         stored_text::reword_reason(reason, group.server.is_some())
     };
     let maintenance = group.maintenance.then(|| match group.maintenance_until {
-        Some(until) => format!("in maintenance until {until}"),
-        None => "in maintenance".to_owned(),
+        Some(until) => say!("in maintenance until {until}", until),
+        None => say!("in maintenance"),
     });
-    let restart = group.restarting.as_ref().map(|member| format!("restarting {member}"));
+    let restart = group.restarting.as_ref().map(|member| say!("restarting {member}", member));
     let reason = Some(reason.into_owned()).filter(|reason| !reason.is_empty());
     let notes = [maintenance, restart, silent_server_note(group), reason];
     notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
@@ -274,12 +275,16 @@ pub fn group_because(group: &GroupStatus) -> String {
 /// Why a group has not left a server that is silent or down.
 fn silent_server_note(group: &GroupStatus) -> Option<String> {
     if let Some(server) = &group.retained_on {
-        return Some(format!("may still be running on {server}"));
+        return Some(say!("may still be running on {server}", server));
     }
     let server = group.server.as_ref().filter(|_| group.waits_for_server)?;
     Some(match group.failover_delay_ms.filter(|ms| *ms > 0).map(Duration::from_millis) {
-        Some(delay) => format!("waiting for {server}, which is silent (failover delay {delay:?})"),
-        None => format!("waiting for {server}, which is silent"),
+        Some(delay) => say!(
+            "waiting for {server}, which is silent (failover delay {delay})",
+            server,
+            delay = format!("{delay:?}")
+        ),
+        None => say!("waiting for {server}, which is silent", server),
     })
 }
 

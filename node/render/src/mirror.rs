@@ -1,29 +1,36 @@
 //! Sizes, and the result of verifying a mirror.
 
-use tasuki_app::mirrors::{CopyStatus, VerifyResult, VolumeStatus};
+use tasuki_app::{
+    mirrors::{CopyStatus, VerifyResult, VolumeStatus},
+    wording::say,
+};
 
 /// Summarises the result of a verification.
 #[must_use]
 pub fn verdict(verified: &VerifyResult) -> String {
-    let against = verified.server.as_ref().map_or_else(String::new, |server| format!(" with {server}"));
-    let compared = bytes(verified.compared);
+    let size = bytes(verified.compared);
+    let compared = match &verified.server {
+        Some(server) => say!("{size} compared with {server}", size, server),
+        None => say!("{size} compared", size),
+    };
     let differs: u64 = verified.different.iter().map(|(_, length)| length).sum();
     let mut text = match differs {
-        0 => format!("{compared} compared{against}: no difference"),
-        _ => format!(
-            "{compared} compared{against}: {} differ, in {} ranges",
-            bytes(differs),
-            verified.different.len()
+        0 => say!("{compared}: no difference", compared),
+        _ => say!(
+            "{compared}: {size} differ, in {count} ranges",
+            compared,
+            size = bytes(differs),
+            count = verified.different.len()
         ),
     };
     if verified.repaired && differs > 0 {
-        text += ", repaired";
+        text += &say!(", repaired");
     }
     if let Some(image) = &verified.saved {
-        text += &format!("; their former content is saved on the primary as {}", image.display());
+        text += &say!("; their former content is saved on the primary as {file}", file = image.display());
     }
     if !verified.problem.is_empty() {
-        text += &format!("; ended early: {}", verified.problem);
+        text += &say!("; ended early: {problem}", problem = verified.problem);
     }
     text
 }
@@ -32,7 +39,10 @@ pub fn verdict(verified: &VerifyResult) -> String {
 #[must_use]
 pub fn amount(ranges: &[(u64, u64)]) -> String {
     let total: u64 = ranges.iter().map(|(_, length)| length).sum();
-    format!("{} in {} {}", bytes(total), ranges.len(), if ranges.len() == 1 { "range" } else { "ranges" })
+    match ranges.len() {
+        1 => say!("{size} in 1 range", size = bytes(total)),
+        count => say!("{size} in {count} ranges", size = bytes(total), count),
+    }
 }
 
 /// The remedy for replicas that differ, with the complete command for each choice.

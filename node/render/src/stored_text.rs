@@ -1,10 +1,13 @@
-//! Words changes, alerts and reasons for people, from their [events](tasuki_core::events). The sentences of
-//! explanations and forecasts have no events, and never change in `--json` output, so they are matched against templates.
+//! Words changes and alerts for people, from their [events](tasuki_core::events), and rewords the answers of older nodes.
+//!
+//! A node builds its sentences in the [wording](tasuki_app::wording) of the request, and those pass through unchanged.
+//! An older node knows only the stable wording, which is matched against templates.
 
 mod wordings;
 
 use std::{borrow::Cow, time::Duration};
 
+use tasuki_app::wording;
 pub use tasuki_core::events::match_template;
 use tasuki_core::{
     events::{ChangeEvent, Event, EventLog, Language, Placement, fill},
@@ -17,9 +20,14 @@ const FAILURES_TEMPLATE: &str = "{*}: {} retries used, handed on {} times";
 const TIGHT_DETECT_TEMPLATE: &str =
     "TSK-1790: {*} apart on {*}: `detect` of {} ms is too tight for it; {} ms would do";
 
+/// Whether the sentences at hand were built for their reader.
+fn is_worded() -> bool {
+    !matches!(wording::current(), wording::Wording::Stable)
+}
+
 /// Rewords the text of a `Reason`.
 pub fn reason(text: &str) -> Cow<'_, str> {
-    Event::from_stored_reason(text).english().into()
+    if is_worded() { text.into() } else { Event::from_stored_reason(text).english().into() }
 }
 
 /// Rewords the reason for a group's placement, or for its having no owner.
@@ -33,13 +41,16 @@ pub(super) fn reword_reason_for_json(text: &str, owned: bool) -> Cow<'_, str> {
 }
 
 fn in_the_past(reason: &str, owned: bool) -> Option<String> {
+    if is_worded() {
+        return None;
+    }
     let placement = if owned { Placement::Arrived } else { Placement::Left };
     Event::from_stored_reason(reason).render_in_the_past(placement, &fill)
 }
 
 /// Rewords the text of a `Command`.
 pub fn command(text: &str) -> Cow<'_, str> {
-    Event::from_stored_change(text).english().into()
+    if is_worded() { text.into() } else { Event::from_stored_change(text).english().into() }
 }
 
 /// Rewords the text of an alert.
@@ -72,7 +83,8 @@ pub fn ending(text: &str) -> String {
 
 /// Rewords one sentence of an explanation.
 pub fn explained(sentence: &str) -> String {
-    if let Some(parts) = match_template(sentence, FAILURES_TEMPLATE)
+    if !is_worded()
+        && let Some(parts) = match_template(sentence, FAILURES_TEMPLATE)
         && let [what, retries, failovers] = parts[..]
     {
         let what = reword(what, EXPLANATIONS);
@@ -82,15 +94,14 @@ pub fn explained(sentence: &str) -> String {
 }
 
 pub(super) fn times(count: &str) -> String {
-    match count {
-        "1" => "once".to_owned(),
-        "2" => "twice".to_owned(),
-        count => format!("{count} times"),
-    }
+    count.parse().map_or_else(|_| format!("{count} times"), wording::times)
 }
 
 /// Merges all TSK-1790 warnings into one, which recommends the largest value.
 pub fn warnings(all: &[String]) -> Vec<String> {
+    if is_worded() {
+        return all.to_vec();
+    }
     let longest =
         all.iter().filter_map(|warning| parse_tight_warning(warning)).max().map(|(fits, detect)| {
             format!("detect = {detect:?} is too low for the heartbeat jitter; use {fits:?} (TSK-1790)")
@@ -132,6 +143,9 @@ pub fn changes_in(language: Language<'_>, all: &[Change], events: &EventLog) -> 
 /// Fills in the display form of the first template that matches. Inserted values are not scanned for
 /// placeholders.
 fn reword<'a>(text: &'a str, table: &[Wording]) -> Cow<'a, str> {
+    if is_worded() {
+        return text.into();
+    }
     let found = table.iter().find_map(|&(stored, shown)| Some((match_template(text, stored)?, shown)));
     let Some((values, shown)) = found else { return Cow::Borrowed(text) };
     let mut pieces = shown.split('{');

@@ -18,7 +18,11 @@ use tasuki_actors::{
     handle::{Accepted, Event, NodeStatus, RaftStatus, RegistryError},
     supervise::{StartStats, TreeNode},
 };
-use tasuki_app::{App, AppError, Authority, Fleet, Node, ports::LocalCheck};
+use tasuki_app::{
+    App, AppError, Authority, Fleet, Node,
+    ports::LocalCheck,
+    wording::{self, Wording},
+};
 use tasuki_core::{
     config::{
         Automatic, ClusterConfig, ClusterSettings, ExecConfig, FinalAction, GroupConfig, HeartbeatPath,
@@ -476,4 +480,11 @@ pub fn app(node: Arc<FakeNode>, fleet: Result<LocalCheck, String>) -> App {
 /// The service layer with a real identity.
 pub fn app_of(node: Arc<FakeNode>, identity: Identity) -> App {
     App::new(node, Arc::new(FakeFleet(Err("nobody".into()))), Arc::new(identity), PathBuf::from("/"))
+}
+
+/// Renders a text in English, and checks that the stable answer of an older node is reworded to the same.
+pub fn for_people(render: impl Fn() -> String) -> String {
+    let english = wording::sync_scope(Wording::English, &render);
+    assert_eq!(english, render());
+    english
 }

@@ -43,7 +43,7 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
             label { (t!("Level")) select name="level" {
                 option value="" { (t!("all")) }
                 @for known in [Severity::Warning, Severity::Error] {
-                    option value=(known) selected[known.word() == level] { @if known == Severity::Warning { (t!("warning or worse")) } @else { (language::generated(known)) } }
+                    option value=(known) selected[known.word() == level] { @if known == Severity::Warning { (t!("warning or worse")) } @else { (language::term(known)) } }
                 }
             } }
             label { (t!("Since")) input name="since" value=(field("since")) placeholder=(t!("12h, or 2026-11-22 23:00")); }
@@ -99,5 +99,5 @@ fn severity_badge(alert: &Alert) -> Markup {
         Severity::Warning => Badge::Caution,
         Severity::Error => Badge::Bad,
     };
-    badge.says(language::generated(alert.severity))
+    badge.says(language::term(alert.severity))
 }

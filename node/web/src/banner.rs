@@ -120,7 +120,7 @@ fn no_quorum(status: &ClusterStatus) -> Markup {
 /// One line of the worst problem, which unfolds to all of them.
 fn problems(all: &[String]) -> Markup {
     let Some((first, rest)) = all.split_first() else { return html! {} };
-    let first = language::sentence(first);
+    let first = language::code_spans(first);
     html! {
         details {
             summary {
@@ -130,7 +130,7 @@ fn problems(all: &[String]) -> Markup {
             }
             @if !rest.is_empty() {
                 ul {
-                    @for why in rest.iter().take(MAX_PROBLEMS) { li { (language::sentence(why)) } }
+                    @for why in rest.iter().take(MAX_PROBLEMS) { li { (language::code_spans(why)) } }
                     @if rest.len() > MAX_PROBLEMS {
                         li { (t!("and {count} more", count = rest.len() - MAX_PROBLEMS)) }
                     }

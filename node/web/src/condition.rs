@@ -69,7 +69,7 @@ impl Condition {
     }
 
     pub fn word(self) -> String {
-        language::generated(match self {
+        language::term(match self {
             Self::Impaired => return t!("Online, with failures").to_owned(),
             Self::Maintenance => return t!("In maintenance").to_owned(),
             Self::Failed => GroupState::Error,
@@ -121,5 +121,5 @@ pub fn of_server(server: &ServerStatus) -> (Badge, String) {
         ServerState::Down | ServerState::NotHeard => Badge::Bad,
         ServerState::NotJoined => Badge::Off,
     };
-    (badge, language::generated(tasuki_render::server_state(server).0))
+    (badge, language::term(tasuki_render::server_state(server).0))
 }

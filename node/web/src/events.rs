@@ -1,7 +1,7 @@
 //! `/events`: the history of changes with time, author and reason, newest first.
 
 use maud::{Markup, html};
-use tasuki_app::{AppError, wall_now};
+use tasuki_app::{AppError, wall_now, wording};
 use tasuki_core::{
     registry::{Author, Change, state::HISTORY_LIMIT},
     time::WallTime,
@@ -9,7 +9,7 @@ use tasuki_core::{
 use tasuki_render::{spans::since, stored_text};
 
 use super::{
-    language::{self, generated, t},
+    language::{self, t, worded},
     page::{Page, PageContext, Part, at},
     requests::Fields,
 };
@@ -57,7 +57,11 @@ fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result
 pub fn told(seen: &PageContext<'_>, changes: &[Change]) -> Vec<Change> {
     let (events, mut changes) = (seen.events(), changes.to_vec());
     changes.retain(|change| !events.of_change(change).is_transitional());
-    stored_text::changes_in(&language::fill_event, &changes, &events)
+    stored_text::changes_in(
+        &|english, fields| wording::current().fill_event(english, fields),
+        &changes,
+        &events,
+    )
 }
 
 /// The reason for a change. An operator's own words are shown as they are.
@@ -83,7 +87,7 @@ pub fn table(changes: &[Change]) -> Markup {
                         td data-label=(t!("Time")) { (at(change.at)) }
                         td data-label=(t!("Event")) { (language::code_spans(&change.what)) }
                         td data-label=(t!("Reason")) { (reason(change)) }
-                        td data-label=(t!("By")) { (generated(&change.author)) }
+                        td data-label=(t!("By")) { (worded(&change.author)) }
                         td data-label=(t!("Revision")) { (change.revision) }
                     }
                 } }

@@ -6,7 +6,6 @@ use tasuki_core::{
     ids::ServerName,
     placement::forecast::{Hazard, Interruption, StepKind},
 };
-use tasuki_render::stored_text;
 
 use super::{
     language::{self, msg, t},
@@ -22,7 +21,7 @@ pub fn hazards(hazards: &[Hazard], is_required: bool) -> Markup {
     html! {
         @if !hazards.is_empty() {
             ul.wrong {
-                @for hazard in hazards.iter().take(MAX_SHOWN) { li { (Badge::Bad.explains(hazard)) } }
+                @for hazard in hazards.iter().take(MAX_SHOWN) { li { (Badge::Bad.explains(&language::worded(hazard))) } }
                 @if hazards.len() > MAX_SHOWN { li { "…" } }
             }
             p { label { input type="checkbox" name=(FORCE_FIELD) value="yes" required[is_required]; " " (t!("Proceed anyway")) } }
@@ -37,9 +36,9 @@ pub fn steps(plan: &Plan) -> Markup {
                 summary { (t!("Step by step")) }
                 ol { @for step in &plan.steps {
                     li {
-                        (language::sentence(stored_text::step(&step.text)))
+                        (language::code_spans(&step.text))
                         @if let Some(reason) = &step.reason {
-                            small { ": " (language::sentence(stored_text::reason(reason))) }
+                            small { ": " (language::code_spans(reason)) }
                         }
                     }
                 } }
@@ -54,13 +53,12 @@ pub fn loses_quorum(plan: &Plan) -> bool {
 
 /// The risks, and the effect on each group.
 pub fn outcome(plan: &Plan) -> Markup {
-    let ending = stored_text::ending(&plan.ending);
     // The first clause says how the forecast ends, and any others are warnings.
     let ends_well = plan.settled && !loses_quorum(plan);
     let badge = if ends_well { Badge::Caution } else { Badge::Bad };
     html! {
-        @for clause in ending.split("; ").skip(ends_well.into()) {
-            p class={ "risk " (badge.class()) } { (badge.says(language::generated(clause))) }
+        @for clause in plan.ending.split("; ").skip(ends_well.into()) {
+            p class={ "risk " (badge.class()) } { (badge.says(clause)) }
         }
         @if !plan.down.is_empty() {
             p.risk.bad {

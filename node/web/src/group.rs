@@ -15,7 +15,6 @@ use tasuki_core::{
     ids::{GroupName, ResourceName},
     incidents::Outage,
 };
-use tasuki_render::stored_text;
 
 use super::{
     condition::Condition,
@@ -103,7 +102,7 @@ fn lane(seen: &PageContext<'_>, group: &GroupName) -> Markup {
 fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
         h2 { (t!("Why here")) }
-        ul.reasons { @for sentence in &why.because { li { (language::sentence(stored_text::explained(sentence))) } } }
+        ul.reasons { @for sentence in &why.because { li { (language::code_spans(sentence)) } } }
         @if !why.not_there.is_empty() {
             h2 { (t!("Why not elsewhere")) }
             table.cards {
@@ -116,7 +115,7 @@ fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
         }
         @if !why.failures.is_empty() {
             h2 { (t!("Failures")) }
-            ul { @for failure in &why.failures { li { (language::generated(failure)) } } }
+            ul { @for failure in &why.failures { li { (failure) } } }
             (forget(seen, &why.group.name))
         }
     }
@@ -135,7 +134,7 @@ fn other_server_row(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherSe
             th scope="row" { (server_link(&other.server)) }
             td data-label=(t!("Eligible")) { (badge.says(eligible)) }
             td data-label=(t!("Reason")) {
-                @for sentence in &other.because { div { (language::sentence(stored_text::explained(sentence))) } }
+                @for sentence in &other.because { div { (language::code_spans(sentence)) } }
             }
             @if seen.may_act() {
                 td { @if other.available && group.server.is_some() {

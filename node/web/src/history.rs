@@ -5,7 +5,7 @@ use tasuki_app::{AppError, Role};
 use tasuki_core::ids::Revision;
 
 use super::{
-    language::{generated, t},
+    language::{t, worded},
     page::{Page, PageContext, Part, action_link, at},
     requests::Fields,
 };
@@ -34,7 +34,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
                         @if number == 0 { " " (t!("active")) }
                     }
                     td data-label=(t!("Time")) { (at(version.at)) }
-                    td data-label=(t!("By")) { (generated(&version.author)) }
+                    td data-label=(t!("By")) { (worded(&version.author)) }
                     @if seen.by.role >= Role::Admin {
                         td { @if number > 0 { (action_link(t!("Roll back to"), &revision, &[("do", "rollback"), ("version", &revision)])) } }
                     }

@@ -10,7 +10,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     ids::{GroupName, ServerName},
-    incidents::{Outage, Status, span},
+    incidents::{Outage, Status, span_in},
     registry::{Level, alerts::Alert, state::GroupState},
     time::WallTime,
 };
@@ -102,11 +102,11 @@ pub fn open_cards(seen: &PageContext<'_>, group: Option<&GroupName>) -> Result<M
 }
 
 fn length(ms: u64) -> String {
-    language::generated(span(Duration::from_millis(ms)))
+    span_in(tasuki_app::wording::current(), Duration::from_millis(ms))
 }
 
 fn incident_link(incident: &IncidentReport) -> Markup {
-    html! { a href={ "/incidents/" (incident.id) } { (language::generated(&incident.headline)) } }
+    html! { a href={ "/incidents/" (incident.id) } { (incident.headline) } }
 }
 
 /// `is_alone`: the card is the subject of its page.
@@ -124,17 +124,17 @@ fn card(seen: &PageContext<'_>, incident: &IncidentReport, is_alone: bool) -> Ma
                 span { (t_html!("since {time}", time = at(incident.since))) }
                 @if incident.reopened > 0 { " " span { (t!("recurrences: {count}", count = incident.reopened)) } }
             }
-            h2 { @if is_alone { (language::generated(&incident.headline)) } @else { (incident_link(incident)) } }
+            h2 { @if is_alone { (incident.headline) } @else { (incident_link(incident)) } }
             dl {
-                dt { (t!("Cause")) } dd { (language::sentence(&incident.cause)) " " small { (incident.code) } }
+                dt { (t!("Cause")) } dd { (language::code_spans(&incident.cause)) " " small { (incident.code) } }
                 @if !incident.did.is_empty() {
                     dt { (t!("Done")) }
                     dd { @for (index, step) in incident.did.iter().enumerate() {
-                        @if index > 0 { "; " } (language::generated(step))
+                        @if index > 0 { "; " } (step)
                     } }
                 }
                 @if let Some(resolved) = incident.resolved { dt { (t!("Resolved")) } dd { (at(resolved)) } }
-                @else { dt { (t!("Next step")) } dd { (language::sentence(&incident.next)) } }
+                @else { dt { (t!("Next step")) } dd { (language::code_spans(&incident.next)) } }
                 @if is_alone && !incident.groups.is_empty() {
                     dt { (t!("Outage")) } dd { (length(incident.outage_ms)) }
                     dt { (t!("Groups")) }
@@ -192,7 +192,7 @@ fn resolved_table(incidents: &[IncidentReport]) -> Markup {
                         td data-label=(t!("Outage")) {
                             @if incident.affected == 0 { (t!("none")) } @else { (length(incident.outage_ms)) }
                         }
-                        td data-label=(t!("Cause")) { (language::sentence(&incident.cause)) }
+                        td data-label=(t!("Cause")) { (language::code_spans(&incident.cause)) }
                     }
                 } }
             }

@@ -3,19 +3,23 @@
 //! [`Language::scope`].
 
 mod catalog;
+mod errors;
 #[cfg(test)]
 mod tests;
 
-use std::{fmt::Display, sync::LazyLock};
+use std::sync::LazyLock;
 
 use axum::{
     body::Body,
     http::{HeaderMap, HeaderValue, Method, Response, Uri, header, request::Parts},
 };
 use maud::{Markup, PreEscaped, Render as _, html};
+use tasuki_app::wording::{self, Wording};
+pub use tasuki_app::wording::{term, worded};
 use tasuki_core::events::{Event, fill};
 
 use self::catalog::Catalog;
+pub use self::errors::error;
 use crate::requests::fields;
 
 /// The query field that chooses a language.
@@ -96,7 +100,14 @@ impl Language {
 
     /// Runs `future` in this language.
     pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
-        LANGUAGE.scope(self, future)
+        LANGUAGE.scope(self, wording::scope(self.wording(), future))
+    }
+
+    fn wording(self) -> Wording {
+        match self {
+            Self::English => Wording::English,
+            Self::Japanese => Wording::Translated(|english| JAPANESE.generated(english)),
+        }
     }
 
     /// Parses a tag, ignoring its region.
@@ -109,6 +120,12 @@ impl Language {
 /// The language of the current request; English outside of one.
 pub fn current() -> Language {
     LANGUAGE.try_with(|language| *language).unwrap_or_default()
+}
+
+/// Runs `work` in English, unless that is the request's language. A form's digest is of the English dry run, so that it
+/// survives a change of language. That must run first: a plan that changes in between then fails its confirmation.
+pub async fn in_english<F: Future>(work: F) -> Option<F::Output> {
+    if current() == Language::English { None } else { Some(Language::English.scope(work).await) }
 }
 
 /// Makes a response in the request's language: that of the query field, the cookie or `Accept-Language`, in
@@ -209,25 +226,8 @@ pub fn text(english: &str) -> &str {
     catalog().and_then(|catalog| catalog.literal(english)).unwrap_or(english)
 }
 
-/// Translates a state or a sentence that another crate has made. Never pass a name, an operator's text or a
-/// program's output on its own.
-pub fn generated(english: impl Display) -> String {
-    let english = english.to_string();
-    catalog().and_then(|catalog| catalog.generated(&english)).unwrap_or(english)
-}
-
-/// Like [`generated`], for a sentence that may name a command or a key.
-pub fn sentence(english: impl Display) -> Markup {
-    code_spans(&generated(english))
-}
-
-/// Fills the template of an event in the request's language.
-pub fn fill_event(english: &str, fields: &[(&str, String)]) -> String {
-    catalog().and_then(|catalog| catalog.event(english, fields)).unwrap_or_else(|| fill(english, fields))
-}
-
 pub fn event(event: &Event) -> Markup {
-    code_spans(&event.render(&fill_event))
+    code_spans(&worded(event))
 }
 
 /// Renders what stands between backticks as code. A text with an odd number of them is shown as it is.

@@ -285,7 +285,7 @@ impl Web {
                 if let Some(problem) =
                     self.site().certificate_problem().filter(|_| by.role == tasuki_app::Role::Admin)
                 {
-                    let content = html! { p.failure { (language::sentence(problem)) } };
+                    let content = html! { p.failure { (language::code_spans(&problem)) } };
                     made.parts.insert(0, Part { id: "certificate", content });
                 }
                 html_response(StatusCode::OK, document(&seen, &made, path, &self.peer_urls(host)))

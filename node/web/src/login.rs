@@ -127,7 +127,7 @@ fn by_link(pending: &PendingLogin) -> Markup {
         html! {
             main.narrow {
                 h1 { (t!("Log in")) }
-                p { (t_html!("As {name}, {role}.", name = html! { strong { (pending.by.name) } }, role = language::generated(pending.by.role.word()))) }
+                p { (t_html!("As {name}, {role}.", name = html! { strong { (pending.by.name) } }, role = language::term(pending.by.role.word()))) }
                 form method="post" { button.go autofocus { (t!("Log in")) } }
             }
         },

@@ -13,7 +13,7 @@ use tasuki_render::mirror::{amount, bytes, verdict};
 
 use super::{
     actions::open_on,
-    language::{generated, t, t_html},
+    language::{t, t_html, term},
     page::{Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, server_link},
     requests::quoted,
 };
@@ -67,7 +67,7 @@ pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
             @if !volume.different.is_empty() {
                 dt { (t!("Differences")) }
                 dd {
-                    (Badge::Caution.says(t!("The replicas differ"))) " " (generated(amount(&volume.different))) " (TSK-1911). "
+                    (Badge::Caution.says(t!("The replicas differ"))) " " (amount(&volume.different)) " (TSK-1911). "
                     (t!("Tasuki cannot know which replica is right: check the differences, then repair from the server \
                          whose data to keep."))
                     (byte_ranges(&volume.different))
@@ -92,7 +92,7 @@ fn state_badge(copy: &CopyStatus) -> Markup {
         Colour::Grey => Badge::Unknown,
     };
     match &copy.here {
-        Some(here) => badge.says(generated(here.disk)),
+        Some(here) => badge.says(term(here.disk)),
         None => badge.says(t!("unknown")),
     }
 }
@@ -109,18 +109,18 @@ fn replica_card(
             p.big { (state_badge(copy)) }
             dl {
                 @if let Some(here) = &copy.here {
-                    dt { (t!("Role")) } dd { (generated(here.role)) }
+                    dt { (t!("Role")) } dd { (term(here.role)) }
                     @if here.frozen { dt { (t!("Writes")) } dd { (t!("frozen, pending a decision")) } }
                     @if !here.problem.is_empty() {
                         dt { (t!("Not open")) }
                         dd { (here.problem) @if let Some(remedy) = remedy(&here.problem) { ". " (t!("What to do: {remedy}", remedy)) } }
                     }
                 } @else { dt { (t!("No answer")) } dd { (copy.silent) } }
-                dt { (t!("Connection")) } dd { (generated(copy.link)) }
+                dt { (t!("Connection")) } dd { (term(copy.link)) }
                 dt { (t!("In sync")) } dd { @if volume.good.contains(&copy.server) { (t!("yes")) } @else { (t!("no")) } }
                 @if let Some(dirty) = copy.dirty { dt { (t!("Out of sync")) } dd { (bytes(dirty)) } }
                 @if let Some(verified) = copy.here.as_ref().and_then(|here| here.verified.as_ref()) {
-                    dt { (t!("Last verification")) } dd { (generated(verdict(verified))) }
+                    dt { (t!("Last verification")) } dd { (verdict(verified)) }
                 }
             }
             @if let Some(progress) = &copy.progress { (progress_bar(progress, copy)) }
@@ -241,7 +241,7 @@ fn local_details(here: &LocalReplica) -> Markup {
         }
         @for peer in &here.peers {
             dt { (t!("Peer {server}", server = peer.server)) }
-            dd { (t!("{link}, {size} out of sync", link = generated(peer.link), size = bytes(peer.dirty))) }
+            dd { (t!("{link}, {size} out of sync", link = term(peer.link), size = bytes(peer.dirty))) }
         }
     }
 }
@@ -282,7 +282,7 @@ fn difference(one: &Difference) -> Markup {
             @if let Some(lacks) = &one.lacks {
                 @if one.mismatch {
                     p { (t!("Differs from {server}: {amount}. Either replica may be the wrong one.",
-                        server = lacks, amount = generated(amount(&one.places)))) }
+                        server = lacks, amount = amount(&one.places))) }
                 } @else {
                     p { (t!("Has {size} in {count} ranges that {server} may lack.",
                         size = bytes(one.bytes), count = one.places_in_all, server = lacks)) }

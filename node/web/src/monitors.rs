@@ -5,7 +5,7 @@ use tasuki_app::{AppError, monitors::MonitorStatus};
 use tasuki_core::ids::ResourceName;
 
 use super::{
-    language::{generated, t},
+    language::t,
     page::{Badge, Page, PageContext, Part, action_link, monitor_state, resource_link, server_link},
 };
 
@@ -78,7 +78,7 @@ pub fn of(seen: &PageContext<'_>, resource: &ResourceName) -> Result<Markup, App
 fn state_badge(monitor: &MonitorStatus) -> Markup {
     html! {
         (monitor_state(monitor.state, monitor.suspended))
-        @if let Some(aside) = monitor.aside() { " " (Badge::Aside.says(generated(aside))) }
+        @if let Some(aside) = monitor.aside() { " " (Badge::Aside.says(aside)) }
     }
 }
 

@@ -38,7 +38,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
         (picture)
         p.survival {
             (t!("Can the cluster lose one more server?")) " "
-            (language::sentence(status.survival.sentence(status.confirmed)))
+            (language::code_spans(&status.survival.sentence(status.confirmed)))
         }
     };
     let recent = html! {
@@ -113,7 +113,7 @@ fn group_row(seen: &PageContext<'_>, condition: Condition, group: &GroupStatus) 
                 @if let Some(server) = &group.server { (server_link(server)) }
                 @if let Some(next) = &group.next { " " small { (t!("next: {next}", next)) } }
             }
-            td data-label=(t!("Reason")) { (language::sentence(tasuki_render::group_because(group))) }
+            td data-label=(t!("Reason")) { (language::code_spans(&tasuki_render::group_because(group))) }
             @if seen.may_act() { td { (group_actions(seen, &group.name, group.server.is_some())) } }
         }
     }

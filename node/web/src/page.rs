@@ -64,9 +64,9 @@ impl Badge {
         self.beside(&html! { (label) })
     }
 
-    /// With a [sentence](language::sentence) of another crate.
-    pub fn explains(self, english: impl std::fmt::Display) -> Markup {
-        self.beside(&language::sentence(english))
+    /// With a sentence that may name a command or a key.
+    pub fn explains(self, sentence: &str) -> Markup {
+        self.beside(&language::code_spans(sentence))
     }
 
     fn beside(self, label: &Markup) -> Markup {
@@ -84,7 +84,7 @@ pub fn resource_state(state: ResourceState) -> Markup {
         ResourceState::OnlineFailure | ResourceState::OfflineFailure => Badge::Bad,
         ResourceState::Unknown => Badge::Unknown,
     };
-    badge.says(language::generated(state))
+    badge.says(language::term(state))
 }
 
 pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
@@ -95,7 +95,7 @@ pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
         MonitorState::Unused => Badge::Off,
         MonitorState::Unknown => Badge::Unknown,
     };
-    badge.says(language::generated(tasuki_render::monitor_word(state, suspended)))
+    badge.says(language::term(tasuki_render::monitor_word(state, suspended)))
 }
 
 /// The context for rendering a page: the current cluster status and the caller.
@@ -256,7 +256,7 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
                     }
                 }
                 form.who method="post" action="/logout" {
-                    span { (seen.by.name) " (" (language::generated(seen.by.role.word())) ")" }
+                    span { (seen.by.name) " (" (language::term(seen.by.role.word())) ")" }
                     button { (t!("Log out")) }
                 }
             }
@@ -299,11 +299,11 @@ pub fn frame(title: &str, body: Markup) -> Markup {
 /// Renders an error and its remedy.
 pub fn failure(error: &AppError) -> Markup {
     html! {
-        p.failure role="alert" { (Badge::Bad.explains(error)) " (" (error.code()) ")" }
+        p.failure role="alert" { (Badge::Bad.explains(&language::error(error))) " (" (error.code()) ")" }
         @if let AppError::Config(problems) = error {
-            ul { @for problem in problems { li { (language::sentence(&problem.message)) } } }
+            ul { @for problem in problems { li { (language::code_spans(&problem.message)) } } }
         }
-        p { (t_html!("What to do: {remedy}", remedy = language::sentence(error.remedy()))) }
+        p { (t_html!("What to do: {remedy}", remedy = language::code_spans(&language::term(error.remedy())))) }
     }
 }
 

@@ -17,12 +17,11 @@ use tasuki_core::{
     registry::state::{ResourceState, Target},
     time::WallTime,
 };
-use tasuki_render::stored_text;
 use tasuki_system::sanitise::harmless;
 
 use super::{
     group::forget,
-    language::{self, generated, t, t_html},
+    language::{self, t, t_html},
     monitors,
     page::{
         Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, resource_link,
@@ -191,10 +190,10 @@ fn state_reasons(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, 
         h2 { (t!("Why")) }
         @for (unit, because, failures) in &sentences {
             @if sentences.len() > 1 { h3 { (unit) } }
-            ul { @for sentence in because { li { (language::sentence(stored_text::explained(sentence))) } } }
+            ul { @for sentence in because { li { (language::code_spans(sentence)) } } }
             @if !failures.is_empty() {
                 p { (t!("Failures:")) }
-                ul { @for failure in failures { li { (generated(failure)) } } }
+                ul { @for failure in failures { li { (failure) } } }
                 (forget(seen, unit))
             }
         }

@@ -26,7 +26,7 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     groups.retain(|(_, group)| group.server.as_ref() == Some(&name));
     let how = html! {
         dl.panel {
-            dt { (t!("State")) } dd { (badge.says(state)) @if !note.is_empty() { ": " (language::generated(&note)) } }
+            dt { (t!("State")) } dd { (badge.says(state)) @if !note.is_empty() { ": " (note) } }
             dt { (t!("Vote")) } dd { @if server.leader { (t!("leader")) } @else if server.voter { (t!("voter")) } @else { (t!("none")) } }
             @if let Some(version) = &server.version { dt { (t!("Version")) } dd { (version) } }
             @if !server.attributes.is_empty() {
@@ -68,7 +68,7 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
                     };
                     tr {
                         th scope="row" { (path.network) }
-                        td data-label=(t!("State")) { (look.says(language::generated(path.state))) }
+                        td data-label=(t!("State")) { (look.says(language::term(path.state))) }
                         td data-label=(t!("Round trip")) { (milliseconds(path.latency_us)) }
                         td data-label=(t!("Packet loss")) { (path.loss_percent) " %" }
                     }

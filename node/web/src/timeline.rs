@@ -5,12 +5,12 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use maud::{Markup, html};
 use tasuki_core::{
     ids::GroupName,
-    incidents::{Outage, span},
+    incidents::{Outage, span_in},
     time::WallTime,
 };
 
 use crate::{
-    language::{self, msg, t},
+    language::{msg, t},
     page::{at, group_link},
 };
 
@@ -104,7 +104,7 @@ fn total(outages: &[&Outage], unplanned: bool, now: WallTime) -> (usize, Duratio
 
 fn lane(group: &GroupName, outages: &[&Outage], window: Window) -> Markup {
     let now = window.now;
-    let length = |length: Duration| language::generated(span(length));
+    let length = |length: Duration| span_in(tasuki_app::wording::current(), length);
     // Outages that fall in the same steps share a mark. Unplanned ones are drawn last, on top.
     let mut marks: BTreeMap<(bool, u64, u64), Vec<&Outage>> = BTreeMap::new();
     for one in outages {

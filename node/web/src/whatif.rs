@@ -11,7 +11,7 @@ use tasuki_render::forecast::happens;
 
 use super::{
     forecast::{outcome, steps},
-    language::{self, msg, t},
+    language::{msg, t},
     page::{Badge, Page, PageContext, Part, group_link, table_head},
     picture,
     requests::Fields,
@@ -63,12 +63,12 @@ fn single_failures_table(rows: &[MatrixRow]) -> Markup {
             (table_head(&[msg!("Failure"), msg!("Groups offline"), msg!("Effect")]))
             tbody { @for row in rows {
                 tr {
-                    th scope="row" { (language::generated(&row.loss)) }
+                    th scope="row" { (row.loss) }
                     td data-label=(t!("Groups offline")) {
                         @if row.down.is_empty() { (Badge::Good.says(t!("none"))) }
                         @else { (Badge::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
                     }
-                    td data-label=(t!("Effect")) { (language::generated(happens(row))) }
+                    td data-label=(t!("Effect")) { (happens(row)) }
                 }
             } }
         }

@@ -35,7 +35,7 @@ macro_rules! kinds {
 }
 
 pub(super) fn all() -> impl Iterator<Item = &'static Kind> {
-    [TEXT, CHANGES, REASONS, STEPS, ACTIONS, ALERTS].into_iter().flatten()
+    [TEXT, CHANGES, REASONS, STEPS, ACTIONS, ALERTS, SERVER_ALERTS].into_iter().flatten()
 }
 
 /// The kinds of the event in a field with this name.
@@ -45,7 +45,7 @@ pub(super) fn nested_in(field: &str) -> Option<&'static [Kind]> {
         "reason" => Some(REASONS),
         "step" => Some(STEPS),
         "action" => Some(ACTIONS),
-        "alert" => Some(ALERTS),
+        "alert" => Some(SERVER_ALERTS),
         _ => None,
     }
 }
@@ -79,8 +79,9 @@ fn is_word(field: &str) -> bool {
 
 /// The most specific kind whose stored sentence matches, or else a text. Nested events stay sentences until they are
 /// rendered.
-pub(super) fn parse(kinds: &'static [Kind], sentence: &str) -> Event {
-    let matches = kinds.iter().filter_map(|kind| Some((kind, match_named(sentence, kind.stored, is_word)?)));
+pub(super) fn parse(kinds: impl IntoIterator<Item = &'static Kind>, sentence: &str) -> Event {
+    let matches =
+        kinds.into_iter().filter_map(|kind| Some((kind, match_named(sentence, kind.stored, is_word)?)));
     let fitting = matches.filter(|(kind, values)| {
         // Outside text follows a colon and ends the sentence, so no other field reaches into it.
         let inner = &values[..values.len() - usize::from(kind.stored.ends_with('}'))];
@@ -314,7 +315,8 @@ kinds! { REASONS:
     // Only addresses and networks report a missing prerequisite: their interface or its link.
     network_lost(resource, server) = "what {resource} needs of the outside is missing on {server}, and not elsewhere"
         => "{resource} has no network on {server}";
-    rule_unmet(group, unmet) = "{group} requires {unmet}";
+    // The rule may be a requirement or a preference.
+    rule_unmet(group, unmet) = "{group} requires {unmet}" => "{group} expects {unmet}";
     attribute_unchanged() = "the value has not changed since its agent set it";
 
     // Dependencies
@@ -352,12 +354,6 @@ kinds! { ALERTS:
     leftovers_are_gone(server) = "{server} has stopped its leftover resources";
     ports_are_blocked(server, ports) = "{server} cannot open a connection to {ports}";
     ports_are_open(server) = "{server} has no blocked port";
-    #[expect(dead_code, reason = "a server raises it as a sentence")]
-    detect_is_too_low(server, gap, network, timeout, detect, better) =
-        "beats from {server} come up to {gap} ms apart on {network}, which waits {timeout} ms: `detect` of {detect} ms \
-         is too tight for it; {better} ms would do"
-        => "heartbeats from {server} on {network} are up to {gap} ms apart (timeout {timeout} ms): `detect` of \
-            {detect} ms is too low; use {better} ms";
 
     // Groups and monitors
     group_fails_over(group, server, reason) = "{group} fails over to {server}: {reason}";
@@ -387,4 +383,14 @@ kinds! { ALERTS:
         => "the replica of {volume} on {server} is up to date again";
     replicas_differ(volume) = "the replicas of {volume} differ: one of them has corrupt data";
     replicas_agree(volume) = "the replicas of {volume} no longer differ";
+}
+
+// A server proposes its own alerts as sentences, which are shown as they are. This one is reworded.
+kinds! { SERVER_ALERTS:
+    #[expect(dead_code, reason = "a server raises it as a sentence")]
+    detect_is_too_low(server, gap, network, timeout, detect, better) =
+        "beats from {server} come up to {gap} ms apart on {network}, which waits {timeout} ms: `detect` of {detect} ms \
+         is too tight for it; {better} ms would do"
+        => "heartbeats from {server} on {network} are up to {gap} ms apart (timeout {timeout} ms): `detect` of \
+            {detect} ms is too low; use {better} ms";
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Event, Language, Placement, fill, kinds};
 use crate::{
+    alerts::kinds::{Source, kind},
     ids::Revision,
     registry::{
         Author, Change, Shared, State,
@@ -163,7 +164,13 @@ impl EventLog {
     #[must_use]
     pub fn of_alert(&self, alert: &Alert) -> Cow<'_, Event> {
         let recorded = self.alerts.get(&alert.id).map(|event| &**event).filter(|event| event.is_known());
-        recorded.map_or_else(|| Cow::Owned(Event::from_stored_alert(&alert.text)), Cow::Borrowed)
+        let is_of_server =
+            || kind(&alert.kind).is_some_and(|kind| matches!(kind.source, Source::Server { .. }));
+        match recorded {
+            Some(event) => Cow::Borrowed(event),
+            None if is_of_server() => Cow::Owned(kinds::parse(kinds::SERVER_ALERTS, &alert.text)),
+            None => Cow::Owned(Event::from_stored_alert(&alert.text)),
+        }
     }
 
     pub(crate) fn change_mut(&mut self, revision: Revision) -> Option<&mut ChangeEvent> {

@@ -7,7 +7,7 @@
 //! | `template` | filling and matching of templates |
 //!
 //! The registry also keeps one sentence for each change and alert, which programs read and which never changes. People
-//! get a rendering of the event. Only a sentence without an event, from before level 24, is parsed.
+//! get a rendering of the event. Only sentences from before level 24 are parsed, and the alert TSK-1790.
 
 pub(crate) mod kinds;
 mod log;
@@ -104,7 +104,7 @@ impl Event {
     /// Parses the stored sentence of an alert.
     #[must_use]
     pub fn from_stored_alert(sentence: &str) -> Self {
-        kinds::parse(kinds::ALERTS, sentence)
+        kinds::parse(kinds::ALERTS.iter().chain(kinds::SERVER_ALERTS), sentence)
     }
 
     /// Parses the stored name of a final action.
@@ -134,6 +134,15 @@ impl Event {
         match self.fields().find(|(own, _)| *own == name)? {
             (_, Field::Text(text)) => Some(text),
             (_, Field::Event(_)) => None,
+        }
+    }
+
+    /// The value of a field that is an event.
+    #[must_use]
+    pub fn nested(&self, name: &str) -> Option<&Self> {
+        match self.fields().find(|(own, _)| *own == name)? {
+            (_, Field::Event(event)) => Some(event),
+            (_, Field::Text(_)) => None,
         }
     }
 

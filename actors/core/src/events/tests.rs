@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    kinds::{self, ACTIONS, ALERTS, CHANGES, REASONS, STEPS},
+    kinds::{self, ACTIONS, ALERTS, CHANGES, REASONS, SERVER_ALERTS, STEPS},
     template::placeholders,
     *,
 };
@@ -21,7 +21,7 @@ fn kinds_are_unique_and_their_templates_use_their_fields() {
 
 #[test]
 fn a_stored_sentence_is_parsed_into_the_event_that_wrote_it() {
-    for table in [CHANGES, REASONS, STEPS, ACTIONS, ALERTS] {
+    for table in [CHANGES, REASONS, STEPS, ACTIONS, ALERTS, SERVER_ALERTS] {
         for kind in table.iter().filter(|kind| placeholders(kind.stored).count() == kind.fields.len()) {
             let fields = kind.fields.iter().map(|name| (*name, Field::Text(format!("some-{name}"))));
             let event = Event::new(kind.name, fields);

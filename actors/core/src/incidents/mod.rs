@@ -39,7 +39,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::tracker::{Before, follow, follow_recovery};
 pub use self::{
     log::{INCIDENTS_LIMIT, Incidents, OPEN_LIMIT, OUTAGES_LIMIT},
-    text::{Description, describe, span},
+    text::{Description, describe, describe_in, span, span_in},
 };
 use crate::{
     ids::{GroupName, MonitorName, ResourceName, ServerName},

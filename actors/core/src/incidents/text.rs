@@ -1,5 +1,4 @@
-//! The texts of an incident, for messages, pages and the command line. The web manager translates them by their
-//! patterns.
+//! The texts of an incident, for messages, pages and the command line.
 
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::{
         state::{ClusterMode, FailureKind, StartEvent},
     },
     time::WallTime,
+    wording::{Wording, sentence},
 };
 
 /// An incident in words.
@@ -32,46 +32,67 @@ pub struct Description {
 
 #[must_use]
 pub fn describe(state: &State, incident: &Incident, now: WallTime) -> Description {
+    describe_in(Wording::Stable, state, incident, now)
+}
+
+#[must_use]
+pub fn describe_in(wording: Wording, state: &State, incident: &Incident, now: WallTime) -> Description {
     if let Some((me, _)) =
         incident.servers.iter().find(|(_, absence)| incident.id == 0 && absence.gap.is_some())
     {
-        return describe_local(incident, me, now);
+        return describe_local(wording, incident, me, now);
     }
     let lasting = state.incidents.outages_of(incident.id).filter(|one| one.until.is_none());
     let (tolerated, down): (Vec<&Outage>, _) =
         lasting.partition(|one| state.incidents.tolerated.contains(&one.group));
     let missing = tolerated.first().map(|outage| &outage.group);
-    let headline = headline(state, incident, &down, missing, now);
-    let cause = cause(state, incident, now);
+    let headline = headline(wording, state, incident, &down, missing, now);
+    let cause = cause(wording, state, incident, now);
     Description {
-        headline: if incident.drill { format!("drill: {headline}") } else { headline },
-        cause: incident
-            .follows
-            .map_or_else(|| cause.clone(), |id| format!("soon after incident {id}: {cause}")),
-        did: did(state, incident),
-        next: next(state, incident, down.first().copied(), missing),
+        headline: if incident.drill { sentence!(wording, "drill: {headline}", headline) } else { headline },
+        cause: incident.follows.map_or_else(
+            || cause.clone(),
+            |id| sentence!(wording, "soon after incident {id}: {cause}", id, cause),
+        ),
+        did: did(wording, state, incident),
+        next: next(wording, state, incident, down.first().copied(), missing),
     }
 }
 
 /// A length of time, such as `3.9 s`, `4 min 10 s` or `2 h 5 min`.
 #[must_use]
 pub fn span(length: Duration) -> String {
+    span_in(Wording::Stable, length)
+}
+
+#[must_use]
+pub fn span_in(wording: Wording, length: Duration) -> String {
     match length.as_secs() {
-        0 if length.subsec_millis() < 100 => format!("{} ms", length.subsec_millis()),
-        seconds @ ..60 => format!("{seconds}.{} s", length.subsec_millis() / 100),
-        seconds @ ..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
-        seconds @ ..86_400 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
-        seconds => format!("{} d {} h", seconds / 86_400, seconds / 3600 % 24),
+        0 if length.subsec_millis() < 100 => sentence!(wording, "{ms} ms", ms = length.subsec_millis()),
+        seconds @ ..60 => {
+            sentence!(wording, "{seconds}.{tenths} s", seconds, tenths = length.subsec_millis() / 100)
+        }
+        seconds @ ..3600 => {
+            sentence!(wording, "{minutes} min {seconds} s", minutes = seconds / 60, seconds = seconds % 60)
+        }
+        seconds @ ..86_400 => {
+            sentence!(wording, "{hours} h {minutes} min", hours = seconds / 3600, minutes = seconds / 60 % 60)
+        }
+        seconds => {
+            sentence!(wording, "{days} d {hours} h", days = seconds / 86_400, hours = seconds / 3600 % 24)
+        }
     }
 }
 
 /// Names the first of `count` groups.
-fn names<'a>(mut groups: impl Iterator<Item = &'a GroupName>, count: u32) -> String {
+fn names<'a>(wording: Wording, mut groups: impl Iterator<Item = &'a GroupName>, count: u32) -> String {
     match (groups.next(), groups.next()) {
         (None, _) => String::new(),
         (Some(first), _) if count <= 1 => first.to_string(),
-        (Some(first), Some(second)) if count == 2 => format!("{first} and {second}"),
-        (Some(first), _) => format!("{first} and {} more", count - 1),
+        (Some(first), Some(second)) if count == 2 => {
+            sentence!(wording, "{first} and {second}", first, second)
+        }
+        (Some(first), _) => sentence!(wording, "{first} and {count} more", first, count = count - 1),
     }
 }
 
@@ -83,61 +104,92 @@ fn away(incident: &Incident) -> impl Iterator<Item = &ServerName> {
     incident.servers.keys().filter(|server| incident.is_away(server))
 }
 
-fn describe_local(incident: &Incident, me: &ServerName, now: WallTime) -> Description {
-    let groups = names(incident.groups.iter(), incident.affected);
+fn describe_local(wording: Wording, incident: &Incident, me: &ServerName, now: WallTime) -> Description {
+    let groups = names(wording, incident.groups.iter(), incident.affected);
     let headline = match incident.affected {
-        0 => format!("{me} has no quorum: services may be down"),
-        1 => format!("{me} has no quorum: {groups} is down there"),
-        _ => format!("{me} has no quorum: {groups} are down there"),
+        0 => sentence!(wording, "{me} has no quorum: services may be down", me),
+        1 => sentence!(wording, "{me} has no quorum: {groups} is down there", me, groups),
+        _ => sentence!(wording, "{me} has no quorum: {groups} are down there", me, groups),
     };
-    let did = (incident.affected > 0).then(|| format!("froze or stopped {groups} on {me}"));
+    let did =
+        (incident.affected > 0).then(|| sentence!(wording, "froze or stopped {groups} on {me}", groups, me));
     let missing = list(incident.servers.keys().filter(|server| *server != me));
-    let missing = if missing.is_empty() { missing } else { format!("; it does not reach {missing}") };
+    let missing = if missing.is_empty() {
+        missing
+    } else {
+        sentence!(wording, "; it does not reach {missing}", missing)
+    };
     Description {
         headline,
-        cause: format!(
-            "{me} has had no lease from a majority of the servers for {}{missing}",
-            span(between(incident.since, now))
-        ),
+        cause: sentence!(
+            wording,
+            "{me} has had no lease from a majority of the servers for {length}",
+            me,
+            length = span_in(wording, between(incident.since, now))
+        ) + &missing,
         did: did.into_iter().collect(),
-        next:
+        next: sentence!(
+            wording,
             "if the other servers have a quorum, they take over; otherwise start them or repair the network, \
                and the services resume"
-                .to_owned(),
+        ),
     }
 }
 
 fn headline(
+    wording: Wording,
     state: &State,
     incident: &Incident,
     down: &[&Outage],
     missing: Option<&GroupName>,
     now: WallTime,
 ) -> String {
-    let outage = span(incident.outage(now));
+    let outage = span_in(wording, incident.outage(now));
     if incident.down > 0 {
-        return format!("{}: down for {outage}", names(down.iter().map(|one| &one.group), incident.down));
+        return sentence!(
+            wording,
+            "{groups}: down for {outage}",
+            groups = names(wording, down.iter().map(|one| &one.group), incident.down),
+            outage
+        );
     }
     if incident.affected == 0 {
-        return headline_without_outage(state, incident, missing, now);
+        return headline_without_outage(wording, state, incident, missing, now);
     }
-    let groups = names(incident.groups.iter(), incident.affected);
+    let groups = names(wording, incident.groups.iter(), incident.affected);
     let Some(last) = &incident.last else {
-        return format!("{groups}: another instance serves, {outage} outage");
+        return sentence!(wording, "{groups}: another instance serves, {outage} outage", groups, outage);
     };
     match (&last.online, incident.affected) {
-        (None, 1) => format!("{groups}: stopped after {outage} outage"),
+        (None, 1) => sentence!(wording, "{groups}: stopped after {outage} outage", groups, outage),
         (Some(online), 1) if last.is_failover() => {
-            format!("{groups}: failed over to {}, {outage} outage", online.server)
+            sentence!(
+                wording,
+                "{groups}: failed over to {server}, {outage} outage",
+                groups,
+                server = online.server,
+                outage
+            )
         }
-        (Some(online), 1) => format!("{groups}: running again on {}, {outage} outage", online.server),
-        _ if incident.stopped > 0 => format!("{groups}: running again or stopped, {outage} outage"),
-        _ if incident.failovers >= incident.affected => format!("{groups}: failed over, {outage} outage"),
-        _ => format!("{groups}: running again, {outage} outage"),
+        (Some(online), 1) => sentence!(
+            wording,
+            "{groups}: running again on {server}, {outage} outage",
+            groups,
+            server = online.server,
+            outage
+        ),
+        _ if incident.stopped > 0 => {
+            sentence!(wording, "{groups}: running again or stopped, {outage} outage", groups, outage)
+        }
+        _ if incident.failovers >= incident.affected => {
+            sentence!(wording, "{groups}: failed over, {outage} outage", groups, outage)
+        }
+        _ => sentence!(wording, "{groups}: running again, {outage} outage", groups, outage),
     }
 }
 
 fn headline_without_outage(
+    wording: Wording,
     state: &State,
     incident: &Incident,
     missing: Option<&GroupName>,
@@ -145,10 +197,10 @@ fn headline_without_outage(
 ) -> String {
     match (missing, incident.cause.group()) {
         (Some(instance), _) if away(incident).next().is_none() => {
-            return format!("{instance} is down; no service is affected");
+            return sentence!(wording, "{instance} is down; no service is affected", instance);
         }
         (None, Some(instance)) if incident.servers.is_empty() => {
-            return format!("{instance} was down; no service was affected");
+            return sentence!(wording, "{instance} was down; no service was affected", instance);
         }
         _ => {}
     }
@@ -158,11 +210,18 @@ fn headline_without_outage(
         (Status::Resolved, _)
             if incident.servers.keys().all(|server| !state.servers.contains_key(server)) =>
         {
-            format!("{servers}: removed; no service was affected")
+            sentence!(wording, "{servers}: removed; no service was affected", servers)
         }
-        (Status::Resolved, _) => format!("{servers}: back after {}; no service was affected", span(length)),
-        (_, 1) => format!("{} is lost; no service is affected", list(away(incident))),
-        _ => format!("{} are lost; no service is affected", list(away(incident))),
+        (Status::Resolved, _) => sentence!(
+            wording,
+            "{servers}: back after {length}; no service was affected",
+            servers,
+            length = span_in(wording, length)
+        ),
+        (_, 1) => {
+            sentence!(wording, "{server} is lost; no service is affected", server = list(away(incident)))
+        }
+        _ => sentence!(wording, "{servers} are lost; no service is affected", servers = list(away(incident))),
     }
 }
 
@@ -170,61 +229,94 @@ fn length_of(absence: &Absence, now: WallTime) -> Duration {
     between(absence.since, absence.back.unwrap_or(now))
 }
 
-fn cause(state: &State, incident: &Incident, now: WallTime) -> String {
+fn cause(wording: Wording, state: &State, incident: &Incident, now: WallTime) -> String {
     let with =
         |text: String, detail: &str| if detail.is_empty() { text } else { format!("{text}: {detail}") };
     let lost = || incident.servers.iter().filter(|(_, absence)| absence.lost.is_some());
     let lost_names = list(lost().map(|(server, _)| server));
     match &incident.cause {
         Cause::ServerLost { .. } if lost().all(|(_, absence)| absence.lost == absence.back) => {
-            format!("{lost_names} restarted without a shutdown")
+            sentence!(wording, "{lost_names} restarted without a shutdown", lost_names)
         }
-        Cause::ServerLost { .. } => format!("{lost_names} stopped responding"),
+        Cause::ServerLost { .. } => sentence!(wording, "{lost_names} stopped responding", lost_names),
         Cause::QuorumLost => {
             let reported = || incident.servers.iter().filter(|(_, absence)| absence.gap.is_some());
-            let Some(length) = reported().map(|(_, absence)| length_of(absence, now)).min().map(span) else {
+            let Some(length) = reported().map(|(_, absence)| length_of(absence, now)).min() else {
                 // A forced recovery declares the servers lost in the change that opens its incident.
                 let is_forced = incident.since == incident.opened
                     && lost().any(|(_, it)| it.lost == Some(incident.opened));
                 return match is_forced {
-                    true => "the quorum was lost, and an operator recovered the cluster by force".to_owned(),
-                    false => format!("{lost_names} stopped responding"),
+                    true => sentence!(
+                        wording,
+                        "the quorum was lost, and an operator recovered the cluster by force"
+                    ),
+                    false => sentence!(wording, "{lost_names} stopped responding", lost_names),
                 };
             };
+            let length = span_in(wording, length);
             if lost_names.is_empty() {
-                format!("{} had no quorum for {length}", list(reported().map(|(server, _)| server)))
+                sentence!(
+                    wording,
+                    "{servers} had no quorum for {length}",
+                    servers = list(reported().map(|(server, _)| server)),
+                    length
+                )
             } else {
-                format!("the quorum was lost for {length}; {lost_names} stopped responding")
+                sentence!(
+                    wording,
+                    "the quorum was lost for {length}; {lost_names} stopped responding",
+                    length,
+                    lost_names
+                )
             }
         }
         Cause::ResourceFailed { resource, server, detail, .. } => {
-            with(format!("resource {resource} failed on {server}"), detail)
+            with(sentence!(wording, "resource {resource} failed on {server}", resource, server), detail)
         }
         Cause::CheckFailed { monitor, server, detail, .. } => {
-            with(format!("monitor {monitor} failed on {server}"), detail)
+            with(sentence!(wording, "monitor {monitor} failed on {server}", monitor, server), detail)
         }
         Cause::RuleUnmet { group, server, unmet } => {
             let config = state.groups.get(group).and_then(|entry| entry.config.as_ref());
             let mut followed = config.iter().flat_map(|config| &config.value.rules.healthy);
             match followed.any(|monitor| unmet.starts_with(&format!("`{monitor}` "))) {
-                true => format!("{group} left {server}, because it prefers {unmet}"),
-                false => format!("{group} left {server}, because it requires {unmet}"),
+                true => sentence!(
+                    wording,
+                    "{group} left {server}, because it prefers {unmet}",
+                    group,
+                    server,
+                    unmet
+                ),
+                false => sentence!(
+                    wording,
+                    "{group} left {server}, because it requires {unmet}",
+                    group,
+                    server,
+                    unmet
+                ),
             }
         }
-        Cause::Many => "more groups failed than there may be open incidents".to_owned(),
+        Cause::Many => sentence!(wording, "more groups failed than there may be open incidents"),
     }
 }
 
-fn did(state: &State, incident: &Incident) -> Vec<String> {
+fn did(wording: Wording, state: &State, incident: &Incident) -> Vec<String> {
     let mut did = Vec::new();
     for (server, absence) in &incident.servers {
         match absence.lost {
             Some(lost) if absence.back != Some(lost) => {
-                did.push(format!("declared {server} lost after {}", span(between(absence.since, lost))));
+                did.push(sentence!(
+                    wording,
+                    "declared {server} lost after {length}",
+                    server,
+                    length = span_in(wording, between(absence.since, lost))
+                ));
             }
-            None if absence.gap.is_none() => did.push(format!("took {server} down as the final action")),
+            None if absence.gap.is_none() => {
+                did.push(sentence!(wording, "took {server} down as the final action", server))
+            }
             None if incident.affected > 0 => {
-                did.push(format!("isolated {server} until it had a lease again"))
+                did.push(sentence!(wording, "isolated {server} until it had a lease again", server))
             }
             _ => {}
         }
@@ -234,20 +326,20 @@ fn did(state: &State, incident: &Incident) -> Vec<String> {
                 && item.at >= absence.since
                 && absence.back.is_none_or(|back| item.at <= back)
         }) {
-            did.push(format!("fenced {server}"));
+            did.push(sentence!(wording, "fenced {server}", server));
         }
     }
     match incident.restarts {
         0 => {}
-        1 => did.push("restarted a resource once".to_owned()),
-        count => did.push(format!("restarted resources {count} times")),
+        1 => did.push(sentence!(wording, "restarted a resource once")),
+        count => did.push(sentence!(wording, "restarted resources {count} times", count)),
     }
-    did.extend(failovers(state, incident));
+    did.extend(failovers(wording, state, incident));
     did
 }
 
 /// The failovers that have ended, and those that have not.
-fn failovers(state: &State, incident: &Incident) -> impl Iterator<Item = String> {
+fn failovers(wording: Wording, state: &State, incident: &Incident) -> impl Iterator<Item = String> {
     let is_under_way = |outage: &&Outage| {
         outage.until.is_none()
             && outage.assigned.as_ref().is_some_and(|to| outage.from.as_ref() != Some(&to.server))
@@ -257,32 +349,49 @@ fn failovers(state: &State, incident: &Incident) -> impl Iterator<Item = String>
         incident.last.as_ref().filter(|last| last.is_failover()).and_then(|last| last.online.as_ref());
     let ended = match ((incident.failovers as usize).saturating_sub(under_way), moved, &incident.groups[..]) {
         (0, ..) => None,
-        (1, Some(online), [group]) => Some(format!("failed {group} over to {}", online.server)),
-        (1, ..) => Some("carried out 1 failover".to_owned()),
-        (count, ..) => Some(format!("carried out {count} failovers")),
+        (1, Some(online), [group]) => {
+            Some(sentence!(wording, "failed {group} over to {server}", group, server = online.server))
+        }
+        (1, ..) => Some(sentence!(wording, "carried out 1 failover")),
+        (count, ..) => Some(sentence!(wording, "carried out {count} failovers", count)),
     };
     ended.into_iter().chain(match under_way {
         0 => None,
-        1 => Some("began 1 failover, which has not finished".to_owned()),
-        count => Some(format!("began {count} failovers, which have not finished")),
+        1 => Some(sentence!(wording, "began 1 failover, which has not finished")),
+        count => Some(sentence!(wording, "began {count} failovers, which have not finished", count)),
     })
 }
 
-fn next(state: &State, incident: &Incident, down: Option<&Outage>, missing: Option<&GroupName>) -> String {
+fn next(
+    wording: Wording,
+    state: &State,
+    incident: &Incident,
+    down: Option<&Outage>,
+    missing: Option<&GroupName>,
+) -> String {
     match (down, away(incident).next()) {
-        (Some(outage), _) => next_for_group(state, incident, &outage.group),
+        (Some(outage), _) => next_for_group(wording, state, incident, &outage.group),
         (None, Some(server)) => {
-            format!("start {server} again; if it is lost for good, run `tasuki server remove {server}`")
+            sentence!(
+                wording,
+                "start {server} again; if it is lost for good, run `tasuki server remove {server}`",
+                server
+            )
         }
-        (None, None) => {
-            missing.map_or_else(|| "nothing".to_owned(), |group| next_for_group(state, incident, group))
-        }
+        (None, None) => missing.map_or_else(
+            || sentence!(wording, "nothing"),
+            |group| next_for_group(wording, state, incident, group),
+        ),
     }
 }
 
-fn next_for_group(state: &State, incident: &Incident, group: &GroupName) -> String {
+fn next_for_group(wording: Wording, state: &State, incident: &Incident, group: &GroupName) -> String {
     let explain = || {
-        format!("{group} starts when a server can take it; `tasuki explain {group}` says what it waits for")
+        sentence!(
+            wording,
+            "{group} starts when a server can take it; `tasuki explain {group}` says what it waits for",
+            group
+        )
     };
     let Some(entry) = state.groups.get(group) else { return explain() };
     let ownership = &entry.ownership.value;
@@ -290,25 +399,33 @@ fn next_for_group(state: &State, incident: &Incident, group: &GroupName) -> Stri
         let fencing = state.servers.get(owner).and_then(|entry| entry.fencing.as_ref());
         return match fencing.map(|item| &item.value.state) {
             Some(FencingState::Failed) => {
-                format!(
-                    "{owner} could not be fenced: make sure that it is off, then run `tasuki fence confirm {owner} --yes`"
+                sentence!(
+                    wording,
+                    "{owner} could not be fenced: make sure that it is off, then run `tasuki fence confirm {owner} --yes`",
+                    owner
                 )
             }
-            Some(FencingState::Requested) => format!("{group} fails over once {owner} is fenced"),
+            Some(FencingState::Requested) => {
+                sentence!(wording, "{group} fails over once {owner} is fenced", group, owner)
+            }
             _ if incident.cause.is_of_servers() => {
-                format!("{group} waits for {owner} until its failover delay ends")
+                sentence!(wording, "{group} waits for {owner} until its failover delay ends", group, owner)
             }
             _ => explain(),
         };
     }
     if let Some(server) = ownership.retained_on() {
-        return format!("{group} runs only on {server}, and waits for it");
+        return sentence!(wording, "{group} runs only on {server}, and waits for it", group, server);
     }
     if state.in_maintenance(group) {
-        return format!("{group} is in maintenance, and is not recovered until that ends");
+        return sentence!(wording, "{group} is in maintenance, and is not recovered until that ends", group);
     }
     if state.cluster_mode() != ClusterMode::Running {
-        return format!("the cluster is suspended or shutting down, so {group} is not recovered");
+        return sentence!(
+            wording,
+            "the cluster is suspended or shutting down, so {group} is not recovered",
+            group
+        );
     }
     let Some(owner) = &ownership.owner else {
         let is_manual =
@@ -316,7 +433,11 @@ fn next_for_group(state: &State, incident: &Incident, group: &GroupName) -> Stri
         let fails_over =
             ownership.vacated.as_ref().is_some_and(|vacate| vacate.event == StartEvent::Failover);
         return match is_manual && fails_over {
-            true => format!("the failover of {group} is manual: run `tasuki group start {group}`"),
+            true => sentence!(
+                wording,
+                "the failover of {group} is manual: run `tasuki group start {group}`",
+                group
+            ),
             false => explain(),
         };
     };
@@ -324,24 +445,37 @@ fn next_for_group(state: &State, incident: &Incident, group: &GroupName) -> Stri
         entry.report.as_ref().map(|report| &report.value).filter(|report| report.epoch == ownership.epoch);
     match report.and_then(|report| report.failed.as_ref()) {
         Some(failed) if failed.kind == FailureKind::Stop => {
-            format!(
-                "{owner} keeps trying to stop {}; {group} cannot start elsewhere before that",
-                failed.resource
+            sentence!(
+                wording,
+                "{owner} keeps trying to stop {resource}; {group} cannot start elsewhere before that",
+                owner,
+                resource = failed.resource,
+                group
             )
         }
-        _ if ownership.release.is_some() => format!("{group} is stopping on {owner}, to start again"),
+        _ if ownership.release.is_some() => {
+            sentence!(wording, "{group} is stopping on {owner}, to start again", group, owner)
+        }
         Some(failed) if matches!(failed.kind, FailureKind::Start | FailureKind::Ended) => {
-            format!(
-                "the cluster keeps retrying, with growing pauses; `tasuki resource log {}` shows the output",
-                failed.resource
+            sentence!(
+                wording,
+                "the cluster keeps retrying, with growing pauses; `tasuki resource log {resource}` shows the output",
+                resource = failed.resource
             )
         }
-        Some(_) => format!(
-            "unless it can fail over, {group} stays failed: fix the cause, then run `tasuki group start {group}`"
+        Some(_) => sentence!(
+            wording,
+            "unless it can fail over, {group} stays failed: fix the cause, then run `tasuki group start {group}`",
+            group
         ),
         None if is_serving(entry) => {
-            format!("{group} runs on {owner}, but does not serve; `tasuki check` says why")
+            sentence!(
+                wording,
+                "{group} runs on {owner}, but does not serve; `tasuki check` says why",
+                group,
+                owner
+            )
         }
-        None => format!("{group} is starting on {owner}"),
+        None => sentence!(wording, "{group} is starting on {owner}", group, owner),
     }
 }

@@ -1,7 +1,5 @@
 //! Ranks the eligible servers of a unit by an ordered list of preference rules.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 pub use super::constraint::Rejection;
@@ -15,6 +13,7 @@ use crate::{
     ids::{Revision, ServerName},
     monitor::is_bad_for,
     registry::state::{GroupEntry, StartEvent},
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// A preference rule. Earlier variants take precedence.
@@ -61,29 +60,31 @@ pub enum Rule {
     Number,
 }
 
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Required => "it has the required attributes",
-            Self::Confirmed => "its required attributes are confirmed",
-            Self::Healthy => "it is healthier by the monitors of prefer_healthy",
-            Self::Preferred => "it has the preferred attributes",
-            Self::Chosen => "it was chosen explicitly",
-            Self::Exclusive => "no other exclusive group is there",
-            Self::Outside => "its external prerequisites are available",
-            Self::Stray => "a stray runs there, which blocks a start elsewhere",
-            Self::HandedOn => "it has a lower fail count",
-            Self::Score => "it has a higher promotion score",
-            Self::Siblings => "fewer instances of the same resource are there",
-            Self::Others => "more related groups can run",
-            Self::Weak => "more weak dependencies run there",
-            Self::Dispersion => "fewer dispersion targets run there",
-            Self::Attraction => "more attraction targets run there",
-            Self::ListOrder => "it comes earlier in the list of servers",
-            Self::FirstRisen => "the hard dependency started there first",
-            Self::Load => "it has less load",
-            Self::Number => "it has the lower server number",
-        })
+display_stable!(Rule);
+
+impl Worded for Rule {
+    fn worded(&self, wording: Wording) -> String {
+        match self {
+            Self::Required => sentence!(wording, "it has the required attributes"),
+            Self::Confirmed => sentence!(wording, "its required attributes are confirmed"),
+            Self::Healthy => sentence!(wording, "it is healthier by the monitors of prefer_healthy"),
+            Self::Preferred => sentence!(wording, "it has the preferred attributes"),
+            Self::Chosen => sentence!(wording, "it was chosen explicitly"),
+            Self::Exclusive => sentence!(wording, "no other exclusive group is there"),
+            Self::Outside => sentence!(wording, "its external prerequisites are available"),
+            Self::Stray => sentence!(wording, "a stray runs there, which blocks a start elsewhere"),
+            Self::HandedOn => sentence!(wording, "it has a lower fail count"),
+            Self::Score => sentence!(wording, "it has a higher promotion score"),
+            Self::Siblings => sentence!(wording, "fewer instances of the same resource are there"),
+            Self::Others => sentence!(wording, "more related groups can run"),
+            Self::Weak => sentence!(wording, "more weak dependencies run there"),
+            Self::Dispersion => sentence!(wording, "fewer dispersion targets run there"),
+            Self::Attraction => sentence!(wording, "more attraction targets run there"),
+            Self::ListOrder => sentence!(wording, "it comes earlier in the list of servers"),
+            Self::FirstRisen => sentence!(wording, "the hard dependency started there first"),
+            Self::Load => sentence!(wording, "it has less load"),
+            Self::Number => sentence!(wording, "it has the lower server number"),
+        }
     }
 }
 

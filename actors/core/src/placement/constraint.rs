@@ -1,6 +1,6 @@
 //! The hard constraints that make a server eligible for a unit, and the reasons for rejecting one.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,7 @@ use crate::{
         state::{ServerMode, StartEvent},
         waiting::ExclusiveItem,
     },
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// Why a server cannot take a unit now.
@@ -75,48 +76,75 @@ pub enum Rejection {
     },
 }
 
-impl fmt::Display for Rejection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(Rejection);
+
+impl Worded for Rejection {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::NotListed => f.write_str("it is not in the group's list of servers"),
-            Self::NotJoined => f.write_str("it has not joined the cluster"),
-            Self::Down { because } if because.is_empty() => f.write_str("it is down"),
-            Self::Down { because } => write!(f, "it is down: {because}"),
-            Self::Leaving => f.write_str("it is shutting down"),
-            Self::Standby => f.write_str("it is on standby"),
-            Self::NoLease => f.write_str("its lease is not being renewed"),
-            Self::Leftover => f.write_str("it has not stopped all of the group's resources yet (TSK-1506)"),
+            Self::NotListed => sentence!(wording, "it is not in the group's list of servers"),
+            Self::NotJoined => sentence!(wording, "it has not joined the cluster"),
+            // `because` is in the stable wording.
+            Self::Down { because } if because.is_empty() || wording.is_for_people() => {
+                sentence!(wording, "it is down")
+            }
+            Self::Down { because } => sentence!(wording, "it is down: {reason}", reason = because),
+            Self::Leaving => sentence!(wording, "it is shutting down"),
+            Self::Standby => sentence!(wording, "it is on standby"),
+            Self::NoLease => sentence!(wording, "its lease is not being renewed"),
+            Self::Leftover => {
+                sentence!(wording, "it has not stopped all of the group's resources yet (TSK-1506)")
+            }
             Self::MayStillRun { on } => {
-                write!(f, "a resource of the group may still be running on {on}")
+                sentence!(wording, "a resource of the group may still be running on {on}", on)
             }
             Self::OtherPool { pool } => {
-                write!(f, "it is in server pool {pool}, which is not one of the group's pools")
+                sentence!(wording, "it is in server pool {pool}, which is not one of the group's pools", pool)
             }
             Self::Exclusive { group } => {
-                write!(f, "exclusive group {group} runs there or is moving there")
+                sentence!(wording, "exclusive group {group} runs there or is moving there", group)
             }
-            Self::StillHeld { by, thing } => write!(f, "waiting for {by} to release {thing}"),
+            Self::StillHeld { by, thing } => {
+                sentence!(wording, "waiting for {by} to release {thing}", by, thing)
+            }
             Self::NotUpThere { named } => {
-                write!(f, "{named} is not up there, and must be on the same server")
+                sentence!(wording, "{named} is not up there, and must be on the same server", named)
             }
-            Self::NotUp { named } => write!(f, "its dependency {named} is not up on any server"),
-            Self::Stopping { named } => write!(f, "its stop dependency {named} is stopping"),
-            Self::RuleUnmet { unmet, .. } => write!(f, "the group requires {unmet}"),
-            Self::NotPulledUp => f.write_str("no pullup dependency has started there"),
+            Self::NotUp { named } => {
+                sentence!(wording, "its dependency {named} is not up on any server", named)
+            }
+            Self::Stopping { named } => sentence!(wording, "its stop dependency {named} is stopping", named),
+            Self::RuleUnmet { unmet, .. } => sentence!(wording, "the group requires {unmet}", unmet),
+            Self::NotPulledUp => sentence!(wording, "no pullup dependency has started there"),
             Self::NotFit { resource, score: None } => {
-                write!(f, "the agent of {resource} has not reported a promotion score there yet")
+                sentence!(
+                    wording,
+                    "the agent of {resource} has not reported a promotion score there yet",
+                    resource
+                )
             }
             Self::NotFit { resource, score: Some(score) } => {
-                write!(f, "the agent of {resource} reports that it cannot be promoted there (score {score})")
+                sentence!(
+                    wording,
+                    "the agent of {resource} reports that it cannot be promoted there (score {score})",
+                    resource,
+                    score
+                )
             }
             Self::NotGood { volume, open: Some(open), .. } => {
-                write!(
-                    f,
-                    "its copy of {volume} is not up to date; {open} has the volume open, and a resync from there is under way or needed"
+                sentence!(
+                    wording,
+                    "its copy of {volume} is not up to date; {open} has the volume open, and a resync from there is under way or needed",
+                    volume,
+                    open
                 )
             }
             Self::NotGood { volume, good, open: None } => {
-                write!(f, "its copy of {volume} is not up to date; the copy on {} is", join_names(good))
+                sentence!(
+                    wording,
+                    "its copy of {volume} is not up to date; the copy on {servers} is",
+                    volume,
+                    servers = join_names(good)
+                )
             }
         }
     }

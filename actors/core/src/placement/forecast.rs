@@ -16,6 +16,7 @@ use crate::{
     placement::matrix,
     registry::{Refusal, State, desired_state::DesiredState},
     time::WallTime,
+    wording::Wording,
 };
 
 mod hazard;
@@ -161,6 +162,19 @@ impl ClusterSnapshot {
 /// # Errors
 /// When one of the changes is impossible.
 pub fn forecast(snapshot: &ClusterSnapshot, what_if: &[Change], by: &str) -> Result<Forecast, ForecastError> {
+    forecast_in(Wording::Stable, snapshot, what_if, by)
+}
+
+/// Like [`forecast`], with the operator's commands in this wording.
+///
+/// # Errors
+/// When one of the changes is impossible.
+pub fn forecast_in(
+    wording: Wording,
+    snapshot: &ClusterSnapshot,
+    what_if: &[Change],
+    by: &str,
+) -> Result<Forecast, ForecastError> {
     let down = |change: &Change| match change {
         Change::ServerDown { server } => Some(server.clone()),
         _ => None,
@@ -181,7 +195,9 @@ pub fn forecast(snapshot: &ClusterSnapshot, what_if: &[Change], by: &str) -> Res
     let isolated = matrix::isolated(snapshot, &cuts, &downs);
     let isolated = isolated.into_iter().map(|server| Change::ServerDown { server });
     let all: Vec<Change> = what_if.iter().cloned().chain(isolated).collect();
-    simulate(snapshot, &all, by)
+    let mut simulation = simulation::Simulation::new(snapshot, by);
+    simulation.wording = wording;
+    simulation.run(&all)
 }
 
 /// Like [`forecast`], for callers that have already added the servers isolated by link failures.

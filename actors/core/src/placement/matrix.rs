@@ -12,6 +12,7 @@ use crate::{
     config::{GroupConfig, HeartbeatPath},
     ids::{GroupName, NetworkName, ServerName},
     registry::State,
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// A single failure.
@@ -32,12 +33,14 @@ pub enum Loss {
     },
 }
 
-impl std::fmt::Display for Loss {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+display_stable!(Loss);
+
+impl Worded for Loss {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::Server { server } => write!(f, "server {server}"),
-            Self::Cable { server, network } => write!(f, "{server} on {network}"),
-            Self::Network { network } => write!(f, "network {network}"),
+            Self::Server { server } => sentence!(wording, "server {server}", server),
+            Self::Cable { server, network } => sentence!(wording, "{server} on {network}", server, network),
+            Self::Network { network } => sentence!(wording, "network {network}", network),
         }
     }
 }

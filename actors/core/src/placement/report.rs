@@ -26,6 +26,7 @@ use crate::{
         state::{ClusterMode, Vacate},
         waiting::ExclusiveItem,
     },
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// The explanation of one unit's placement.
@@ -316,35 +317,50 @@ impl fmt::Display for UnitLocation {
     }
 }
 
-impl fmt::Display for UnplacedReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(UnplacedReason);
+
+impl Worded for UnplacedReason {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::Disabled => f.write_str("it is disabled"),
-            Self::NotWanted => f.write_str("its desired state is offline"),
-            Self::PulledUp { by } => write!(f, "{by} has started and pulls it up"),
-            Self::OperatorStarts => f.write_str("its failover is manual: an operator must start it"),
+            Self::Disabled => sentence!(wording, "it is disabled"),
+            Self::NotWanted => sentence!(wording, "its desired state is offline"),
+            Self::PulledUp { by } => sentence!(wording, "{by} has started and pulls it up", by),
+            Self::OperatorStarts => sentence!(wording, "its failover is manual: an operator must start it"),
             Self::StoppedWith { on } => {
-                write!(f, "it stopped with {on}, and no pullup dependency has started since")
+                sentence!(wording, "it stopped with {on}, and no pullup dependency has started since", on)
             }
-            Self::NoServer => f.write_str("no server is eligible"),
+            Self::NoServer => sentence!(wording, "no server is eligible"),
             Self::WaitsForCopy { volume, on } => {
-                write!(f, "it waits for {}, which alone has a good copy of {volume}", join_names(on))
+                sentence!(
+                    wording,
+                    "it waits for {servers}, which alone has a good copy of {volume}",
+                    servers = join_names(on),
+                    volume
+                )
             }
-            Self::StillHeld { by, thing } => write!(f, "it waits for {by}, which still has {thing}"),
-            Self::Needs { named } => write!(f, "it needs {named}, which is not up where it could run"),
-            Self::StartsAfter { named } => write!(f, "it starts after {named}, which is starting"),
+            Self::StillHeld { by, thing } => {
+                sentence!(wording, "it waits for {by}, which still has {thing}", by, thing)
+            }
+            Self::Needs { named } => {
+                sentence!(wording, "it needs {named}, which is not up where it could run", named)
+            }
+            Self::StartsAfter { named } => {
+                sentence!(wording, "it starts after {named}, which is starting", named)
+            }
             Self::OthersFirst { groups } => {
                 let groups: Vec<&str> = groups.iter().map(GroupName::as_str).collect();
-                write!(f, "{} must be started for it first", groups.join(", "))
+                sentence!(wording, "{groups} must be started for it first", groups = groups.join(", "))
             }
             Self::WaitsForServers => {
-                f.write_str("the cluster has just started, and a better server may be up in a moment")
+                sentence!(wording, "the cluster has just started, and a better server may be up in a moment")
             }
-            Self::GivesWay => f.write_str("more related groups can run without it"),
-            Self::PoolsFirst => f.write_str("it waits for the server pools to be filled"),
-            Self::Maintenance => f.write_str("it starts only when its maintenance has ended"),
-            Self::Suspended => f.write_str("the cluster is suspended, so nothing starts automatically"),
-            Self::Stopping => f.write_str("the cluster is being shut down"),
+            Self::GivesWay => sentence!(wording, "more related groups can run without it"),
+            Self::PoolsFirst => sentence!(wording, "it waits for the server pools to be filled"),
+            Self::Maintenance => sentence!(wording, "it starts only when its maintenance has ended"),
+            Self::Suspended => {
+                sentence!(wording, "the cluster is suspended, so nothing starts automatically")
+            }
+            Self::Stopping => sentence!(wording, "the cluster is being shut down"),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Previews which resources survive lease expiry, in groups whose `on_quorum_loss` is not `stop`. For display
 //! only: the guard acts on its records alone (R10).
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use crate::{
     config::{AtLeaseEnd, QuorumLoss},
     group::isolation::{GroupPolicy, actions, is_pinned},
     ids::{GroupName, ResourceName, ServerName},
     registry::{Level, State, state::GroupEntry},
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// A group with resources that survive the expiry of its server's lease.
@@ -22,14 +23,21 @@ pub struct SurvivingResources {
     pub reading: Vec<ResourceName>,
 }
 
-impl fmt::Display for SurvivingResources {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(SurvivingResources);
+
+impl Worded for SurvivingResources {
+    fn worded(&self, wording: Wording) -> String {
         let Self { group, server, frozen, reading } = self;
         if frozen.is_empty() {
             let names: Vec<&str> = reading.iter().map(ResourceName::as_str).collect();
-            write!(f, "of {group} only {} runs on at {server}, reading", names.join(", "))
+            sentence!(
+                wording,
+                "of {group} only {resources} runs on at {server}, reading"
+                    => "{group} keeps only its read-only resources on {server}: {resources}",
+                group, server, resources = names.join(", ")
+            )
         } else {
-            write!(f, "{group} stands still on {server}")
+            sentence!(wording, "{group} stands still on {server}" => "{group} is frozen on {server}", group, server)
         }
     }
 }
@@ -134,18 +142,22 @@ impl IsolatedGroups {
     }
 }
 
-impl fmt::Display for IsolatedGroups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lists = [
-            ("isolated, and resumed unless taken over", &self.resuming),
-            ("still running without a lease", &self.running),
-            ("stopped", &self.stopped),
+display_stable!(IsolatedGroups);
+
+impl Worded for IsolatedGroups {
+    fn worded(&self, wording: Wording) -> String {
+        let names = |groups: &[GroupName]| {
+            (!groups.is_empty()).then(|| groups.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", "))
+        };
+        let clauses = [
+            names(&self.resuming).map(|groups| {
+                sentence!(wording, "isolated, and resumed unless taken over: {groups}", groups)
+            }),
+            names(&self.running)
+                .map(|groups| sentence!(wording, "still running without a lease: {groups}", groups)),
+            names(&self.stopped).map(|groups| sentence!(wording, "stopped: {groups}", groups)),
         ];
-        let clauses = lists.into_iter().filter(|(_, groups)| !groups.is_empty()).map(|(what, groups)| {
-            let names: Vec<&str> = groups.iter().map(GroupName::as_str).collect();
-            format!("{what}: {}", names.join(", "))
-        });
-        f.write_str(&clauses.collect::<Vec<_>>().join("; "))
+        clauses.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 }
 

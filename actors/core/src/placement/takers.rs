@@ -3,7 +3,7 @@
 //! That answer errs towards yes. Promotion scores, pools and attributes may change only once that server is declared
 //! dead, so they are no obstacle here.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use super::{
     board::Board,
@@ -17,6 +17,7 @@ use crate::{
         State,
         state::{ClusterMode, ServerMode, StartEvent, Target},
     },
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// Why no other server takes a group.
@@ -32,16 +33,18 @@ pub enum TakeoverObstacle {
     Dependency(GroupName),
 }
 
-impl fmt::Display for TakeoverObstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(TakeoverObstacle);
+
+impl Worded for TakeoverObstacle {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::Maintenance => f.write_str("it is in maintenance"),
-            Self::ClusterSuspended => f.write_str("the cluster is suspended"),
+            Self::Maintenance => sentence!(wording, "it is in maintenance"),
+            Self::ClusterSuspended => sentence!(wording, "the cluster is suspended"),
             Self::ManualFailover => {
-                f.write_str("its failover is manual; `tasuki group start` starts it elsewhere")
+                sentence!(wording, "its failover is manual; `tasuki group start` starts it elsewhere")
             }
-            Self::NoServer => f.write_str("no other server can run it"),
-            Self::Dependency(group) => write!(f, "it needs {group}, which is still there"),
+            Self::NoServer => sentence!(wording, "no other server can run it"),
+            Self::Dependency(group) => sentence!(wording, "it needs {group}, which is still there", group),
         }
     }
 }

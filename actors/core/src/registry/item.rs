@@ -1,13 +1,12 @@
 //! Registry objects with their revisions, and the entries of the history.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use super::Key;
 use crate::{
     ids::{Revision, ServerName},
     time::WallTime,
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// A value and its last change.
@@ -33,12 +32,14 @@ pub enum Author {
     Operator(String),
 }
 
-impl fmt::Display for Author {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(Author);
+
+impl Worded for Author {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::Leader(server) => write!(f, "leader {server}"),
-            Self::Server(server) => write!(f, "server {server}"),
-            Self::Operator(name) => write!(f, "operator {name}"),
+            Self::Leader(server) => sentence!(wording, "leader {server}", server),
+            Self::Server(server) => sentence!(wording, "server {server}", server),
+            Self::Operator(name) => sentence!(wording, "operator {name}", name),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ids::{GroupName, ServerName},
     time::WallTime,
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// Whether a service works, best first.
@@ -139,6 +140,8 @@ pub struct Evidence {
     subject: String,
     /// It may be the output of a program.
     detail: String,
+    /// How many instances are missing, and how many are wanted.
+    instances: (usize, usize),
 }
 
 impl Evidence {
@@ -148,8 +151,8 @@ impl Evidence {
         server: Option<&ServerName>,
         since: WallTime,
     ) -> Self {
-        let (subject, detail) = Default::default();
-        Self { kind, group: group.clone(), server: server.cloned(), since, subject, detail }
+        let (subject, detail, instances) = Default::default();
+        Self { kind, group: group.clone(), server: server.cloned(), since, subject, detail, instances }
     }
 
     pub(super) fn about(self, subject: &impl fmt::Display, detail: &str) -> Self {
@@ -159,7 +162,8 @@ impl Evidence {
     pub(super) fn missing(self, resource: &impl fmt::Display, missing: usize, wanted: usize) -> Self {
         Self {
             kind: EvidenceKind::InstancesMissing,
-            ..self.about(resource, &format!("{missing} of {wanted}"))
+            instances: (missing, wanted),
+            ..self.about(resource, "")
         }
     }
 
@@ -169,33 +173,68 @@ impl Evidence {
     }
 }
 
-impl fmt::Display for Evidence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, subject, detail, .. } = self;
-        let server = self.server.as_ref().map_or("its server", ServerName::as_str);
+display_stable!(Evidence);
+
+impl Worded for Evidence {
+    fn worded(&self, wording: Wording) -> String {
+        let Self { group, subject, detail, instances: (missing, wanted), .. } = self;
+        let server = self.server.as_ref().map_or(wording.term("its server"), ServerName::as_str);
         let quoted = if detail.is_empty() { String::new() } else { format!(": {detail}") };
         match self.kind {
-            EvidenceKind::CheckPasses => write!(f, "monitor {subject} passes on {server}"),
-            EvidenceKind::Running => write!(f, "{group} runs on {server} without a health check"),
-            EvidenceKind::CheckWarns => write!(f, "monitor {subject} warns on {server}{quoted}"),
-            EvidenceKind::InstancesMissing => write!(f, "{subject} lacks {detail} instances"),
-            EvidenceKind::Stranded => write!(f, "no other server could take {group}"),
-            EvidenceKind::NoSpareVote => write!(f, "the cluster cannot lose one more server"),
-            EvidenceKind::AwaitsCheck => write!(f, "monitor {subject} has not passed on {server} yet"),
-            EvidenceKind::Maintenance => write!(f, "{group} is in maintenance"),
-            EvidenceKind::ServerPaused => write!(f, "{server} has announced a pause"),
-            EvidenceKind::NotReported => write!(f, "{server} has not reported on {group} yet"),
-            EvidenceKind::Unreachable => write!(f, "{server} is unreachable, and may still run {group}"),
-            EvidenceKind::NoQuorum => write!(f, "the state of {group} is not known without a quorum"),
-            EvidenceKind::Changing => write!(f, "{group} is starting, stopping or moving"),
-            EvidenceKind::Recovering => write!(f, "{group} has not recovered from a failure"),
-            EvidenceKind::NotRunning => write!(f, "{group} does not run"),
-            EvidenceKind::NoLease => write!(f, "{server} has lost its lease"),
-            EvidenceKind::CheckFails => write!(f, "monitor {subject} failed on {server}{quoted}"),
-            EvidenceKind::Lacks => write!(f, "resource {subject} failed on {server}{quoted}"),
-            EvidenceKind::CommitsWait => write!(f, "{subject} does not commit on {server}{quoted}"),
-            EvidenceKind::Stopped => write!(f, "{group} is stopped on purpose"),
-            EvidenceKind::Other => Ok(()),
+            EvidenceKind::CheckPasses => {
+                sentence!(wording, "monitor {monitor} passes on {server}", monitor = subject, server)
+            }
+            EvidenceKind::Running => {
+                sentence!(wording, "{group} runs on {server} without a health check", group, server)
+            }
+            EvidenceKind::CheckWarns => {
+                sentence!(wording, "monitor {monitor} warns on {server}", monitor = subject, server) + &quoted
+            }
+            EvidenceKind::InstancesMissing => sentence!(
+                wording,
+                "{subject} lacks {missing} of {wanted} instances",
+                subject,
+                missing,
+                wanted
+            ),
+            EvidenceKind::Stranded => {
+                sentence!(wording, "no other server could take {groups}", groups = group)
+            }
+            EvidenceKind::NoSpareVote => sentence!(wording, "the cluster cannot lose one more server"),
+            EvidenceKind::AwaitsCheck => sentence!(
+                wording,
+                "monitor {monitor} has not passed on {server} yet",
+                monitor = subject,
+                server
+            ),
+            EvidenceKind::Maintenance => sentence!(wording, "{group} is in maintenance", group),
+            EvidenceKind::ServerPaused => sentence!(wording, "{server} has announced a pause", server),
+            EvidenceKind::NotReported => {
+                sentence!(wording, "{server} has not reported on {group} yet", server, group)
+            }
+            EvidenceKind::Unreachable => {
+                sentence!(wording, "{server} is unreachable, and may still run {group}", server, group)
+            }
+            EvidenceKind::NoQuorum => {
+                sentence!(wording, "the state of {group} is not known without a quorum", group)
+            }
+            EvidenceKind::Changing => sentence!(wording, "{group} is starting, stopping or moving", group),
+            EvidenceKind::Recovering => sentence!(wording, "{group} has not recovered from a failure", group),
+            EvidenceKind::NotRunning => sentence!(wording, "{group} does not run", group),
+            EvidenceKind::NoLease => sentence!(wording, "{server} has lost its lease", server),
+            EvidenceKind::CheckFails => {
+                sentence!(wording, "monitor {monitor} failed on {server}", monitor = subject, server)
+                    + &quoted
+            }
+            EvidenceKind::Lacks => {
+                sentence!(wording, "resource {resource} failed on {server}", resource = subject, server)
+                    + &quoted
+            }
+            EvidenceKind::CommitsWait => {
+                sentence!(wording, "{subject} does not commit on {server}", subject, server) + &quoted
+            }
+            EvidenceKind::Stopped => sentence!(wording, "{group} is stopped on purpose", group),
+            EvidenceKind::Other => String::new(),
         }
     }
 }

@@ -9,6 +9,7 @@ use tasuki_core::{
 };
 
 use super::PlanScenario;
+use crate::wording::say;
 
 /// The most groups that a clause names.
 const MAX_NAMED: usize = 10;
@@ -20,9 +21,9 @@ pub(super) fn describe_losses(
     scenario: &PlanScenario,
     lost: &[ServerName],
     interruptions: &[Interruption],
-) -> String {
+) -> Vec<String> {
     if scenario.config.is_some() {
-        return String::new();
+        return Vec::new();
     }
     let moved: BTreeMap<_, _> = interruptions.iter().map(|one| (&one.group, one.to.as_ref())).collect();
     let owner_after = |group: &GroupName| match moved.get(group) {
@@ -38,12 +39,16 @@ pub(super) fn describe_losses(
         will_be_up && is_resumed && !scenario.standby.contains(server)
     };
 
-    let mut clauses = String::new();
+    let mut clauses = Vec::new();
     for (disk, volume) in &state.volumes {
         let (gone, left): (Vec<&ServerName>, Vec<&ServerName>) =
             volume.value.good.iter().partition(|server| is_lost(server));
         if let ([_, ..], [server]) = (&gone[..], &left[..]) {
-            clauses += &format!("; redundancy is lost: the only up-to-date replica of {disk} is on {server}");
+            clauses.push(say!(
+                "redundancy is lost: the only up-to-date replica of {disk} is on {server}",
+                disk,
+                server
+            ));
         }
     }
     let is_stranded = |group: &GroupName, servers: &[ServerName]| {
@@ -60,7 +65,7 @@ pub(super) fn describe_losses(
     if !stranded.is_empty() {
         let named = stranded[..stranded.len().min(MAX_NAMED)].join(", ");
         let more = if stranded.len() > MAX_NAMED { ", …" } else { "" };
-        clauses += &format!("; redundancy is lost: no other server could take {named}{more}");
+        clauses.push(say!("redundancy is lost: no other server could take {groups}", groups = named + more));
     }
     clauses
 }

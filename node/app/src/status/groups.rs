@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tasuki_core::{
+    events::Placement,
     ids::{GroupName, ResourceName},
     reason::Reason,
     registry::{
@@ -14,7 +15,10 @@ use tasuki_core::{
 };
 
 use super::{GroupStatus, ResourceStatus};
-use crate::monitors;
+use crate::{
+    monitors,
+    wording::{self, say, worded},
+};
 
 /// One group.
 #[must_use]
@@ -96,8 +100,8 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
             one.detail = PROMOTED.to_owned();
         }
     }
-    let waits =
-        unmet_requirement(state, name, entry).map(|(resource, what)| format!("{resource} waits: {what}"));
+    let waits = unmet_requirement(state, name, entry)
+        .map(|(resource, what)| say!("{resource} waits: {what}", resource, what));
     let maintenance = state.maintenance_of(name);
     (plain.maintenance, plain.maintenance_until) = (maintenance.is_some(), maintenance.and_then(|m| m.until));
     plain.restarting = state.member_restart(name).map(|request| request.value.resource.clone());
@@ -201,10 +205,15 @@ fn failure_reason(
         matches!(resource.state, ResourceState::OnlineFailure | ResourceState::OfflineFailure)
             || found == Some(&resource.name)
     })?;
-    Some(format!("resource {}: {}", failed.name, failed.detail))
+    Some(say!("resource {resource}: {detail}", resource = failed.name, detail = failed.detail))
 }
 
 fn placement_reason(ownership: &Ownership) -> Option<String> {
     let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref()).map(|v| &v.reason);
-    vacate.or(ownership.assigned.as_ref().map(|a| &a.reason)).map(ToString::to_string)
+    let reason = vacate.or(ownership.assigned.as_ref().map(|a| &a.reason))?;
+    Some(match (&ownership.release, &ownership.owner) {
+        (Some(_), _) => worded(reason),
+        (None, Some(_)) => reason.in_the_past(Placement::Arrived, wording::current()),
+        (None, None) => reason.in_the_past(Placement::Left, wording::current()),
+    })
 }

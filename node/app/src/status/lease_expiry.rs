@@ -19,6 +19,7 @@ use tasuki_core::{
 };
 
 use super::{GroupStatus, wall_now};
+use crate::wording::{say, worded};
 
 /// The servers that are up in the registry and that this one does not hear, with the waits of their groups.
 pub(crate) struct SilentServers<'a>(BTreeMap<&'a ServerName, SilentServer<'a>>);
@@ -76,7 +77,7 @@ impl GroupStatus {
         self.waits_for_server = obstacle.is_some() || delay > 0 || is_guarded(state, owner) || is_paused;
         let obstacle = obstacle.filter(|_| has_lost_lease(state, owner));
         if let Some(obstacle) = obstacle {
-            self.reason = Some(format!("not taken over, because {obstacle}"));
+            self.reason = Some(say!("not taken over, because {obstacle}", obstacle = worded(obstacle)));
         }
         // Its owner's last report says nothing about the time since.
         if obstacle.is_some() || self.waits_for_server && *is_dead && !is_paused {
@@ -89,23 +90,32 @@ impl GroupStatus {
     /// The actions at lease expiry and the failover delay, one sentence each. Empty below feature level 12.
     #[must_use]
     pub fn lease_expiry_sentences(&self) -> Vec<String> {
-        let verbs = [
-            (AtLeaseEnd::Freeze, "is frozen", "are frozen"),
-            (AtLeaseEnd::Stop, "is stopped", "are stopped"),
-            (AtLeaseEnd::RunOn, "keeps running", "keep running"),
-        ];
-        let clauses = verbs.into_iter().filter_map(|(action, one, many)| {
-            let resources = self.resources.iter().filter(|resource| resource.at_lease_end == Some(action));
-            let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
-            let verb = if names.len() == 1 { one } else { many };
-            (!names.is_empty()).then(|| format!("{} {verb}", names.join(", ")))
-        });
+        let clauses =
+            [AtLeaseEnd::Freeze, AtLeaseEnd::Stop, AtLeaseEnd::RunOn].into_iter().filter_map(|action| {
+                let resources =
+                    self.resources.iter().filter(|resource| resource.at_lease_end == Some(action));
+                let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
+                let resources = names.join(", ");
+                Some(match (action, names.len()) {
+                    (_, 0) => return None,
+                    (AtLeaseEnd::Freeze, 1) => say!("{resources} is frozen", resources),
+                    (AtLeaseEnd::Freeze, _) => say!("{resources} are frozen", resources),
+                    (AtLeaseEnd::Stop, 1) => say!("{resources} is stopped", resources),
+                    (AtLeaseEnd::Stop, _) => say!("{resources} are stopped", resources),
+                    (AtLeaseEnd::RunOn, 1) => say!("{resources} keeps running", resources),
+                    (AtLeaseEnd::RunOn, _) => say!("{resources} keep running", resources),
+                })
+            });
         let clauses: Vec<String> = clauses.collect();
-        let actions = (!clauses.is_empty()).then(|| format!("at lease expiry, {}", clauses.join("; ")));
+        let actions =
+            (!clauses.is_empty()).then(|| say!("at lease expiry, {actions}", actions = clauses.join("; ")));
         let delay = match self.failover_delay_ms {
-            Some(0) => Some("it has no failover delay".to_owned()),
-            Some(ms) => Some(format!("its failover delay is {:?}", Duration::from_millis(ms))),
-            None => self.exempt.then(|| "it is never taken from a silent server".to_owned()),
+            Some(0) => Some(say!("it has no failover delay")),
+            Some(ms) => Some(say!(
+                "its failover delay is {delay}",
+                delay = format!("{:?}", Duration::from_millis(ms))
+            )),
+            None => self.exempt.then(|| say!("it is never taken from a silent server")),
         };
         actions.into_iter().chain(delay).collect()
     }

@@ -7,7 +7,10 @@ use tasuki_core::{
 };
 
 use super::GroupStatus;
-use crate::explain::Explanation;
+use crate::{
+    explain::Explanation,
+    wording::{say, term},
+};
 
 /// Whether its lease has expired, or it has never had one and knows no leader. An isolated node still names the
 /// last leader that it knew.
@@ -23,13 +26,15 @@ impl GroupStatus {
         }
         match &self.server {
             Some(owner) if *owner != node.server => {
-                self.reason =
-                    Some(format!("its state is not known without a quorum; it was last reported on {owner}"));
+                self.reason = Some(say!(
+                    "its state is not known without a quorum; it was last reported on {owner}",
+                    owner
+                ));
                 self.state = GroupState::Unknown;
                 self.resources.iter_mut().for_each(|resource| resource.state = ResourceState::Unknown);
             }
             _ if self.state == GroupState::Offline && self.target == Target::Online => {
-                self.reason = Some(format!("{} has no quorum", node.server));
+                self.reason = Some(say!("{server} has no quorum", server = node.server));
             }
             _ => {}
         }
@@ -47,12 +52,12 @@ impl Explanation {
         self.group = self.group.with_quorum_loss(node);
         // The stored reasons are those of the last placement, and would mislead.
         self.because =
-            vec![format!("{me} has no quorum: it starts nothing, and does not know what the others do")];
+            vec![say!("{me} has no quorum: it starts nothing, and does not know what the others do", me)];
         for other in &mut self.not_there {
             let is_silent = view.peers.get(&other.server).is_none_or(|peer| peer.is_silent());
             let why =
                 if is_silent && other.server != *me { "it is unreachable" } else { "there is no quorum" };
-            (other.available, other.because) = (false, vec![why.to_owned()]);
+            (other.available, other.because) = (false, vec![term(why)]);
         }
         self
     }

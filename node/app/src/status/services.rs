@@ -11,6 +11,7 @@ use tasuki_core::{
 };
 
 use super::{ClusterStatus, Survival, lacks_quorum};
+use crate::wording::{say, term, worded};
 
 /// The cluster's status, with the verdict on each service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +60,8 @@ impl ServiceStatus {
     /// Such as `web is down: kiki has lost its lease`.
     #[must_use]
     pub fn sentence(&self) -> String {
-        format!("{} is {}: {}", self.name, self.verdict.word(), self.evidence)
+        let Self { name, evidence, .. } = self;
+        say!("{name} is {verdict}: {evidence}", name, verdict = term(self.verdict.word()), evidence)
     }
 }
 
@@ -82,7 +84,7 @@ pub fn services(
     let services = assess(state, &observer).into_iter().map(|service| ServiceStatus {
         verdict: service.verdict(),
         kind: service.evidence.kind,
-        evidence: service.evidence.to_string(),
+        evidence: worded(&service.evidence),
         since: service.evidence.since,
         group: service.evidence.group,
         name: service.name,

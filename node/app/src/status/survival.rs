@@ -25,6 +25,7 @@ use tasuki_core::{
 };
 
 use super::{MemberKind, ServerStatus, is_responsive, plan};
+use crate::wording::say;
 
 /// Whether the loss of one more server would be survived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -241,31 +242,58 @@ impl Survival {
         self.survives && self.stranded.is_empty()
     }
 
+    fn is_or_are(&self) -> &'static str {
+        if self.needed == 1 { "is" } else { "are" }
+    }
+
+    pub(crate) fn no_quorum(&self) -> String {
+        let Self { voters, voters_up, needed, .. } = self;
+        say!(
+            "there is no quorum now ({voters_up} of {voters} voters heard, {needed} {is} needed)",
+            voters_up,
+            voters,
+            needed,
+            is = self.is_or_are()
+        )
+    }
+
     /// The answer in a sentence.
     #[must_use]
     pub fn sentence(&self, confirmed: bool) -> String {
         let Self { voters, voters_up, needed, .. } = self;
-        let is = if *needed == 1 { "is" } else { "are" };
         if !confirmed {
-            return format!(
-                "no: there is no quorum now ({voters_up} of {voters} voters heard, {needed} {is} needed)"
-            );
+            return say!("no: {voters}", voters = self.no_quorum());
         }
         let voters = match &self.tie_break {
-            Some(location) => format!("{voters_up} of {voters} voters are up, {location} breaks a tie"),
-            None if *voters == 1 => "only one server has a vote".to_owned(),
+            Some(location) => say!(
+                "{voters_up} of {voters} voters are up, {location} breaks a tie",
+                voters_up,
+                voters,
+                location
+            ),
+            None if *voters == 1 => say!("only one server has a vote"),
             None if !self.survives && voters_up > needed => {
-                format!("{voters_up} of {voters} voters are up, but a port between them is blocked")
+                say!(
+                    "{voters_up} of {voters} voters are up, but a port between them is blocked",
+                    voters_up,
+                    voters
+                )
             }
-            None => format!("{voters_up} of {voters} voters are up, {needed} {is} needed"),
+            None => say!(
+                "{voters_up} of {voters} voters are up, {needed} {is} needed",
+                voters_up,
+                voters,
+                needed,
+                is = self.is_or_are()
+            ),
         };
         let names: Vec<&str> = self.stranded.iter().map(GroupName::as_str).collect();
-        let stranded = format!("no other server could take {}", names.join(", "));
+        let stranded = say!("no other server could take {groups}", groups = names.join(", "));
         match (self.survives, names.is_empty()) {
-            (true, true) => format!("yes: {voters}"),
-            (true, false) => format!("no: {stranded} ({voters})"),
-            (false, true) => format!("no: {voters}"),
-            (false, false) => format!("no: {voters}; {stranded}"),
+            (true, true) => say!("yes: {voters}", voters),
+            (true, false) => say!("no: {stranded} ({voters})", stranded, voters),
+            (false, true) => say!("no: {voters}", voters),
+            (false, false) => say!("no: {voters}; {stranded}", voters, stranded),
         }
     }
 }

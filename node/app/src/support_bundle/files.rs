@@ -29,6 +29,7 @@ use crate::{
     App, AppError, Caller, registry, replay,
     secrets::{self, Secrets, environment_file},
     stale_reads::answered,
+    wording::{self, Wording},
 };
 
 /// The number of recent decision rounds to include.
@@ -73,7 +74,9 @@ impl App {
             let (app, by, state) = (self.clone(), by.clone(), state.clone());
             // Without quorum, use this server's copy.
             let known = async move { answered(true, app.cluster_view_files(&by, &state)).await.0 };
-            stream::once(known).flat_map(stream::iter).map(move |file| mask_own_file(&secrets, file))
+            stream::once(wording::scope(Wording::Stable, known))
+                .flat_map(stream::iter)
+                .map(move |file| mask_own_file(&secrets, file))
         };
         let printed = self.resource_output_files(&state, in_files, since);
         let machine =

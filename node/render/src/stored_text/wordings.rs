@@ -1,4 +1,4 @@
-//! The templates of explanations and forecasts, and their display forms. A text without a template is shown as it is.
+//! The templates of older nodes' explanations and forecasts, and their display forms. A new sentence needs none.
 
 /// A stored template and its display form.
 ///

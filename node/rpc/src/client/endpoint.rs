@@ -48,6 +48,7 @@ impl NodeEndpoint {
             response_flags: None,
             idempotent: false,
             checks_impact: false,
+            is_worded: false,
         })
     }
 

@@ -12,7 +12,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use futures::{Stream, future::BoxFuture, stream};
-use tasuki_app::{AppError, Caller};
+use tasuki_app::{AppError, Caller, wording};
 use tasuki_net::listen::was_not_sent;
 use tasuki_proto::{Call, Watch, codec::BytesCodec};
 use tonic::{
@@ -27,7 +27,7 @@ pub use self::{
 };
 use crate::server::{
     caller::on_behalf,
-    calls::{CHANGED, CHECK_IMPACT, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD},
+    calls::{CHANGED, CHECK_IMPACT, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD, WORDING, wording_header},
     convert::{Malformed, OnWire},
 };
 
@@ -41,6 +41,7 @@ pub struct Client {
     response_flags: Option<Arc<ResponseFlags>>,
     idempotent: bool,
     checks_impact: bool,
+    is_worded: bool,
 }
 
 /// Flags that the node sets in response metadata.
@@ -73,7 +74,14 @@ impl Client {
     /// Uses an existing connection.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
-        Self { channel, endpoint: None, response_flags: None, idempotent: false, checks_impact: false }
+        Self {
+            channel,
+            endpoint: None,
+            response_flags: None,
+            idempotent: false,
+            checks_impact: false,
+            is_worded: false,
+        }
     }
 
     /// Reconnects to the same node without a request timeout.
@@ -102,6 +110,12 @@ impl Client {
     #[must_use]
     pub fn checked_unless(&self, force: bool) -> Self {
         Self { checks_impact: !force, ..self.clone() }
+    }
+
+    /// Asks for sentences in the [current wording](wording::current), which falls back if the node is older.
+    #[must_use]
+    pub fn worded(self) -> Self {
+        Self { is_worded: true, ..self }
     }
 
     /// Makes a unary call, and converts the response to a domain type.
@@ -139,6 +153,10 @@ impl Client {
         if self.checks_impact {
             request.metadata_mut().insert(CHECK_IMPACT, MetadataValue::from_static("1"));
         }
+        let asked = wording_header(wording::current()).filter(|_| self.is_worded);
+        if let Some(value) = &asked {
+            request.metadata_mut().insert(WORDING, value.clone());
+        }
         Box::pin(async move {
             let again = Request::from_parts(
                 request.metadata().clone(),
@@ -149,6 +167,9 @@ impl Client {
                 Err(status) if was_not_sent(&status) => unary(&mut grpc, path, again).await?,
                 answer => answer?,
             };
+            if asked.is_some() && !answer.metadata().contains_key(WORDING) {
+                wording::fall_back();
+            }
             for (header, noted) in response_flags.iter().flat_map(|noted| noted.by_header()) {
                 if answer.metadata().contains_key(header) {
                     noted.store(true, Ordering::Relaxed);

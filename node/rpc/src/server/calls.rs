@@ -21,7 +21,12 @@ use futures::{
 };
 use prost::Message as _;
 use tasuki_app::{
-    App, AppError, Caller, Role, idempotent::tracked, impact::checked, stale_reads::answered, wall_now,
+    App, AppError, Caller, Role,
+    idempotent::tracked,
+    impact::checked,
+    stale_reads::answered,
+    wall_now,
+    wording::{self, Wording},
 };
 use tasuki_core::ids::{Fingerprint, Lineage};
 use tasuki_identity::key_of;
@@ -31,7 +36,7 @@ use tonic::{
     Request, Response, Status,
     body::Body,
     codegen::{Body as HttpBody, StdError, http},
-    metadata::{MetadataMap, MetadataValue},
+    metadata::{Ascii, MetadataMap, MetadataValue},
     server::Grpc,
     transport::server::UdsConnectInfo,
 };
@@ -249,6 +254,24 @@ pub const CHECK_IMPACT: &str = "tasuki-check-impact";
 /// A response header: `1` if the request changed something, `0` if not. Absent if it only reads.
 pub const CHANGED: &str = "tasuki-changed";
 
+/// A request header: `english` for sentences that are worded for people, `check` for those of `check --json`. The
+/// response repeats it.
+pub const WORDING: &str = "tasuki-wording";
+
+/// The value of [`WORDING`] that asks for a wording.
+pub(crate) fn wording_header(wording: Wording) -> Option<MetadataValue<Ascii>> {
+    match wording {
+        Wording::English => Some(MetadataValue::from_static("english")),
+        Wording::Check => Some(MetadataValue::from_static("check")),
+        _ => None,
+    }
+}
+
+fn wording_of<T>(request: &Request<T>) -> Wording {
+    let is_asked = |wording: &Wording| wording_header(*wording).as_ref() == request.metadata().get(WORDING);
+    [Wording::English, Wording::Check].into_iter().find(is_asked).unwrap_or_default()
+}
+
 fn has_header<T>(request: &Request<T>, header: &str) -> bool {
     request.metadata().contains_key(header)
 }
@@ -331,13 +354,18 @@ impl ApiService {
                     let idempotent = has_header(&request, IDEMPOTENT);
                     let renew = is_renewal_due(&head, &app);
                     let checks_impact = has_header(&request, CHECK_IMPACT);
-                    let answer = checked(checks_impact, act(app.clone(), asked(request)));
+                    let wording = wording_of(&request);
+                    let answer =
+                        wording::scope(wording, checked(checks_impact, act(app.clone(), asked(request))));
                     async move {
                         let ((answer, changed), old) = answered(takes_old, tracked(idempotent, answer)).await;
                         let mut response = Response::new(answer?);
                         if let Some(changed) = changed {
                             let value = MetadataValue::from_static(if changed { "1" } else { "0" });
                             response.metadata_mut().insert(CHANGED, value);
+                        }
+                        if let Some(value) = wording_header(wording) {
+                            response.metadata_mut().insert(WORDING, value);
                         }
                         if old {
                             response.metadata_mut().insert(MAY_BE_OLD, MetadataValue::from_static("1"));

@@ -5,11 +5,7 @@ use tasuki_app::{App, AppError, Caller, Role};
 use tasuki_core::ids::GroupName;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
-use crate::{
-    language::{generated, t},
-    page::PageContext,
-    requests::quoted,
-};
+use crate::{language::t, page::PageContext, requests::quoted};
 
 /// Resets the fail counts of a group or a resource instance.
 pub struct ResetAction {
@@ -49,7 +45,7 @@ impl WebAction for ResetAction {
         let group = &self.group;
         let failures = seen.app.explain(seen.by, group)?.failures;
         let mut effects: Vec<String> =
-            failures.iter().map(|failure| t!("Cleared: {failure}.", failure = generated(failure))).collect();
+            failures.iter().map(|failure| t!("Cleared: {failure}.", failure)).collect();
         effects.push(t!(
             "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is \
              retried in place at once.",

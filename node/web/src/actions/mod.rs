@@ -32,7 +32,7 @@ use tasuki_core::{ids::Revision, placement::forecast::Hazard};
 pub use self::mirror::open_on;
 use super::{
     forecast::{FORCE_FIELD, hazards, outcome, steps},
-    language::{t, t_html},
+    language::{in_english, t, t_html},
     page::{Badge, Page, PageContext, Part},
     picture,
     requests::Fields,
@@ -149,17 +149,26 @@ pub enum Outcome {
     Changed(Page),
 }
 
+async fn dry_run(seen: &PageContext<'_>, action: &dyn WebAction) -> Result<ActionPreview, AppError> {
+    let english = in_english(action.foresee(seen)).await.transpose()?;
+    let preview = action.foresee(seen).await?;
+    Ok(ActionPreview {
+        fingerprint: english.map_or(preview.fingerprint, |english| english.fingerprint),
+        ..preview
+    })
+}
+
 /// `/plan`: the confirmation page.
 pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let action = parse_action(fields)?;
-    let preview = action.foresee(seen).await?;
+    let preview = dry_run(seen, &*action).await?;
     Ok(page(seen, &*action, &preview, None).await)
 }
 
 /// `/do`: runs the action, if its plan is still the one that was shown.
 pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome, AppError> {
     let action = parse_action(fields)?;
-    let preview = action.foresee(seen).await?;
+    let preview = dry_run(seen, &*action).await?;
     if fields.get("plan") != Some(&preview.digest()) {
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
         return Ok(Outcome::Changed(page(seen, &*action, &preview, Some(before.unwrap_or_default())).await));

@@ -10,7 +10,7 @@ use tasuki_render::spans::span;
 
 use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{
-    language::{self, generated, msg, t},
+    language::{self, msg, t},
     page::PageContext,
     requests::quoted,
 };
@@ -51,8 +51,7 @@ impl MonitorAction {
     /// The effects of the action, and its risks.
     fn effects_and_risks(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
-        let suspension =
-            now.aside().map(|suspension| t!("It is {suspension} now.", suspension = generated(suspension)));
+        let suspension = now.aside().map(|suspension| t!("It is {suspension} now.", suspension));
         let mut effects: Vec<String> = suspension.into_iter().collect();
         match &self.operation {
             MonitorOperation::Resume => {

@@ -30,7 +30,7 @@ fn key_label(key: &str) -> String {
     let label = label.replace('_', " ");
     let mut letters = label.chars();
     let label: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
-    language::generated(label)
+    language::term(label)
 }
 
 /// Renders the manual's Markdown: code spans become `<code>`, and links become their text.
@@ -50,7 +50,7 @@ pub fn words(text: &str) -> Markup {
 /// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
     let badge = if note.warning { Badge::Caution } else { Badge::Bad };
-    html! { (badge.says("")) (language::sentence(&note.text)) " " small { "(" (note.code) ")" } }
+    html! { (badge.says("")) (language::code_spans(&note.text)) " " small { "(" (note.code) ")" } }
 }
 
 impl FieldView<'_> {
@@ -75,8 +75,8 @@ impl FieldView<'_> {
                     @for one in &self.notes { p { (note(one)) } }
                 }
                 small.about id={ (id) "-a" } {
-                    (words(&language::generated(&field.about)))
-                    @if !field.default.is_empty() { " " (t_html!("Default: {value}.", value = words(&language::generated(&field.default)))) }
+                    (words(&language::term(&field.about)))
+                    @if !field.default.is_empty() { " " (t_html!("Default: {value}.", value = words(&language::term(&field.default)))) }
                 }
                 input type="hidden" name=(name("was", self.place, &field.key)) value=(self.value);
             }
@@ -111,7 +111,7 @@ impl FieldView<'_> {
                     @if !known { option value=(value) selected { (value) " " (t!("(invalid)")) } }
                     @for one in choices {
                         option value=(one.word) selected[one.word == value] {
-                            (one.word) @if !one.about.is_empty() { ": " (language::generated(&one.about)) }
+                            (one.word) @if !one.about.is_empty() { ": " (language::term(&one.about)) }
                         }
                     }
                 }
@@ -127,7 +127,7 @@ impl FieldView<'_> {
                 let list = format!("{id}-p");
                 html! {
                     (line(Some(&list)))
-                    datalist id=(list) { @for one in choices { option value=(one.word) { (language::generated(&one.about)) } } }
+                    datalist id=(list) { @for one in choices { option value=(one.word) { (language::term(&one.about)) } } }
                 }
             }
             Input::Several(choices) => checkboxes(id, &name, choices, value, &about),

@@ -115,11 +115,13 @@ async fn dry_run(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<
     by.must_be(Role::Admin)?;
     let push = app.config_push(by, text, "", true).await?;
     let scenario = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
+    let english = language::in_english(Box::pin(app.plan_forecast(by, &scenario))).await.transpose()?;
     let plan = app.plan_forecast(by, &scenario).await?;
     let hazards = app.hazards(by, scenario.commands(&app.applied())).await?;
     // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
-    let digest_input = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
+    let ending = &english.as_ref().unwrap_or(&plan).ending;
+    let digest_input = format!("{text}\n{steps:?} {:?} {:?} {ending}", push.consequences, plan.down);
     Ok(PushDryRun { push, plan, hazards, digest: super::digest(&digest_input) })
 }
 
@@ -209,7 +211,7 @@ pub fn consequences(push: &Push) -> Markup {
         @if push.consequences.is_empty() { p { (t!("The changes affect no running resource.")) } }
         @else {
             ul { @for one in &push.consequences {
-                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (language::sentence(one.says())) }
+                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (language::code_spans(&language::term(one.says()))) }
             } }
         }
     }

@@ -7,17 +7,18 @@ use std::{
 };
 
 use axum::http::Request;
+use tasuki_app::{AppError, Role, error::Kind, say};
 use tasuki_core::{
     events::Field,
     reason::Reason,
-    registry::{Author, state::ResourceState},
+    registry::{Author, Refusal, state::ResourceState},
 };
-use tasuki_render::stored_text;
 
-use super::{
-    catalog::{entries, literal_parts, placeholder_name, placeholders},
-    *,
-};
+use super::{catalog::entries, *};
+
+fn placeholders(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['{', '}']).skip(1).step_by(2)
+}
 
 fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
@@ -115,7 +116,8 @@ fn entries_are_unique_and_keep_their_placeholders() {
         let file = catalog_file(name);
         let mut known = BTreeSet::new();
         for (english, japanese) in entries(&file) {
-            let names = |text| placeholders(text).map(placeholder_name).collect::<BTreeSet<_>>();
+            // Japanese has no plural for `{is}`.
+            let names = |text| placeholders(text).filter(|name| *name != "is").collect::<BTreeSet<_>>();
             assert_eq!(
                 names(english),
                 placeholders(japanese).collect(),
@@ -128,48 +130,65 @@ fn entries_are_unique_and_keep_their_placeholders() {
     }
 }
 
-/// Sentences are assembled from pieces, so this looks only for the start or the end of a pattern's longest part.
+/// The English template of each `sentence!` and `say!`.
+fn templates(source: &str) -> impl Iterator<Item = &str> {
+    let calls = ["sentence!(", "say!("].into_iter().flat_map(|call| source.split(call).skip(1));
+    calls.filter(|rest| !rest.starts_with(['$', '@'])).map(|rest| {
+        let parts: Vec<&str> = rest.splitn(5, '"').collect();
+        if parts[2].trim() == "=>" { parts[3] } else { parts[1] }
+    })
+}
+
 #[test]
-fn no_pattern_is_stale() {
+fn every_event_and_sentence_is_translated_and_no_entry_is_stale() {
     let crates = ["../../actors/core/src", "../app/src", "../render/src", "src"];
-    let source = crates.map(|directory| sources(&path(directory), "rs")).concat().replace('\0', "\"");
-    let file = catalog_file("generated.txt");
-    let stale = entries(&file).map(|(english, _)| english).filter(|english| {
-        let longest = literal_parts(english).max_by_key(|part| part.len()).unwrap();
-        let words: Vec<&str> = longest.trim_matches([' ', ':', ';', ',', '(', ')', '.']).split(' ').collect();
-        let half = words.len().div_ceil(2);
-        ![&words[..half], &words[words.len() - half..]].iter().any(|words| source.contains(&words.join(" ")))
+    let source = crates.map(|directory| sources(&path(directory), "rs")).concat();
+    let mut used: BTreeSet<&str> = Event::templates().collect();
+    used.extend(templates(&source));
+    used.retain(|template| {
+        template.split(['{', '}']).step_by(2).any(|part| part.contains(char::is_alphabetic))
     });
-    let stale: Vec<_> = stale.collect();
+    let missing: Vec<_> = used.iter().filter(|template| JAPANESE.generated(template).is_none()).collect();
+    assert!(missing.is_empty(), "Add these to node/web/src/language/ja/generated.txt: {missing:#?}");
+
+    let is_used =
+        |english: &str| if english.contains('{') { used.contains(english) } else { source.contains(english) };
+    let file = catalog_file("generated.txt");
+    let stale: Vec<_> =
+        entries(&file).map(|(english, _)| english).filter(|english| !is_used(english)).collect();
     assert!(stale.is_empty(), "Reword or remove these in node/web/src/language/ja/generated.txt: {stale:#?}");
 }
 
 fn japanese<T>(make: impl FnOnce() -> T) -> T {
-    LANGUAGE.sync_scope(Language::Japanese, make)
+    LANGUAGE.sync_scope(Language::Japanese, || wording::sync_scope(Language::Japanese.wording(), make))
 }
 
 #[test]
-fn generated_sentences_are_translated_with_their_reasons() {
-    let lost = Reason::ServerGone { server: "kiki".into() };
-    let alert = stored_text::alert(&format!("db fails over to lala: {lost}")).into_owned();
-    assert_eq!(generated(&alert), alert);
-    assert_eq!(japanese(|| generated(&alert)), "db を lala へフェイルオーバ: kiki がダウンしました");
+fn reasons_and_states_are_translated_and_stored_sentences_are_not() {
     let moved = Reason::OperatorMoved { by: Author::Operator("mei".into()).to_string() };
-    assert_eq!(japanese(|| generated(moved)), "オペレータ mei が移動しました");
-    assert_eq!(japanese(|| generated(ResourceState::OnlineFailure)), "起動失敗");
-    assert_eq!(
-        japanese(|| generated("db is Error on kiki (in maintenance; something new)")),
-        "db は kiki で異常 (メンテナンス中。something new)"
-    );
-    assert_eq!(japanese(|| generated("db is something new; Online")), "db is something new; Online");
+    assert_eq!(japanese(|| worded(&moved)), "オペレータ mei が移動しました");
+    assert_eq!(japanese(|| moved.to_string()), "operator mei moved it");
+    assert_eq!(japanese(|| term(ResourceState::OnlineFailure)), "起動失敗");
 }
 
 #[test]
-fn every_event_is_translated() {
-    let has_words = |template: &&str| literal_parts(template).any(|part| part.contains(char::is_alphabetic));
-    let templates = Event::templates().filter(has_words);
-    let missing: Vec<_> = templates.filter(|template| JAPANESE.event(template, &[]).is_none()).collect();
-    assert!(missing.is_empty(), "Add these to node/web/src/language/ja/generated.txt: {missing:#?}");
+fn a_translated_error_has_the_english_of_the_command_line() {
+    let (group, server) = (|| "db".into(), || "kiki".into());
+    for one in [
+        AppError::NotFound { kind: Kind::Server, name: "x".into() },
+        AppError::NotFound { kind: Kind::Group, name: "x".into() },
+        AppError::NoQuorum("x".into()),
+        AppError::PermissionDenied { who: "mei".into(), has: Role::Viewer, needs: Role::Admin },
+        Refusal::ServerDown(server()).into(),
+        Refusal::NotAllowed { group: group(), server: server() }.into(),
+        Refusal::AlreadyRuns { group: group(), server: server() }.into(),
+        Refusal::NotRunning(group()).into(),
+        Refusal::Busy(group()).into(),
+        Refusal::NowhereToGo(group()).into(),
+    ] {
+        assert_eq!(error(&one), one.to_string());
+        assert!(!japanese(|| error(&one)).is_ascii(), "{one}");
+    }
 }
 
 #[test]
@@ -181,7 +200,7 @@ fn an_event_is_translated_by_its_kind_and_its_texts_are_not() {
             [("group", text("db")), ("server", text("lala")), ("reason", Field::Event(reason))],
         )
     };
-    let shown = |event: Event| japanese(|| event.render(&fill_event));
+    let shown = |event: Event| japanese(|| worded(&event));
     let lost = Event::new("owner_lost", [("server", text("kiki"))]);
     assert_eq!(shown(fails_over(lost)), "db を lala へフェイルオーバ: kiki がダウンしました");
     assert_eq!(shown(fails_over(Event::text("kiki was lost"))), "db を lala へフェイルオーバ: kiki was lost");
@@ -193,12 +212,10 @@ fn an_event_is_translated_by_its_kind_and_its_texts_are_not() {
 fn names_and_program_output_are_not_translated() {
     japanese(|| {
         assert_eq!(t!("Resource {name}", name = "Overview"), "リソース Overview");
-        assert_eq!(generated("down: down for 3.9 s"), "down: 停止中 (3.9 秒経過)");
-        assert_eq!(generated("Online is Offline"), "Online は停止済");
-        assert_eq!(generated("resource up: kiki was lost; Error"), "リソース up: kiki was lost; Error");
+        let (resource, detail) = ("up", "kiki was lost; {resource} is down");
         assert_eq!(
-            generated("monitor Error failed on down: {server} is down"),
-            "モニタ Error が down で異常を検出しました: {server} is down"
+            say!("resource {resource}: {detail}", resource, detail),
+            "リソース up: kiki was lost; {resource} is down"
         );
     });
 }

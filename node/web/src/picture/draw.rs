@@ -103,7 +103,7 @@ fn wires(scene: &Scene, member: &Member, is_labelled: bool) -> Markup {
 fn link_word(state: PathState) -> String {
     match state {
         PathState::Error => t!("silent").to_owned(),
-        state => language::generated(state),
+        state => language::term(state),
     }
 }
 

@@ -1,10 +1,9 @@
 //! The consequences of a command that an operator has to accept explicitly.
 
-use std::fmt;
-
 use crate::{
     ids::{GroupName, ServerName},
     placement::constraint::Rejection,
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 /// One reason to refuse a command that is not forced.
@@ -50,25 +49,44 @@ pub enum Hazard {
     },
 }
 
-impl fmt::Display for Hazard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(Hazard);
+
+impl Worded for Hazard {
+    fn worded(&self, wording: Wording) -> String {
         match self {
             Self::LosesQuorum { voters, left, needed } => {
-                write!(
-                    f,
-                    "the cluster would lose its quorum ({left} of {voters} voters left, {needed} needed)"
+                sentence!(
+                    wording,
+                    "the cluster would lose its quorum ({left} of {voters} voters left, {needed} needed)",
+                    left,
+                    voters,
+                    needed
                 )
             }
-            Self::Stops { group, server } => write!(f, "{group} would stop on {server} and stay offline"),
-            Self::Restarts { group, server } => write!(f, "{group} would stop and start again on {server}"),
-            Self::StartsElsewhere { group, server } => write!(f, "{group} would start on {server} instead"),
-            Self::DoesNotStart { group } => write!(f, "{group} would not start"),
-            Self::DoesNotStop { group, server } => write!(f, "{group} would still run on {server}"),
+            Self::Stops { group, server } => {
+                sentence!(wording, "{group} would stop on {server} and stay offline", group, server)
+            }
+            Self::Restarts { group, server } => {
+                sentence!(wording, "{group} would stop and start again on {server}", group, server)
+            }
+            Self::StartsElsewhere { group, server } => {
+                sentence!(wording, "{group} would start on {server} instead", group, server)
+            }
+            Self::DoesNotStart { group } => sentence!(wording, "{group} would not start", group),
+            Self::DoesNotStop { group, server } => {
+                sentence!(wording, "{group} would still run on {server}", group, server)
+            }
             Self::ShutdownWaits { server } => {
-                write!(f, "the shutdown of {server} would wait for groups that do not stop")
+                sentence!(wording, "the shutdown of {server} would wait for groups that do not stop", server)
             }
             Self::Rejected { group, server, rejection } => {
-                write!(f, "{server} cannot take {group}: {rejection}")
+                sentence!(
+                    wording,
+                    "{server} cannot take {group}: {rejection}",
+                    server,
+                    group,
+                    rejection = rejection.worded(wording)
+                )
             }
         }
     }

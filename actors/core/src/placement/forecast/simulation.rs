@@ -23,6 +23,7 @@ use crate::{
         state::{ServerMode, Target},
     },
     time::{Timestamp, WallTime},
+    wording::{Worded, Wording},
 };
 
 mod failover_delay;
@@ -79,6 +80,8 @@ pub(super) struct SimulationEnd {
 pub(super) struct Simulation<'a> {
     snapshot: &'a ClusterSnapshot,
     author: Author,
+    /// That of the steps that are text.
+    pub(super) wording: Wording,
     pub(super) state: State,
     voters: BTreeSet<ServerName>,
     /// Whether a shutdown can cost the quorum. In a forecast of failures, that would hide their own effects.
@@ -115,6 +118,7 @@ impl<'a> Simulation<'a> {
         Self {
             snapshot,
             author: Author::Operator(by.to_owned()),
+            wording: Wording::Stable,
             base: state.history.back().map(|change| change.at).max(last).unwrap_or_default().max(snapshot.at),
             voters: snapshot.voting(),
             counts_shutdowns: false,
@@ -297,7 +301,7 @@ impl<'a> Simulation<'a> {
             Command::Finally { group, resource, action, .. } => {
                 StepKind::Finally { group: group.clone(), resource: resource.clone(), action: *action }
             }
-            other => StepKind::Asked { what: other.to_string() },
+            other => StepKind::Asked { what: other.worded(self.wording) },
         })
     }
 

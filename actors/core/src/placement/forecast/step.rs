@@ -1,6 +1,6 @@
 //! The steps of a forecast.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,7 @@ use crate::{
     config::FinalAction,
     ids::{GroupName, NetworkName, PoolName, ResourceName, ServerName},
     reason::Reason,
+    wording::{Worded, Wording, display_stable, sentence},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,73 +169,137 @@ impl StepKind {
     }
 }
 
-fn write_duration(f: &mut fmt::Formatter<'_>, takes_ms: Option<u64>) -> fmt::Result {
+fn duration(takes_ms: Option<u64>, wording: Wording) -> String {
     match takes_ms {
-        Some(ms) => write!(f, " ({ms} ms last time)"),
-        None => f.write_str(" (never measured)"),
+        Some(ms) => sentence!(wording, "{ms} ms last time", ms),
+        None => sentence!(wording, "never measured"),
     }
 }
 
-impl fmt::Display for StepKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+display_stable!(StepKind);
+
+impl Worded for StepKind {
+    fn worded(&self, wording: Wording) -> String {
         match self {
-            Self::Lost { server } => write!(f, "{server} is lost"),
-            Self::Joined { server } => write!(f, "{server} starts"),
-            Self::Cut { server, network } => write!(f, "the cable of {server} to {network} is cut"),
-            Self::Asked { what } => f.write_str(what),
-            Self::Gone { server } => {
-                write!(f, "the lease of {server} has ended for certain: it is gone")
-            }
-            Self::Assign { group, server } => write!(f, "{server} gets {group}"),
+            Self::Lost { server } => sentence!(wording, "{server} is lost", server),
+            Self::Joined { server } => sentence!(wording, "{server} starts", server),
+            Self::Cut { server, network } => sentence!(
+                wording,
+                "the cable of {server} to {network} is cut"
+                    => "the link of {server} to {network} goes down",
+                server, network
+            ),
+            Self::Asked { what } => what.clone(),
+            Self::Gone { server } => sentence!(
+                wording,
+                "the lease of {server} has ended for certain: it is gone"
+                    => "the lease of {server} expires: it is declared dead",
+                server
+            ),
+            Self::Assign { group, server } => sentence!(
+                wording,
+                "{server} gets {group}" => "{group} is assigned to {server}",
+                server, group
+            ),
             Self::Release { group, server, to: Some(to) } => {
-                write!(f, "{server} is told to stop {group}, which goes to {to}")
+                sentence!(wording, "{server} is told to stop {group}, which goes to {to}", server, group, to)
             }
-            Self::Release { group, server, to: None } => write!(f, "{server} is told to stop {group}"),
-            Self::RuleUnmet { group, unmet, .. } => write!(f, "{group} cannot start: it requires {unmet}"),
-            Self::Want { group } => write!(f, "{group} is wanted online"),
+            Self::Release { group, server, to: None } => {
+                sentence!(wording, "{server} is told to stop {group}", server, group)
+            }
+            Self::RuleUnmet { group, unmet, .. } => {
+                sentence!(wording, "{group} cannot start: it requires {unmet}", group, unmet)
+            }
+            Self::Want { group } => sentence!(
+                wording,
+                "{group} is wanted online" => "the desired state of {group} becomes online",
+                group
+            ),
             Self::Pools { members } => {
-                f.write_str("server pools:")?;
-                for (at, (server, pool)) in members.iter().enumerate() {
-                    write!(f, "{} {server} in {pool}", if at > 0 { "," } else { "" })?;
-                }
-                Ok(())
+                let members = members
+                    .iter()
+                    .map(|(server, pool)| sentence!(wording, "{server} in {pool}", server, pool));
+                let pools = members.collect::<Vec<_>>().join(", ");
+                sentence!(wording, "server pools: {pools}", pools).trim_end().into()
             }
             Self::Stop { group, resource, server, takes_ms } => {
-                write!(f, "{server} stops {resource} of {group}")?;
-                write_duration(f, *takes_ms)
-            }
-            Self::Start { group, resource, server, takes_ms } => {
-                write!(f, "{server} starts {resource} of {group}")?;
-                write_duration(f, *takes_ms)
-            }
-            Self::Fails { group, resource, server, network, start: true } => {
-                write!(
-                    f,
-                    "{server} cannot start {resource} of {group}: its cable to {network} carries nothing"
+                let duration = duration(*takes_ms, wording);
+                sentence!(
+                    wording,
+                    "{server} stops {resource} of {group} ({duration})",
+                    server,
+                    resource,
+                    group,
+                    duration
                 )
             }
-            Self::Fails { group, resource, server, network, start: false } => {
-                write!(f, "{resource} of {group} fails on {server}: its cable to {network} carries nothing")
+            Self::Start { group, resource, server, takes_ms } => {
+                let duration = duration(*takes_ms, wording);
+                sentence!(
+                    wording,
+                    "{server} starts {resource} of {group} ({duration})",
+                    server,
+                    resource,
+                    group,
+                    duration
+                )
             }
-            Self::Released { group, server } => write!(f, "{server} has stopped {group}"),
-            Self::Online { group, server } => write!(f, "{group} is online on {server}"),
+            Self::Fails { group, resource, server, network, start: true } => sentence!(
+                wording,
+                "{server} cannot start {resource} of {group}: its cable to {network} carries nothing"
+                    => "{server} cannot start {resource} of {group}: its link to {network} is down",
+                server, resource, group, network
+            ),
+            Self::Fails { group, resource, server, network, start: false } => sentence!(
+                wording,
+                "{resource} of {group} fails on {server}: its cable to {network} carries nothing"
+                    => "{resource} of {group} fails on {server}: its link to {network} is down",
+                resource, group, server, network
+            ),
+            Self::Released { group, server } => {
+                sentence!(wording, "{server} has stopped {group}", server, group)
+            }
+            Self::Online { group, server } => {
+                sentence!(wording, "{group} is online on {server}", group, server)
+            }
             Self::Finally { group, resource, action } => {
-                write!(f, "final action of {resource} of {group}: {action:?}")
+                sentence!(
+                    wording,
+                    "final action of {resource} of {group}: {action}",
+                    resource,
+                    group,
+                    action = action.event().worded(wording)
+                )
             }
-            Self::Stopped { server } => write!(f, "{server} has stopped"),
-            Self::StandDown => {
-                f.write_str("too few voters are left: every server stops what it runs as its lease ends")
-            }
+            Self::Stopped { server } => sentence!(wording, "{server} has stopped", server),
+            Self::StandDown => sentence!(
+                wording,
+                "too few voters are left: every server stops what it runs as its lease ends"
+                    => "quorum is lost: every server self-fences when its lease expires"
+            ),
             Self::Isolate => {
-                f.write_str("quorum is lost: every server isolates its groups when its lease expires")
+                sentence!(wording, "quorum is lost: every server isolates its groups when its lease expires")
             }
             Self::Delay { group, server, delay_ms } => {
-                write!(f, "{group} waits for {server} (failover delay {delay_ms} ms)")
+                sentence!(
+                    wording,
+                    "{group} waits for {server} (failover delay {delay_ms} ms)",
+                    group,
+                    server,
+                    delay_ms
+                )
             }
             Self::Pause { server, left_ms } => {
-                write!(f, "nothing is taken from {server} during its announced pause ({left_ms} ms left)")
+                sentence!(
+                    wording,
+                    "nothing is taken from {server} during its announced pause ({left_ms} ms left)",
+                    server,
+                    left_ms
+                )
             }
-            Self::Revoke { group, server } => write!(f, "{group} is taken from {server}"),
+            Self::Revoke { group, server } => {
+                sentence!(wording, "{group} is taken from {server}", group, server)
+            }
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::{
         passwords::PasswordCommand,
         state::MonitorState,
     },
+    wording::{Worded, Wording},
 };
 
 fn list<T: fmt::Display>(names: impl IntoIterator<Item = T>) -> String {
@@ -62,6 +63,12 @@ display_as_stored!(
     PasswordCommand,
     VolumeCommand
 );
+
+impl Worded for Command {
+    fn worded(&self, wording: Wording) -> String {
+        self.event().worded(wording)
+    }
+}
 
 impl Command {
     pub(crate) fn event(&self) -> Event {
@@ -227,7 +234,7 @@ impl DrillStep {
 }
 
 impl FinalAction {
-    fn event(self) -> Event {
+    pub(crate) fn event(self) -> Event {
         match self {
             Self::None => kinds::action_none(),
             Self::Stop => kinds::action_stop(),

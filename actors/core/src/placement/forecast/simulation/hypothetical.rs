@@ -6,6 +6,7 @@ use crate::{
     ids::{BootId, GroupName, ServerName},
     placement::forecast::Change,
     registry::{Author, Command, Refusal},
+    wording::{Worded, sentence},
 };
 
 impl Simulation<'_> {
@@ -119,13 +120,21 @@ impl Simulation<'_> {
 
     /// Applies an operator's command, with `--force` if it would stop other groups.
     fn apply_operator_command(&mut self, command: &dyn Fn(bool) -> Command) -> Result<(), ForecastError> {
-        let what = format!("{} asks: {}", self.author, command(false));
+        let wording = self.wording;
+        let (author, change) = (self.author.worded(wording), command(false).worded(wording));
+        let what =
+            sentence!(wording, "{author} asks: {change}" => "{author} requests: {change}", author, change);
         let (by, none) = (self.author.clone(), Vec::new);
         match self.apply(by.clone(), None, none(), command(false)) {
             Ok(()) => self.record_step(StepKind::Asked { what }, None),
             Err(Refusal::StopsOthers { dependents, .. }) => {
                 let others: Vec<&str> = dependents.iter().map(GroupName::as_str).collect();
-                let what = format!("{what} --force (it stops {} too)", others.join(", "));
+                let what = sentence!(
+                    wording,
+                    "{what} --force (it stops {others} too)",
+                    what,
+                    others = others.join(", ")
+                );
                 self.apply(by, None, none(), command(true))
                     .map_err(|refusal| ForecastError::Refused { change: what.clone(), refusal })?;
                 self.record_step(StepKind::Asked { what }, None);
