@@ -85,11 +85,13 @@ impl Level {
     pub const GAP_REPORTS: Self = Self(23);
     /// Changes and derived alerts are also stored as [events](crate::events).
     pub const EVENTS: Self = Self(24);
+    /// A group keeps, or regains, a server that is up to date in all its mirrored volumes.
+    pub const COMPLETE_SERVERS: Self = Self(25);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::EVENTS;
+pub const KNOWN: Level = Level::COMPLETE_SERVERS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
