@@ -57,8 +57,10 @@ pub const HIDDEN: &str = "***";
 #[must_use]
 pub fn is_secret(name: &str) -> bool {
     let name = name.to_lowercase();
-    let markers = ["pass", "secret", "token", "community", "credential", "private_key", "api_key", "apikey"];
-    markers.iter().any(|marker| name.contains(marker)) && !name.ends_with("_script")
+    let is_innocent = ["_script", "proxy_bypass", "max_tokens"].iter().any(|end| name.ends_with(end));
+    let markers =
+        ["pass", "_pwd", "secret", "token", "community", "credential", "private_key", "api_key", "apikey"];
+    markers.iter().any(|marker| name.contains(marker)) && !is_innocent
 }
 
 impl FenceConfig {

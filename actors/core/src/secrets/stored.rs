@@ -3,16 +3,18 @@
 
 use std::sync::Arc;
 
-use super::{SecretValues, secrets_in_variable, tokens_in};
+use super::{MIN_LENGTH, SecretValues, secrets_in_variable, tokens_in};
 use crate::{
     alerts::derived::MAX_TEXT_CHARS,
-    config::{ClusterConfig, FenceKind, MonitorKind, Receiver, ResourceKind, Value, passwords_in},
+    config::{ClusterConfig, FenceKind, HIDDEN, MonitorKind, Receiver, ResourceKind, Value, passwords_in},
     incidents::Cause,
     registry::{Author, Change, State},
 };
 
 /// A number up to this length is more likely a port, a time or an error code than a password.
 const MAX_PLAIN_DIGITS: usize = 5;
+/// A shorter text has not been cut: the lowest limit is 300 characters, including a name before the output.
+const MIN_CUT_LENGTH: usize = 200;
 
 impl SecretValues {
     /// The secrets of the current and the stored configurations.
@@ -44,7 +46,7 @@ impl SecretValues {
     #[must_use]
     pub fn redact(&self, state: &State) -> State {
         let mut state = state.clone();
-        let mask = |text: &mut String| *text = self.mask(text);
+        let mask = |text: &mut String| *text = self.mask_stored(text);
         // The checks keep innocent values shared.
         for report in state.groups.values_mut().filter_map(|entry| entry.report.as_mut()) {
             if report.value.resources.values().any(|resource| self.occurs_in(&resource.detail)) {
@@ -84,7 +86,7 @@ impl SecretValues {
             if (is_long || self.occurs_in(&alert.text))
                 && let Some(event) = state.incidents.events.alert_mut(alert.id)
             {
-                event.edit_outside_text(&|text| *text = self.mask(text));
+                event.edit_outside_text(&|text| *text = self.mask_stored(text));
             }
             if self.occurs_in(&alert.text) {
                 self.mask_quotation(&mut Arc::make_mut(alert).text);
@@ -97,13 +99,13 @@ impl SecretValues {
             if change.reason.iter().chain([&change.what]).any(|text| self.occurs_in(text)) {
                 let Change { what, reason, author, revision, .. } = Arc::make_mut(change);
                 let mask_reason = |reason: &mut String| match author {
-                    Author::Server(_) => *reason = self.mask(reason),
+                    Author::Server(_) => *reason = self.mask_stored(reason),
                     _ => self.mask_quotation(reason),
                 };
                 self.mask_quotation(what);
                 reason.iter_mut().for_each(mask_reason);
                 if let Some(change) = state.incidents.events.change_mut(*revision) {
-                    change.event.edit_outside_text(&|text| *text = self.mask(text));
+                    change.event.edit_outside_text(&|text| *text = self.mask_stored(text));
                     change.reason.iter_mut().for_each(|reason| reason.edit_outside_text(&mask_reason));
                 }
             }
@@ -111,13 +113,32 @@ impl SecretValues {
     }
 
     fn occurs_in(&self, text: &str) -> bool {
-        self.0.iter().any(|secret| text.contains(secret))
+        self.0.iter().any(|secret| text.contains(secret)) || self.before_cut_secret(text).is_some()
+    }
+
+    pub(super) fn mask_stored(&self, text: &str) -> String {
+        let masked = self.mask(text);
+        // The masks may have shortened the text, so its length is taken from the original.
+        let cut = self.before_cut_secret(text).map(|before| &text[before.len()..]);
+        cut.and_then(|cut| Some(masked.strip_suffix(cut)?.to_owned() + HIDDEN)).unwrap_or(masked)
+    }
+
+    /// The rest of a text that was cut to its limit in the middle of a secret.
+    fn before_cut_secret<'a>(&self, text: &'a str) -> Option<&'a str> {
+        if text.len() < MIN_CUT_LENGTH {
+            return None;
+        }
+        let beginnings = self
+            .0
+            .iter()
+            .flat_map(|secret| secret.char_indices().skip(MIN_LENGTH).map(|(at, _)| &secret[..at]));
+        beginnings.filter_map(|beginning| text.strip_suffix(beginning)).min_by_key(|before| before.len())
     }
 
     /// Tasuki's own sentences have outside text only after a colon.
     fn mask_quotation(&self, sentence: &mut String) {
         if let Some((own, quoted)) = sentence.split_once(": ") {
-            *sentence = format!("{own}: {}", self.mask(quoted));
+            *sentence = format!("{own}: {}", self.mask_stored(quoted));
         }
     }
 }
