@@ -499,3 +499,16 @@ fn a_mail_has_the_wording_for_people_and_its_alerts_the_stored_one() {
         assert_eq!(got[0].alerts[1].text, "web fails over to lala: its server kiki is gone");
     }
 }
+
+#[test]
+fn a_lost_quorum_keeps_the_key_of_the_server_that_stayed_on() {
+    let mut history = History::new();
+    let since = history.now;
+    history.pass(60);
+    for (server, restarted) in [("momo", false), ("kiki", true)] {
+        let gap = Gap { since, until: history.now, restarted };
+        history.by(server, Command::ReportGap { server: server.into(), gap });
+    }
+    let key = history.pass(60).remove(0).key;
+    assert!(key.contains("/momo/"), "{key}");
+}

@@ -280,9 +280,11 @@ impl<'a> Schedule<'a> {
     /// The record of a lost quorum continues the message that a server has sent meanwhile.
     pub(super) fn key(&self, incident: &Incident) -> String {
         let cluster = cluster_name(self.state);
-        let mut gaps = incident.servers.iter().filter_map(|(server, absence)| Some((server, absence.gap?)));
-        match gaps.next().filter(|_| incident.cause == Cause::QuorumLost) {
-            Some((server, since)) => format!("tasuki/{cluster}/{QUORUM_LOST}/{server}/{}", since.0),
+        // A server that has rebooted was off, and has sent nothing.
+        let gaps =
+            incident.servers.iter().filter_map(|(server, it)| Some((it.lost.is_some(), server, it.gap?)));
+        match gaps.min().filter(|_| incident.cause == Cause::QuorumLost) {
+            Some((_, server, since)) => format!("tasuki/{cluster}/{QUORUM_LOST}/{server}/{}", since.0),
             None => format!("tasuki/{cluster}/incident/{}/{}", incident.id, incident.opened.0),
         }
     }

@@ -41,7 +41,14 @@ impl DeliveryTakeover {
         (self.continues, self.has_delivered) = (true, true);
     }
 
-    /// Such a server also repeats the active alerts, which Alertmanager would otherwise resolve.
+    /// Whether this server repeats the active alerts, which Alertmanager would otherwise resolve. The leader may have
+    /// lost its way to the receiver after its last message.
+    #[must_use]
+    pub fn refreshes(&self, schedule: &Schedule<'_>) -> bool {
+        let object = format!("notify/{}", schedule.name);
+        self.has_delivered() || schedule.state.alerts.lasting.iter().any(|alert| alert.object == object)
+    }
+
     #[must_use]
     pub fn has_delivered(&self) -> bool {
         self.has_delivered

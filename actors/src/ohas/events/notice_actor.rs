@@ -196,7 +196,7 @@ impl State {
             let mut takeover = takeovers.remove(&lane).filter(|_| !leads).unwrap_or_default();
             let follows = !leads && lease.is_none();
             let substitutes = follows && takeover.is_due(&schedule, now);
-            let refreshes = follows && takeover.has_delivered();
+            let refreshes = follows && takeover.refreshes(&schedule);
             self.takeovers.insert(lane.clone(), takeover);
             let job = if let Some(step) = outbox.due(&schedule, &quorum) {
                 Job::Quorum { receiver, step: Box::new(step) }

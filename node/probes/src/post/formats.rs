@@ -15,6 +15,8 @@ use tasuki_core::{
 const ACTIVE_ALERT_LIFETIME: u64 = 3_600_000;
 /// How long an alert fires that reports a single event. Alertmanager passes on only what has fired.
 const PAST_ALERT_LIFETIME: u64 = 300_000;
+/// How far a resolution is backdated, in milliseconds. Alertmanager ignores one that is ahead of its own clock.
+const CLOCK_ALLOWANCE: u64 = 10_000;
 
 /// The variable parts of one `POST` request.
 #[derive(Debug)]
@@ -141,7 +143,7 @@ fn alertmanager(notification: &Notification) -> Value {
                 "severity": if severity == Severity::Error { "critical" } else { severity.word() },
             },
             "annotations": {"summary": notification.subject, "description": notification.details},
-            "startsAt": notification.since.min(now).to_string(),
+            "startsAt": notification.since.min(now).min(ends).to_string(),
             "endsAt": ends.to_string(),
         });
         if let Some(link) = &notification.link {
@@ -149,13 +151,14 @@ fn alertmanager(notification: &Notification) -> Value {
         }
         alert
     };
-    let lifetime = match notification.status {
-        Status::Open | Status::Reminder => ACTIVE_ALERT_LIFETIME,
-        Status::Resolved => 0,
-        Status::Event | Status::Test => PAST_ALERT_LIFETIME,
+    let past = WallTime(now.0.saturating_sub(CLOCK_ALLOWANCE));
+    let ends = match notification.status {
+        Status::Open | Status::Reminder => WallTime(now.0 + ACTIVE_ALERT_LIFETIME),
+        Status::Resolved => past,
+        Status::Event | Status::Test => WallTime(now.0 + PAST_ALERT_LIFETIME),
     };
-    let superseded = notification.earlier_severity.map(|severity| alert(severity, now));
-    superseded.into_iter().chain([alert(notification.severity, WallTime(now.0 + lifetime))]).collect()
+    let superseded = notification.earlier_severity.map(|severity| alert(severity, past));
+    superseded.into_iter().chain([alert(notification.severity, ends)]).collect()
 }
 
 /// A message to a topic's URL. A body over 4096 bytes would become an attachment.

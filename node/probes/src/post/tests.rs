@@ -260,7 +260,7 @@ async fn alertmanager_gets_alerts_that_end_only_with_their_resolution() {
     let got: Vec<Json> =
         service.send_examples("alertmanager").await.iter().map(|one| one.json()[0].clone()).collect();
     let ends: Vec<&str> = got.iter().map(|alert| &alert["endsAt"].as_str().unwrap()[11..16]).collect();
-    assert_eq!((ends, &got[0]["labels"]), (vec!["09:00", "08:00", "08:05"], &got[1]["labels"]));
+    assert_eq!((ends, &got[0]["labels"]), (vec!["09:00", "07:59", "08:05"], &got[1]["labels"]));
 
     assert_eq!(service.send("alertmanager", &already_over()).await[0].json()[0]["endsAt"], got[1]["endsAt"]);
 

@@ -250,6 +250,29 @@ async fn a_follower_delivers_what_the_leader_has_not_and_keeps_the_alert_active(
     assert_eq!(servers.statuses("the-manager"), vec![Some(NotificationStatus::Open); sent + 2]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_the_alert_active_once_the_leader_cannot() {
+    let servers = Arc::new(Servers::default());
+    let context = cluster(receivers(&[("the-manager", HttpFormat::Alertmanager)]), &servers).await;
+    context.set_lease(Some(context.ports.clock.now() + Duration::from_secs(3600)));
+    mock::lead(&context, &["kiki"]);
+    mock::start(NoticeActor, context.clone()).await;
+    lose_lala(&context).await;
+    sleep(GATHER * 4).await;
+    context.leading.send_replace(None);
+    let sent = servers.statuses("the-manager").len();
+    sleep(REFRESH_INTERVAL * 2).await;
+    assert!(sent > 0 && servers.statuses("the-manager").len() == sent, "it is the leader's task");
+    let now = context.ports.clock.wall();
+    let (alert, _) =
+        of_event(now, &"lala".into(), "not-told", "notify/the-manager", "no route").expect("an alert");
+    mock::tell(&context, Command::Alerts { command: AlertCommand::Note { alert } })
+        .await
+        .expect("it is noted");
+    sleep(GATHER).await;
+    assert_eq!(servers.statuses("the-manager").len(), sent + 1);
+}
+
 /// A node that has started with this registry, and that no quorum answers.
 fn alone(registry: Arc<Registry>, servers: &Arc<Servers>, journal: Option<&std::path::Path>) -> Arc<Context> {
     let port = servers.clone();
