@@ -90,6 +90,16 @@ tests:
           - exp_labels: {severity: critical, cluster: shop, group: web}
             exp_annotations: {summary: "web should run, but is not known to serve on any server"}
 
+  - name: an isolated server does not know of a stop
+    interval: 1m
+    input_series:
+      - {series: 'tasuki_quorate{cluster="shop",server="kiki"}', values: 0x9}
+      - {series: 'tasuki_quorate{cluster="shop",server="lala"}', values: 1x9}
+      - {series: 'tasuki_group_wanted{cluster="shop",server="kiki",group="db"}', values: 1x9}
+      - {series: 'tasuki_group_wanted{cluster="shop",server="lala",group="db"}', values: 0x9}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TasukiGroupDown}
+
   - name: a move between two scrapes is not two owners
     interval: 1m
     input_series:

@@ -26,7 +26,9 @@ groups:
             and on (cluster, server) tasuki_quorate == 1
           ) == 1
           or max by (cluster, group) (label_replace(
-            max by (cluster, name) (label_replace(tasuki_group_wanted, "name", "$1", "group", "([^#]*).*")) == 1
+            max by (cluster, name) (label_replace(
+              tasuki_group_wanted unless on (cluster, server) tasuki_quorate == 0, "name", "$1", "group", "([^#]*).*"
+            )) == 1
             unless max by (cluster, name) (
               label_replace(tasuki_group_state{state="online"}, "name", "$1", "group", "([^#]*).*")
             ) == 1,
