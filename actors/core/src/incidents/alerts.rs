@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Cause, Incident, Incidents, groups::SEARCHED_OUTAGES, later};
+use super::{
+    Cause, Incident, Incidents,
+    groups::{SEARCHED_OUTAGES, last_server},
+    later,
+};
 use crate::{
     ids::{GroupName, ServerName},
     registry::{Level, State, alerts::Alert},
@@ -25,7 +29,8 @@ impl Incidents {
     }
 
     /// Whether a group is down because of a fault.
-    pub(crate) fn has_failed(&self, group: &GroupName) -> bool {
+    #[must_use]
+    pub fn has_failed(&self, group: &GroupName) -> bool {
         self.down.get(group).is_some_and(|outage| outage.incident.is_some())
     }
 
@@ -73,12 +78,30 @@ impl Incidents {
                 let mut outages = self.outages().rev().filter(|outage| outage.group == *group);
                 outages.next().filter(|outage| outage.until.is_none_or(is_near))?.incident
             }
-            "monitor-error" => self.newest(|one| {
-                matches!(&one.cause, Cause::CheckFailed { monitor, .. } if monitor.as_str() == name)
-                    && if alert.over { one.is_recent(alert.at) } else { is_during(one) }
-            }),
+            "monitor-error" => self
+                .newest(|one| {
+                    matches!(&one.cause, Cause::CheckFailed { monitor, .. } if monitor.as_str() == name)
+                        && if alert.over { one.is_recent(alert.at) } else { is_during(one) }
+                })
+                .or_else(|| self.waiting_for_check(state, alert, name)),
             _ => None,
         }
+    }
+
+    /// The incident that began otherwise, such as with a crash, and waits for the monitor of this alert.
+    fn waiting_for_check(&self, state: &State, alert: &Alert, monitor: &str) -> Option<u64> {
+        if state.level() < Level::FIRST_PASS {
+            return None;
+        }
+        if alert.over {
+            let mut earlier = state.alerts.kept.iter().rev().filter(|it| it.id < alert.id);
+            return self.of_alert(earlier.find(|it| it.kind == alert.kind && it.object == alert.object)?.id);
+        }
+        let (group, _) = self.failed_checks.iter().find(|(group, awaited)| {
+            awaited.as_str() == monitor
+                && state.groups.get(*group).and_then(last_server) == Some(&alert.server)
+        })?;
+        self.down.get(group)?.incident
     }
 
     /// Whether a new alert about a single event adds nothing to its incident.

@@ -10,15 +10,12 @@ use crate::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     reason::Reason,
-    registry::{
-        Level,
-        state::{
-            FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent,
-            Target, Vacate,
-        },
+    registry::state::{
+        FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent, Target,
+        Vacate,
     },
     time::WallTime,
-    verdict::services::{Watched, tests_service},
+    verdict::services::Watched,
 };
 
 /// The longest output of a program in a cause, in characters.
@@ -34,7 +31,7 @@ pub(super) fn is_wanted(entry: &GroupEntry) -> bool {
     entry.config.is_some() && entry.target.value == Target::Online
 }
 
-fn current_report(entry: &GroupEntry) -> Option<&GroupReport> {
+pub(super) fn current_report(entry: &GroupEntry) -> Option<&GroupReport> {
     let (ownership, report) = (&entry.ownership.value, &entry.report.as_ref()?.value);
     (ownership.owner.is_some() && report.epoch == ownership.epoch).then_some(report)
 }
@@ -166,6 +163,7 @@ impl Tracker<'_> {
             let id = self.fail(group, cause, since);
             self.count_restart(id);
         }
+        self.await_next_check(group);
         match current_report(entry) {
             Some(GroupReport { state: GroupState::Online, .. })
                 if self.log.has_failed(group) && !self.works(group) => {}
@@ -176,37 +174,6 @@ impl Tracker<'_> {
             Some(GroupReport { state: GroupState::Unknown, .. }) => {}
             _ if was_serving => drop(self.begin_outage(group, last_server(entry))),
             _ => {}
-        }
-    }
-
-    /// For an outage that a health check of the group began: whether that check no longer objects on its owner. A
-    /// restart alone does not show that the service works.
-    pub(super) fn has_passed(&self, group: &GroupName) -> Option<bool> {
-        let state = Some(self.state).filter(|state| state.level() >= Level::PAGING)?;
-        let monitor =
-            match (self.log.failed_checks.get(group), &self.log.get(self.incident_of(group)?)?.cause) {
-                (Some(monitor), _) | (None, Cause::CheckFailed { monitor, .. }) => monitor,
-                (None, _) => return None,
-            };
-        let Some(entry) = state.monitors.get(monitor) else { return Some(true) };
-        let (config, owner) = (&entry.config.value, state.groups.get(group)?.ownership.value.owner.as_ref()?);
-        let checks_service = self.watches(config, group) && tests_service(config);
-        let passes =
-            entry.reports.get(owner).is_some_and(|report| report.value.state == MonitorState::Normal);
-        Some(passes || !state.runs_monitor(entry, owner) || !checks_service)
-    }
-
-    /// Ends the outages of the online groups whose check has now passed, or will not run.
-    pub(super) fn on_monitors_changed(&mut self) {
-        let passed =
-            self.log.down.keys().filter(|group| self.has_passed(group) == Some(true)).filter_map(|group| {
-                let entry =
-                    self.state.groups.get(group).filter(|entry| is_serving(entry) && self.works(group))?;
-                let owner = last_server(entry).filter(|owner| !self.log.is_away(owner))?;
-                Some((group.clone(), Phase { at: self.now, server: owner.clone() }))
-            });
-        for (group, online) in passed.collect::<Vec<_>>() {
-            self.end_outage(&group, Some(online));
         }
     }
 

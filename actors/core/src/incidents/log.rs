@@ -232,7 +232,10 @@ impl Incidents {
         // A check that has passed there already counts from now.
         let checked_on = outage.checked.take().map(|checked| checked.server);
         outage.checked = online.clone().filter(|online| checked_on.as_ref() == Some(&online.server));
-        outage.online = online;
+        // From level 26 on, an outage that has waited for a check knows when its group had started.
+        let started = outage.online.take();
+        outage.online =
+            online.map(|online| started.filter(|it| it.server == online.server).unwrap_or(online));
         let id = outage.incident;
         self.failed_checks.remove(group);
         match (self.tolerated.remove(group), id.and_then(|id| self.get_mut(id))) {

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `log` | the bounded store, and the accounting of outages |
 //! | `groups` | when an outage begins and ends, and whether it is planned |
+//! | `checks` | the health checks that must answer before an outage ends |
 //! | `services` | the outages of instances, of their frontends, and of groups that are online |
 //! | `servers` | lost servers, and the gaps in their leases that they report afterwards |
 //! | `alerts` | which incident an alert belongs to |
@@ -24,6 +25,7 @@
 //! | `text` | the headline, the cause, what was done and what comes next |
 
 mod alerts;
+mod checks;
 mod groups;
 pub mod local;
 mod log;

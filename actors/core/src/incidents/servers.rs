@@ -118,12 +118,18 @@ impl Tracker<'_> {
                 && !incident.cause.is_of_servers()
                 && absence.gap.is_some()
         };
+        let is_unrelated = |incident: &Incident| {
+            self.state.level() >= Level::FIRST_PASS
+                && !incident.servers.contains_key(server)
+                && incident.is_closed(since, false)
+        };
         self.log
             .newest(|incident| incident.is_away(server))
             .or_else(|| {
                 self.log.newest(|incident| {
                     incident.cause.is_of_servers()
                         && incident.servers.values().any(|absence| absence.coincides(since, exact))
+                        && !is_unrelated(incident)
                 })
             })
             .or_else(|| {
@@ -373,7 +379,7 @@ impl Tracker<'_> {
                 outage.detected = Phase { at: since, server: server.clone() };
             }
             self.join(id, group, since);
-            if is_back {
+            if is_back && !self.await_next_check(group) {
                 self.end_outage(group, Some(Phase { at: gap.until, server: server.clone() }));
             }
         }

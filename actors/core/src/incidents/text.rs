@@ -212,6 +212,10 @@ fn headline_without_outage(
         {
             sentence!(wording, "{servers}: removed; no service was affected", servers)
         }
+        // A server that has rebooted reports the length later.
+        (Status::Resolved, _) if length.is_zero() => {
+            sentence!(wording, "{servers}: restarted; no service was affected", servers)
+        }
         (Status::Resolved, _) => sentence!(
             wording,
             "{servers}: back after {length}; no service was affected",

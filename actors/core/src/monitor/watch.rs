@@ -134,6 +134,7 @@ pub struct Watch {
     /// What the start delay counts from: the node's start for `always`, else the target's.
     since: Timestamp,
     startup: Startup,
+    is_in_outage: bool,
     phase: Phase,
     /// A probe is running. `stale`: discard its result. `again`: probe again at once.
     probing: bool,
@@ -172,6 +173,7 @@ impl Watch {
             injected_failure: None,
             since: now,
             startup: Startup::new(config),
+            is_in_outage: false,
             phase: Phase::Off,
             probing: false,
             stale: false,
@@ -226,6 +228,12 @@ impl Watch {
     /// The target was started at `began`, not adopted. Call it before [`Event::TargetOnline`].
     pub fn on_start(&mut self, began: Timestamp, grace: Duration) {
         self.startup.on_start(began, grace);
+    }
+
+    /// Whether the target's group has failed and has not served since. A slow start is then not reported as degraded,
+    /// which would end that outage.
+    pub fn set_in_outage(&mut self, is_in_outage: bool) {
+        self.is_in_outage = is_in_outage;
     }
 
     /// The target was frozen for this long, which counts for neither its start delay nor its grace period (R48).
@@ -476,11 +484,9 @@ impl Watch {
 
     fn await_first_pass(&mut self, age: Duration, detail: &str, now: Timestamp) {
         self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
-        if age >= SLOW_START && self.state != MonitorState::Caution {
-            self.set_state(
-                MonitorState::Caution,
-                &format!("it has not passed since its target started: {detail}"),
-            );
+        let state = if self.is_in_outage { MonitorState::Unknown } else { MonitorState::Caution };
+        if age >= SLOW_START && (self.state != state || self.detail.is_empty()) {
+            self.set_state(state, &format!("it has not passed since its target started: {detail}"));
         }
     }
 

@@ -87,11 +87,14 @@ impl Level {
     pub const EVENTS: Self = Self(24);
     /// A group keeps, or regains, a server that is up to date in all its mirrored volumes.
     pub const COMPLETE_SERVERS: Self = Self(25);
+    /// An outage of any cause lasts until the health checks that start with the service have answered, and a degraded
+    /// answer counts. A reboot does not continue the closed incident of another server.
+    pub const FIRST_PASS: Self = Self(26);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::COMPLETE_SERVERS;
+pub const KNOWN: Level = Level::FIRST_PASS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

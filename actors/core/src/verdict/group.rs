@@ -120,15 +120,20 @@ impl<'a> Assessor<'a> {
         let results =
             checks.filter(|(_, check)| self.state.runs_monitor(check, owner)).map(|(monitor, check)| {
                 let report = check.reports.get(owner);
+                let detail = report.map_or("", |report| report.value.detail.as_str());
                 let kind = match report.map(|report| report.value.state) {
                     Some(MonitorState::Normal) => EvidenceKind::CheckPasses,
                     Some(MonitorState::Error) if self.state.is_acted_on(monitor, check) => {
                         EvidenceKind::CheckFails
                     }
                     Some(MonitorState::Error | MonitorState::Caution) => EvidenceKind::CheckWarns,
+                    // A slow start after a failure: the detail says why it has not passed.
+                    Some(MonitorState::Unknown) if began.is_some() && !detail.is_empty() => {
+                        EvidenceKind::CheckFails
+                    }
                     Some(MonitorState::Unused | MonitorState::Unknown) | None => EvidenceKind::AwaitsCheck,
                 };
-                let detail = report.map_or("", |report| report.value.detail.as_str());
+
                 found(kind, report.map_or(started, |report| report.at)).about(monitor, detail)
             });
         let checked =

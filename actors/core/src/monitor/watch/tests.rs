@@ -652,3 +652,13 @@ fn r48_frozen_time_counts_for_neither_the_start_delay_nor_the_grace_period() {
     delayed.on_resumed(Duration::from_secs(60), at(61));
     run_scenario(&mut delayed, &[(61, bad(), "", Some(90))]);
 }
+
+#[test]
+fn a_slow_start_after_a_failure_is_not_degraded_and_has_the_same_grace_period() {
+    let mut watch = just_started();
+    watch.set_in_outage(true);
+    assert!(!recovers_at(&mut watch, 19));
+    assert_eq!(watch.state(), MonitorState::Unknown);
+    assert!(watch.detail.ends_with("exit code 1"));
+    assert!(recovers_at(&mut watch, 20));
+}

@@ -16,7 +16,7 @@ use tasuki_core::{
     monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     recovery::pace::{Attempts, Pace},
     registry::{
-        Author, Command, State as Registry,
+        Author, Command, Level, State as Registry,
         state::{MonitorReport, MonitorState},
     },
     time::Timestamp,
@@ -358,6 +358,11 @@ impl State {
 
     fn on_event(&mut self, event: Event) {
         self.note_resumption();
+        if let (Event::Answer(Err(_)), Some(target)) = (&event, &self.config.target) {
+            let (registry, runs) = (self.context.state(), self.groups.runs_of(target));
+            let has_failed = runs.borrow().keys().any(|group| registry.incidents.has_failed(group));
+            self.watch.set_in_outage(has_failed && registry.level() >= Level::FIRST_PASS);
+        }
         let now = self.context.ports.clock.now();
         for action in self.watch.on(event, now) {
             self.perform(action);

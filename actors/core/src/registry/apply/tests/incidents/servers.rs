@@ -3,7 +3,7 @@
 use super::*;
 
 impl Story {
-    fn gap(&mut self, server: &str, since: u64, restarted: bool) {
+    pub(super) fn gap(&mut self, server: &str, since: u64, restarted: bool) {
         let gap = Gap { since: WallTime(since), until: WallTime(self.now), restarted };
         self.ok(Command::ReportGap { server: server.into(), gap });
     }
@@ -393,4 +393,13 @@ fn a_restart_is_a_gap_unless_it_was_planned() {
         log.on(LeaseState::Held, WallTime(91_000));
         assert_eq!(log.next_report().map(|gap| gap.since), expected);
     }
+}
+
+#[test]
+fn a_reboot_does_not_follow_the_closed_incident_of_another_server() {
+    let mut story = Story::new();
+    story.boot("momo");
+    assert!(story.summary().contains("momo: restarted; no service was affected"), "{}", story.summary());
+    story.wait(15_000).boot("lala");
+    assert_eq!(story.state().incidents.get(2).unwrap().follows(), None);
 }

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::{
-    config::{TypedConfig, Value},
+    config::{MonitorTiming, TypedConfig, Value},
+    registry::state::{ResourceReport, ResourceState},
     verdict::{Observer, assess},
 };
 
@@ -41,8 +42,22 @@ impl Story {
     }
 
     fn check(&mut self, server: &str, state: MonitorState) {
-        let report = MonitorReport { state, detail: "HTTP 500".into() };
+        let detail = if state == MonitorState::Unknown { "" } else { "HTTP 500" };
+        let report = MonitorReport { state, detail: detail.into() };
         self.ok(Command::MonitorReport { monitor: "answers".into(), server: server.into(), report });
+    }
+
+    /// `app` ends, and is online again 200 ms later.
+    fn crash_app(&mut self) {
+        self.retry("web");
+        self.report("web", GroupState::OnlinePending);
+        self.wait(200).check("kiki", MonitorState::Unknown);
+        let app =
+            ResourceReport { state: ResourceState::Online, detail: String::new(), since: WallTime(self.now) };
+        let (epoch, resources) = (self.ownership("web").epoch, [("app".into(), app)].into());
+        let report =
+            GroupReport { epoch, server: "kiki".into(), state: GroupState::Online, resources, failed: None };
+        self.ok(Command::Report { group: web(), report });
     }
 
     fn verdict_as(&self, service: &str, change: impl FnOnce(&mut Observer)) -> String {
@@ -326,4 +341,77 @@ fn commits_have_waited_before_their_report_but_not_during_an_earlier_outage() {
     };
     assert_eq!([60_000, 2000].map(|served_for| outage(Level::GAP_REPORTS, served_for)), [5000, 2000]);
     assert_eq!(outage(Level::WHOLE_OUTAGES, 60_000), 0, "as older members record it");
+}
+
+#[test]
+fn the_outage_after_a_crash_lasts_until_each_check_has_passed() {
+    let mut story = Story::with_check(|check| check.timing = MonitorTiming::WhileActive);
+    let second = MonitorConfig { timing: MonitorTiming::WhileActive, ..check_of("app") };
+    story.fixture.configure(|config| drop(config.monitors.insert("second".into(), second)));
+    story.crash_app();
+    assert_eq!(story.verdict("web"), "down: web has not recovered from a failure");
+    story.wait(20_000).check("kiki", MonitorState::Normal);
+    assert_eq!(story.incident().status(), Status::Down);
+    let report = MonitorReport { state: MonitorState::Normal, detail: String::new() };
+    story.wait(1000).ok(Command::MonitorReport { monitor: "second".into(), server: "kiki".into(), report });
+    assert!(
+        story.summary().starts_with("resolved | web: running again on kiki, 21.2 s outage"),
+        "{}",
+        story.summary()
+    );
+    let outage = story.state().incidents.outages_of(1).next().unwrap();
+    assert_eq!(outage.checked.as_ref().unwrap().at.0 - outage.online.as_ref().unwrap().at.0, 21_000);
+}
+
+#[test]
+fn an_outage_does_not_wait_for_a_check_that_is_late_absent_or_only_warns() {
+    let changes: [fn(&mut MonitorConfig); 4] = [
+        |check| check.timing = MonitorTiming::Always,
+        |check| check.start_delay = Duration::from_secs(60),
+        |check| check.servers = vec!["lala".into()],
+        |check| (check.recovery.restarts, check.recovery.failovers) = (0, 0),
+    ];
+    for change in changes {
+        let mut story = Story::with_check(|check| {
+            check.timing = MonitorTiming::WhileActive;
+            change(check);
+        });
+        story.crash_app();
+        assert_eq!(story.incident().status(), Status::Resolved);
+    }
+}
+
+#[test]
+fn a_degraded_answer_ends_the_outage_of_a_failed_check() {
+    let mut story = Story::with_check(|_| ());
+    story.check("kiki", MonitorState::Error);
+    story.wait(1000).check("kiki", MonitorState::Caution);
+    assert_eq!(story.verdict("web"), "degraded: monitor answers warns on kiki: HTTP 500");
+    assert_eq!(story.incident().status(), Status::Resolved);
+}
+
+#[test]
+fn a_ride_through_does_not_end_an_outage_that_waits_for_its_check() {
+    let mut story = Story::with_check(|check| check.timing = MonitorTiming::WhileActive);
+    story.crash_app();
+    let since = story.now + 1000;
+    story.wait(5000).gap("kiki", since, false);
+    assert!(story.state().incidents.has_failed(&web()));
+}
+
+#[test]
+fn a_check_that_never_passes_after_a_crash_is_the_evidence_and_its_alert_joins_the_incident() {
+    let mut story = Story::with_check(|check| check.timing = MonitorTiming::WhileActive);
+    story.crash_app();
+    let report = MonitorReport { state: MonitorState::Unknown, detail: "HTTP 500".into() };
+    story.wait(10_000).ok(Command::MonitorReport {
+        monitor: "answers".into(),
+        server: "kiki".into(),
+        report,
+    });
+    assert_eq!(story.verdict("web"), "down: monitor answers failed on kiki: HTTP 500");
+    story.wait(50_000).check("kiki", MonitorState::Error);
+    story.wait(1000).check("kiki", MonitorState::Normal);
+    assert_eq!(story.alert_kinds(), ["resource-failed", "monitor-error", "-monitor-error"]);
+    story.assert_all_alerts_are_attached();
 }
