@@ -4,6 +4,7 @@
 
 pub mod awaited;
 pub mod boots;
+pub mod complete_server;
 pub mod consistency;
 pub mod containment;
 pub mod exemption;

@@ -91,6 +91,24 @@ fn r51_the_secondary_keeps_one_moment_of_a_group() {
 }
 
 #[test]
+fn r51_a_group_keeps_or_regains_a_complete_server() {
+    use tasuki_models::complete_server::{CompleteServer, Rules};
+    let without = |disable: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        disable(&mut rules);
+        let walk = walk("a complete server", CompleteServer(rules), MOST);
+        (walk.broken.map(|(what, _)| what), walk.complete && walk.never.is_empty())
+    };
+    let split = Some("a lost link leaves a complete server");
+    assert_eq!(without(|_| ()), (None, true));
+    assert_eq!(without(|rules| rules.stands_down = false).0, split);
+    assert_eq!(without(|rules| rules.registry_checks = false).0, split);
+    let stopped = Some("a failed drive stops no group that has its data");
+    assert_eq!(without(|rules| rules.drops_failed_drives = false).0, stopped);
+    assert_eq!(without(|rules| rules.resyncs_offline = false).0, Some("a split group recovers"));
+}
+
+#[test]
 fn r50_a_restored_replica_is_never_the_source_and_no_crash_looks_like_a_restore() {
     use tasuki_models::rollback::{Restores, Rules};
     let with = |change: fn(&mut Rules)| {
