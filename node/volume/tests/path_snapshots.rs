@@ -67,6 +67,21 @@ fn r51_a_secondary_that_misses_a_write_on_one_volume_gets_none_on_the_other() {
 }
 
 #[test]
+fn r51_no_resync_waits_for_a_diskless_volume() {
+    run(async {
+        let ([log, data], handles) = group().await;
+        log.hosts[0].data.watch(|_| Err(std::io::Error::other("the disk is broken")));
+        write(&handles[0], 0, block(1)).await.unwrap();
+        data.cable.cut();
+        write(&handles[1], 0, block(1)).await.unwrap();
+        write(&handles[0], 0, block(2)).await.unwrap();
+        data.cable.mend();
+        data.both_good().await;
+        assert_eq!((on_secondary(&log), on_secondary(&data)), (2, 1));
+    });
+}
+
+#[test]
 fn r53_a_snapshot_under_writes_has_the_data_no_later_than_its_log() {
     run(async {
         let (pairs, handles) = group().await;

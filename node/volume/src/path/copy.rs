@@ -5,7 +5,10 @@ use std::{
     collections::BTreeSet,
     io,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use tasuki_core::{
@@ -78,6 +81,8 @@ pub struct ReplicaStore {
     evidence: Option<Arc<Evidence>>,
     /// From the volume's end up to here, the data area has been zeroed for a growth.
     zeroed_until: tokio::sync::Mutex<u64>,
+    /// Its disk has failed, and the registry no longer counts it as up to date.
+    is_given_up: AtomicBool,
     pub(super) snapshots: Snapshots,
 }
 
@@ -121,6 +126,7 @@ impl ReplicaStore {
             flushed: Notify::new(),
             timeout: DiskTimeout::default(),
             zeroed_until: tokio::sync::Mutex::default(),
+            is_given_up: AtomicBool::new(superblock.failed.is_some()),
             snapshots: Snapshots::default(),
         })
     }
@@ -146,6 +152,17 @@ impl ReplicaStore {
     pub fn differing(&self, peer: &ServerName) -> u64 {
         let journal = self.journal();
         journal.slot(peer).and_then(|slot| journal.legs.get(slot)).map_or(0, |leg| leg.map.count())
+    }
+
+    /// Whether a peer lacks data that this replica has. The dirty map of one that cannot be a source shows no such data.
+    pub(super) fn is_ahead_of(&self, peer: &ServerName) -> bool {
+        self.differing(peer) > 0
+            && !self.is_given_up.load(Ordering::Acquire)
+            && self.local().disk != DiskState::Inconsistent
+    }
+
+    pub(super) fn give_up(&self) {
+        self.is_given_up.store(true, Ordering::Release);
     }
 
     async fn with_management<T: Send + 'static>(

@@ -52,6 +52,12 @@ impl VolumeGroup {
         self.changed.send_replace(());
     }
 
+    /// A member's disk has failed, and the registry relies on another replica. No resync waits for it any longer.
+    pub(super) fn give_up(&self, copy: &ReplicaStore) {
+        copy.give_up();
+        self.changed.send_replace(());
+    }
+
     pub(super) fn member(&self, volume: &VolumeName) -> Option<Arc<ReplicaStore>> {
         self.state().members.get(volume)?.upgrade()
     }
@@ -62,7 +68,7 @@ impl VolumeGroup {
         let group = peers.entry(peer.clone()).or_default();
         let before = group.clone();
         for (volume, copy) in members {
-            group.set_closed(volume, copy.upgrade().is_some_and(|copy| copy.differing(peer) > 0));
+            group.set_closed(volume, copy.upgrade().is_some_and(|copy| copy.is_ahead_of(peer)));
         }
         let result = change(group);
         if *group != before {

@@ -174,6 +174,7 @@ impl Volume {
     /// # Errors
     /// If the management area fails too.
     pub async fn remember_failure(&self) -> Result<(), PathError> {
+        self.run_on_engine(|engine| engine.group().give_up(&engine.copy));
         let failed = self.shared.status().disk_failed.clone();
         if let Some(why) = failed {
             self.copy.store_failure(why).await?;

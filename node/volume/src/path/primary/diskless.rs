@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tasuki_core::{
     ids::{Generation, ServerName},
-    mirror::history::History,
+    mirror::{consistency::ConsistencyGroup, history::History},
 };
 
 use super::{Engine, IoRoute};
@@ -34,6 +34,9 @@ impl Engine {
             }
         }
         self.route.set(IoRoute::Peer(slot));
+        // That peer gets every write from now on, so this volume cannot fall behind with the others (R51).
+        self.group().give_up(&self.copy);
+        self.in_group(slot, ConsistencyGroup::close);
         self.land_all();
         self.changed();
         Ok(())

@@ -372,7 +372,7 @@ impl Engine {
             }
             (PeerMode::Required, Some(session)) => {
                 let empty = self.dirty_map_is_empty(slot);
-                if empty && !self.in_group(slot, ConsistencyGroup::admit) && self.has_own_disk() {
+                if empty && self.has_own_disk() && !self.in_group(slot, ConsistencyGroup::admit) {
                     self.follow_group();
                     session.abort.notify_one();
                     self.changed();
