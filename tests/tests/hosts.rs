@@ -19,6 +19,7 @@ mod fault_mirror_bad_input;
 mod fault_mirror_commands;
 mod fault_mirror_drbd;
 mod fault_mirror_export;
+mod fault_mirror_group;
 mod fault_mirror_integrity;
 mod fault_mirror_node;
 mod fault_mirror_planned;

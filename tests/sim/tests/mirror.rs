@@ -3,6 +3,7 @@
 
 mod drives;
 mod failover;
+mod group;
 mod planned;
 mod restarts;
 

@@ -15,6 +15,7 @@
 //! | `resync` | the resync rate and time remaining |
 //! | `verification` | the schedule of verifications, and the differences that are stored |
 //! | `consistency` | keeps the replicas of a group's volumes at one moment |
+//! | `group` | keeps a server that is up to date in all of them |
 //! | `report` | latency, snapshots and the rest of a replica's own report |
 //! | `mutant` | rules that mutation tests disable |
 //! | `geometry` | extents and regions |
@@ -26,6 +27,7 @@ pub mod dirty_map;
 pub mod events;
 pub mod evidence;
 pub mod geometry;
+pub mod group;
 pub mod handshake;
 pub mod history;
 pub(crate) mod mutant;

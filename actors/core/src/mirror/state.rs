@@ -50,7 +50,7 @@ use self::{
     peers::Peer,
     proposals::{Answer, PendingProposal},
 };
-use super::{DiskState, geometry::Geometry, handshake::LocalCopy};
+use super::{DiskState, geometry::Geometry, group::GroupReplicas, handshake::LocalCopy};
 use crate::{
     ids::{Epoch, Generation, Revision, ServerName},
     registry::mirror::Volume,
@@ -66,6 +66,8 @@ pub struct Mirror {
     /// Peers known to be down. `Open` marks them outdated at once, without waiting for them. Refreshed before
     /// each `Promote`; a wrong value is not unsafe.
     pub away: BTreeSet<ServerName>,
+    /// Refreshed before each event. The registry refuses what a stale value would allow.
+    pub group: GroupReplicas,
     volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
@@ -92,6 +94,7 @@ impl Mirror {
             rules,
             own,
             away: BTreeSet::new(),
+            group: GroupReplicas::default(),
             volume: None,
             owner: None,
             tenure: None,
@@ -169,7 +172,7 @@ impl Mirror {
             Event::DiskFailed { why } => self.on_disk_failed(why, todo),
             Event::PeerDiskFailed { peer, why } => {
                 todo.push(Action::Tell(Note::PeerDiskFailed(peer.clone(), why)));
-                self.on_peer_lost(&peer, todo);
+                self.on_peer_drive_fault(&peer, todo);
             }
             Event::PeerSlow { peer } => self.on_peer_slow(&peer, todo),
             Event::Attached => self.on_attached(todo),

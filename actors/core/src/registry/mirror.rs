@@ -9,6 +9,7 @@ use super::State;
 use crate::{
     config::{GroupConfig, ResourceKind},
     ids::{Epoch, Generation, GroupName, ResourceName, ServerName, VolumeName},
+    mirror::group::offline_source,
     time::WallTime,
 };
 
@@ -32,10 +33,15 @@ pub fn volumes_of(group: &GroupConfig) -> impl Iterator<Item = VolumeName> {
 }
 
 impl State {
-    /// Whether the server that opened a volume may still have it open: it still owns the group. A crashed
-    /// owner loses the group when it is declared dead (R13).
+    /// Whether the server that opened a volume may still have it open: for its group, or for an offline resync.
     #[must_use]
     pub fn is_open(&self, volume: &Volume) -> bool {
+        self.is_open_on_owner(volume)
+            || offline_source(self, volume).is_some_and(|(source, _)| volume.owner.as_ref() == Some(source))
+    }
+
+    /// Whether that server still owns the group. A crashed owner loses it when it is declared dead (R13).
+    pub(super) fn is_open_on_owner(&self, volume: &Volume) -> bool {
         let group = self.groups.get(&volume.group);
         let owner = group.and_then(|group| group.ownership.value.owner.as_ref());
         volume.owner.is_some() && volume.owner.as_ref() == owner
@@ -124,7 +130,7 @@ pub enum VolumeCommand {
         /// The initially good replicas: the proposer's, or all if they are known to be identical.
         good: BTreeSet<ServerName>,
     },
-    /// The group's owner, whose replica must be good, opens the volume under the next epoch.
+    /// The group's owner or an [`offline_source`], whose replica must be good, opens the volume under the next epoch.
     Open {
         server: ServerName,
         /// The group's epoch.

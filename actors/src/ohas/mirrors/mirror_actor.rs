@@ -5,10 +5,11 @@
 //! under the next epoch.
 //!
 //! The submodules open or adopt the local replica, record disk failures and verifications, handle the data path's
-//! events, and perform the core's actions.
+//! events, resync a split group, and perform the core's actions.
 
 mod adoption;
 mod failed;
+mod offline;
 mod opening;
 mod path_events;
 mod perform;
@@ -24,8 +25,12 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
-    mirror::state::{Event, Mirror, ResyncRequest, Wake},
+    mirror::{
+        group::GroupReplicas,
+        state::{Event, Mirror, ResyncRequest, Wake},
+    },
     registry::State as Registry,
+    time::Timestamp,
 };
 use tokio::task::JoinHandle;
 
@@ -79,6 +84,8 @@ enum Phase {
     /// Being promoted in this group epoch.
     Opening(Epoch),
     Open(Epoch),
+    /// Primary without a device, or becoming that, for an offline resync.
+    Offline,
     Closing,
 }
 
@@ -92,6 +99,12 @@ pub struct State {
     config: Option<ReplicaConfig>,
     machine: Option<Mirror>,
     phase: Phase,
+    /// The group epoch of an offline resync, until the volume is closed again.
+    offline_epoch: Option<Epoch>,
+    /// Its I/O has failed, so it must be closed.
+    has_offline_failed: bool,
+    /// When the last one began.
+    offline_began: Option<Timestamp>,
     /// The last stored volume epoch.
     epoch: Epoch,
     path_queue: Option<PathQueue>,
@@ -150,6 +163,9 @@ impl Actor for MirrorActor {
             config,
             machine: None,
             phase: Phase::Closed,
+            offline_epoch: None,
+            has_offline_failed: false,
+            offline_began: None,
             epoch: Epoch(0),
             path_queue: None,
             device: None,
@@ -175,7 +191,10 @@ impl Actor for MirrorActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            MirrorMsg::Registry => state.on_registry_change(),
+            MirrorMsg::Registry => {
+                state.on_registry_change();
+                state.end_offline_resync_if_due();
+            }
             MirrorMsg::Wanted => state.reconcile(),
             MirrorMsg::Opened(opened) => state.on_opened(opened),
             MirrorMsg::OpenAgain => state.open(),
@@ -187,6 +206,8 @@ impl Actor for MirrorActor {
                     state.context.measurements.record_mirror(&state.volume, &path.view(), now);
                 }
                 state.verify_if_due();
+                state.end_offline_resync_if_due();
+                state.resync_offline_if_due();
             }
             MirrorMsg::Event(event) => state.on_event(event),
             MirrorMsg::Attached(attached) => state.on_attached(attached),
@@ -222,6 +243,7 @@ impl State {
         let facts = registry.volumes.get(&self.volume);
         let ownership = registry.group_created_as(&group).map(|entry| &entry.ownership.value);
         let owner = ownership.and_then(|ownership| Some((ownership.owner.clone()?, ownership.epoch)));
+        let owner = self.offline_epoch.map(|epoch| (self.context.me().clone(), epoch)).or(owner);
         let volume = facts.map(|item| (item.value.clone(), item.modified));
         self.on_event(Event::Registry { volume, owner });
         self.record_failure();
@@ -249,15 +271,8 @@ impl State {
         match (self.phase, wanted) {
             (Phase::Closed, Some(_)) if self.must_retry_disk() => self.retry_disk(),
             (Phase::Closed, Some(group_epoch)) => {
-                self.is_disk_retried = false;
                 self.set_phase(Phase::Opening(group_epoch));
-                if let (Some(machine), Some(path)) = (&mut self.machine, self.volume_slot.path()) {
-                    // A primary may have changed the replica since it was opened.
-                    machine.own = Some(path.copy());
-                    machine.away = down_peers(&self.context.state(), &machine.rules.peers);
-                }
-                self.on_registry_change();
-                self.on_event(Event::Promote { group_epoch });
+                self.promote(group_epoch);
             }
             (Phase::Open(epoch), Some(group_epoch)) if epoch == group_epoch => {
                 if let Some(device) = &self.device {
@@ -265,11 +280,8 @@ impl State {
                 }
             }
             (Phase::Opening(epoch), Some(group_epoch)) if epoch == group_epoch => {}
-            (Phase::Open(_) | Phase::Opening(_), _) => {
-                self.set_phase(Phase::Closing);
-                self.on_event(Event::Demote);
-            }
-            (Phase::Closed, None) => {
+            (Phase::Open(_) | Phase::Opening(_), _) | (Phase::Offline, Some(_)) => self.demote(),
+            (Phase::Closed | Phase::Offline, None) => {
                 self.volume_slot.inner().answer_demoting();
                 self.reconciler.cast(Reconcile);
             }
@@ -277,8 +289,27 @@ impl State {
         }
     }
 
+    fn promote(&mut self, group_epoch: Epoch) {
+        self.is_disk_retried = false;
+        if let (Some(machine), Some(path)) = (&mut self.machine, self.volume_slot.path()) {
+            // A primary may have changed the replica since it was opened.
+            machine.own = Some(path.copy());
+            machine.away = down_peers(&self.context.state(), &machine.rules.peers);
+        }
+        self.on_registry_change();
+        self.on_event(Event::Promote { group_epoch });
+    }
+
+    fn demote(&mut self) {
+        self.set_phase(Phase::Closing);
+        self.on_event(Event::Demote);
+    }
+
     fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;
+        if phase == Phase::Closed {
+            self.offline_epoch = None;
+        }
         let mut inner = self.volume_slot.inner();
         inner.busy = matches!(phase, Phase::Opening(_) | Phase::Closing);
         inner.up = match (phase, &self.device) {
@@ -312,6 +343,7 @@ impl State {
     fn on_event(&mut self, event: Event) {
         let Some(machine) = &mut self.machine else { return };
         tracing::debug!(volume = %self.volume, ?event, "mirror");
+        machine.group = GroupReplicas::around(&self.context.state(), &self.volume);
         let actions = machine.on(event);
         self.volume_slot.inner().apart = machine.apart();
         for action in actions {

@@ -29,6 +29,7 @@ pub(super) enum PathRequest {
     PauseResync { peer: ServerName, rest: bool },
     StopResync { peer: ServerName },
     Attach(Epoch),
+    BecomePrimary(Epoch),
     Detach,
     GoDiskless { through: ServerName },
     RememberFailure,
@@ -105,6 +106,10 @@ async fn execute(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, reques
                 let _gone = actor.cast(MirrorMsg::Attached(attached));
             });
         }
+        PathRequest::BecomePrimary(epoch) => emit(match path.become_primary(epoch).await {
+            Ok(()) => Event::Attached,
+            Err(error) => Event::AttachFailed { why: error.to_string() },
+        }),
         PathRequest::Detach => {
             let (path, actor) = (path.clone(), actor.clone());
             task::spawn(async move {

@@ -198,7 +198,9 @@ impl Mirror {
         if !self.has_latest_generation() {
             return Ok(None);
         }
-        let without = self.away.intersection(&facts.good).filter(|peer| *peer != me).cloned().collect();
+        let away: BTreeSet<_> =
+            self.away.intersection(&facts.good).filter(|peer| *peer != me).cloned().collect();
+        let without = &away - &self.group.last_among(&away);
         Ok(Some(VolumeCommand::Open { server: me.clone(), group_epoch, epoch: facts.epoch.next(), without }))
     }
 

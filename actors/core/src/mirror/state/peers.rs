@@ -25,6 +25,8 @@ pub(super) struct Peer {
     rebuild: Option<Rebuild>,
     /// An operator cancelled its resync, and only an operator restarts it.
     cancelled: bool,
+    /// Its drive has failed or was too slow, since it was last in sync.
+    has_faulty_drive: bool,
     /// Its last refusal.
     last_refusal: Option<HandshakeRefusal>,
 }
@@ -79,6 +81,11 @@ impl Peer {
 
     pub fn is_lost(&self) -> bool {
         matches!(self.stream, Stream::Calling | Stream::Resting | Stream::Apart)
+    }
+
+    /// Whether its replica cannot be relied on to take over, by its own account or an operator's.
+    pub fn is_unfit(&self) -> bool {
+        self.has_faulty_drive || self.rebuild.is_some() && self.is_behind()
     }
 
     /// Whether it needs a resync that has not finished.
@@ -144,6 +151,7 @@ impl Mirror {
         todo: &mut Vec<Action>,
     ) {
         let Some(peer) = self.peers.get_mut(name) else { return };
+        peer.has_faulty_drive |= matches!(why, HandshakeRefusal::NoDisk(_));
         if peer.last_refusal.as_ref() != Some(&why) {
             peer.last_refusal = Some(why.clone());
             todo.push(Action::Tell(Note::Refused(name.clone(), why)));
@@ -159,6 +167,13 @@ impl Mirror {
         peer.stream = Stream::Calling;
         if held && promoted {
             todo.push(Action::Tell(Note::Frozen(name.clone())));
+        }
+    }
+
+    pub(super) fn on_peer_drive_fault(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+        self.on_peer_lost(name, todo);
+        if let Some(peer) = self.peers.get_mut(name) {
+            peer.has_faulty_drive = true;
         }
     }
 
@@ -182,7 +197,7 @@ impl Mirror {
 
     /// Disconnects a peer that has exceeded `peer_timeout`, and reconnects later.
     pub(super) fn on_peer_slow(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
-        self.on_peer_lost(name, todo);
+        self.on_peer_drive_fault(name, todo);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| matches!(peer.stream, Stream::Calling))
         else {
             return;
@@ -240,6 +255,7 @@ impl Mirror {
         if peer.setting.is_none() {
             self.advance_peer(name, &mut peer, todo);
         }
+        peer.has_faulty_drive &= !peer.is_in_step();
         self.peers.insert(name.clone(), peer);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, Mirror, Outcome, OwnDisk, Wake, opening::Device, peers::Stream};
+use super::{Action, Mirror, Outcome, OwnDisk, PromoteError, Wake, opening::Device, peers::Stream};
 use crate::{
     ids::{Revision, ServerName},
     mirror::mutant::{self, MirrorMutant},
@@ -88,7 +88,23 @@ impl Mirror {
         if going.is_empty() || !leaves(&going) && !mutant::is_active(MirrorMutant::NoneGood) {
             return; // `mind_disk` fails I/O if no replica is usable
         }
+        let last = self.group.last_among(&going);
+        let is_fit = |server: &ServerName| self.peers.get(server).is_some_and(|peer| !peer.is_unfit());
+        going.retain(|server| !(last.contains(server) && is_fit(server)));
+        if going.is_empty() {
+            return self.stand_down(todo);
+        }
         self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
+    }
+
+    /// Leaves the group to its last complete server, without acknowledging a write that this lacks (R51).
+    fn stand_down(&mut self, todo: &mut Vec<Action>) {
+        if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted)
+            && let Some((volume, good)) = self.group.lacked_by(&self.rules.me)
+        {
+            tenure.end(PromoteError::NotGood { volume: volume.clone(), good: good.clone() });
+        }
+        self.fail_io(todo);
     }
 
     /// Whether a peer that may be good must be committed as outdated.

@@ -10,6 +10,7 @@ use crate::{
     config::ClusterConfig,
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
     mirror::{
+        group::{GroupReplicas, offline_source},
         mutant::{self, MirrorMutant},
         verification::bounded,
     },
@@ -81,6 +82,10 @@ impl Change<'_> {
                 return Ok(());
             }
         };
+        let required = GroupReplicas::around(self.state, name).required_reads(name, command);
+        if let Some((key, now)) = required.into_iter().find(|required| !read.contains(required)) {
+            return Err(Refusal::MovedOn { key, then: Revision(0), now });
+        }
         let group = volume.group.clone();
         self.set_volume(name, volume);
         self.finish_replica_move(&group);
@@ -157,7 +162,9 @@ impl Change<'_> {
         away: &BTreeSet<ServerName>,
     ) -> Result<Volume, Refusal> {
         let mut volume = self.existing_volume(name)?;
-        self.check_owner(&volume.group, server, group_epoch)?;
+        if offline_source(self.state, &volume) != Some((server, group_epoch)) {
+            self.check_owner(&volume.group, server, group_epoch)?;
+        }
         if epoch != volume.epoch.next() {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
@@ -242,7 +249,7 @@ impl Change<'_> {
 
     fn check_not_open(&self, name: &VolumeName, volume: &Volume) -> Result<(), Refusal> {
         match &volume.owner {
-            Some(server) if self.state.is_open(volume) => {
+            Some(server) if self.state.is_open_on_owner(volume) => {
                 Err(Refusal::VolumeOpen { volume: name.clone(), server: server.clone() })
             }
             _ => Ok(()),
@@ -267,7 +274,7 @@ impl Change<'_> {
         let names: Vec<VolumeName> = self.state.volumes.keys().cloned().collect();
         for name in names {
             let Ok(mut volume) = self.existing_volume(&name) else { continue };
-            let is_open = self.state.is_open(&volume);
+            let is_open = self.state.is_open_on_owner(&volume);
             // Resource names are unique, so the other groups are searched only if it has left its own.
             let groups = self.state.groups.get_key_value(&volume.group).into_iter().chain(&self.state.groups);
             let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));

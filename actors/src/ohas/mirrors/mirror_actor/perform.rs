@@ -45,12 +45,19 @@ impl State {
             }
             Action::PauseResync { peer, rest } => self.send_request(PathRequest::PauseResync { peer, rest }),
             Action::StopResync { peer } => self.send_request(PathRequest::StopResync { peer }),
+            Action::Attach if self.offline_epoch.is_some() => {
+                self.send_request(PathRequest::BecomePrimary(self.epoch))
+            }
             Action::Attach => self.send_request(PathRequest::Attach(self.epoch)),
             Action::Detach => self.send_request(PathRequest::Detach),
             Action::GoDiskless { through } => self.send_request(PathRequest::GoDiskless { through }),
             Action::FailIo => {
                 if let Some(path) = self.volume_slot.path() {
                     path.fail_io();
+                }
+                if self.offline_epoch.is_some() {
+                    self.has_offline_failed = true;
+                    return;
                 }
                 // Notify the users and demote: nothing else would close the volume once the ownership is
                 // over.
@@ -92,6 +99,7 @@ impl State {
                 }
                 self.reconcile();
             }
+            Err(why) if self.offline_epoch.is_some() => self.on_offline_promotion_failed(&why.to_string()),
             Err(why) => {
                 let mut inner = self.volume_slot.inner();
                 inner.answer_promoting(|| Err(why.clone().into()));
@@ -113,9 +121,10 @@ impl State {
 
     pub(super) fn propose(&self, command: VolumeCommand, read: Option<Revision>) {
         let (context, me, volume) = (self.context.clone(), self.me.clone(), self.volume.clone());
+        let mut read = vec![(Key::Volume(volume.clone()), read.unwrap_or_default())];
+        read.extend(self.machine.iter().flat_map(|machine| machine.group.required_reads(&volume, &command)));
         task::spawn(async move {
             let whole = Command::Volume { volume: volume.clone(), command: command.clone() };
-            let read = vec![(Key::Volume(volume.clone()), read.unwrap_or_default())];
             let author = Author::Server(context.me().clone());
             let outcome = match propose(&context, author, whole, None, read).await {
                 Ok(accepted) => Outcome::Accepted(accepted.revision),

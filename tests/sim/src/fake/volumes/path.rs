@@ -81,6 +81,13 @@ async fn call(
                     tokio::time::sleep(PAUSE).await;
                 }
                 lost_stream(&disks, &which, life, &peer);
+                let disk = disks.inner().copies.get(&(peer.clone(), which.1.clone())).map(|copy| copy.disk);
+                if disk == Some(DiskState::Failed) && disks.wire.carries(&which.0, &peer, NETWORK) {
+                    emit(VolumeEvent::PeerDiskFailed {
+                        peer: peer.clone(),
+                        why: "the disk was pulled".into(),
+                    });
+                }
                 lost("the stream broke")
             }
         };

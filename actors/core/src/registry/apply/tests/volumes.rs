@@ -312,3 +312,61 @@ fn r52_a_replaced_replica_stays_until_its_successor_is_up_to_date() {
     undone.volume(VolumeCommand::Open { server, group_epoch: Epoch(1), epoch: Epoch(2), without }).unwrap();
     assert!(undone.volume_facts().compare.contains(&ServerName::from("lala")));
 }
+
+/// Like `data_on_kiki`, with a second volume, `log`, that runs diskless.
+fn with_diskless_log() -> Fixture {
+    let mut fixture = Fixture::data_on_kiki();
+    let disk = MirrorDiskConfig::of("/dev/sdc2".into(), "/dev/sdc1".into());
+    let disk = ResourceConfig::of(ResourceKind::MirrorDisk(disk));
+    fixture.configure_web(|web| drop(web.resources.insert("log".into(), disk)));
+    let mut log = fixture.state.volumes[&data()].clone();
+    log.value.good = set(&["lala"]);
+    fixture.state.volumes.insert("log".into(), log);
+    fixture
+}
+
+fn open(server: &str, without: &[&str]) -> VolumeCommand {
+    VolumeCommand::Open {
+        server: server.into(),
+        group_epoch: Epoch(1),
+        epoch: Epoch(2),
+        without: set(without),
+    }
+}
+
+#[test]
+fn r51_the_last_complete_server_is_outdated_only_by_a_command_that_has_read_all_volumes() {
+    for command in [outdate(&["lala"]), open("kiki", &["lala"])] {
+        assert_eq!(with_diskless_log().volume(command.clone()), Ok(()), "older members accept it");
+        let mut fixture = with_diskless_log();
+        fixture.raise_to_newest_level();
+        assert!(matches!(fixture.volume(command.clone()), Err(Refusal::MovedOn { .. })));
+        let mut request = proposal(&fixture.state, Command::Volume { volume: data(), command });
+        let keys = [data(), "log".into()].map(Key::Volume);
+        request.read = keys.map(|key| (key.clone(), fixture.revision_of(&key))).into();
+        assert!(matches!(apply(&mut fixture.state, &request), Reply::Applied { .. }));
+    }
+    let mut fixture = with_diskless_log();
+    fixture.raise_to_newest_level();
+    assert_eq!(fixture.volume(outdate(&["kiki"])), Ok(()));
+}
+
+#[test]
+fn r51_only_a_split_group_is_opened_without_an_owner_and_it_can_still_be_forced() {
+    let release =
+        |fixture: &mut Fixture| fixture.state.groups.get_mut(&web()).unwrap().ownership.value.owner = None;
+    let mut whole = with_diskless_log();
+    whole.raise_to_newest_level();
+    release(&mut whole);
+    assert!(whole.volume(open("kiki", &[])).is_err());
+
+    let mut split = with_diskless_log();
+    split.volume(outdate(&["lala"])).unwrap();
+    release(&mut split);
+    assert!(split.volume(open("kiki", &[])).is_err(), "older members refuse it");
+    split.raise_to_newest_level();
+    assert!(split.volume(open("lala", &[])).is_err());
+    split.volume(open("kiki", &[])).unwrap();
+    assert!(split.state.is_open(split.volume_facts()));
+    split.volume(VolumeCommand::Force { server: "lala".into() }).unwrap();
+}

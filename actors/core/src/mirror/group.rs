@@ -1,0 +1,100 @@
+//! Keeps a *complete* server for each group: one that is up to date in all its volumes, and so can start it (R51).
+//!
+//! The last complete server is not outdated for being unreachable. A faulty drive must be, or it would stop a group that
+//! can still serve. That group is then *split*, and its volumes are resynced even while it does not run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    ids::{Epoch, GroupName, Revision, ServerName, VolumeName},
+    registry::{
+        Item, Key, Level, State,
+        mirror::{Volume, VolumeCommand, volumes_of},
+    },
+};
+
+/// The up-to-date replicas and the revisions of a group's volumes. Empty below level 25, which restricts nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupReplicas(BTreeMap<VolumeName, (BTreeSet<ServerName>, Revision)>);
+
+impl GroupReplicas {
+    /// For the group of `volume`. Empty if that has no other, or if `volume` is leaving it.
+    #[must_use]
+    pub fn around(state: &State, volume: &VolumeName) -> Self {
+        let group = state.volumes.get(volume).map(|item| Self::of(state, &item.value.group));
+        group.filter(|group| group.0.len() > 1 && group.0.contains_key(volume)).unwrap_or_default()
+    }
+
+    fn of(state: &State, group: &GroupName) -> Self {
+        let volumes = registered_volumes(state, group).filter(|_| state.level() >= Level::COMPLETE_SERVERS);
+        Self(volumes.map(|(name, item)| (name, (item.value.good.clone(), item.modified))).collect())
+    }
+
+    /// A volume in which `server` is not up to date, and the servers that are.
+    pub(super) fn lacked_by(&self, server: &ServerName) -> Option<(&VolumeName, &BTreeSet<ServerName>)> {
+        self.0.iter().map(|(name, (good, _))| (name, good)).find(|(_, good)| !good.contains(server))
+    }
+
+    fn complete(&self) -> impl Iterator<Item = &ServerName> {
+        let candidates = self.0.values().take(1).flat_map(|(good, _)| good);
+        candidates.filter(|server| self.lacked_by(server).is_none())
+    }
+
+    fn is_split(&self) -> bool {
+        self.0.len() > 1 && self.complete().next().is_none()
+    }
+
+    /// The complete servers, if outdating `going` would leave none.
+    pub(super) fn last_among(&self, going: &BTreeSet<ServerName>) -> BTreeSet<ServerName> {
+        let leaves_none = self.complete().all(|server| going.contains(server));
+        self.complete().filter(|_| leaves_none).cloned().collect()
+    }
+
+    /// The further revisions that a command on `volume` must cite (R12). Volumes decide independently, so one that
+    /// splits the group must show that it knew. Other commands cite none, and do not delay each other.
+    #[must_use]
+    pub fn required_reads(&self, volume: &VolumeName, command: &VolumeCommand) -> Vec<(Key, Revision)> {
+        let (VolumeCommand::Outdate { copies: going, .. } | VolumeCommand::Open { without: going, .. }) =
+            command
+        else {
+            return Vec::new();
+        };
+        let splits = !self.last_among(going).is_empty();
+        let others = self.0.iter().filter(|(name, _)| splits && *name != volume);
+        others.map(|(name, (_, revision))| (Key::Volume(name.clone()), *revision)).collect()
+    }
+}
+
+fn registered_volumes<'a>(
+    state: &'a State,
+    group: &GroupName,
+) -> impl Iterator<Item = (VolumeName, &'a Item<Volume>)> {
+    let config = state.groups.get(group).and_then(|entry| entry.config.as_ref());
+    let names = config.into_iter().flat_map(|config| volumes_of(&config.value));
+    names.filter_map(|name| state.volumes.get(&name).map(|item| (name, item)))
+}
+
+/// The server that opens a volume of a split group without a device, to resync it, and the group's epoch.
+///
+/// An owner may be serving diskless, so no other server is chosen while there is one. Otherwise the last primary is
+/// preferred, which has the dirty maps.
+#[must_use]
+pub fn offline_source<'a>(state: &'a State, volume: &'a Volume) -> Option<(&'a ServerName, Epoch)> {
+    let ownership = &state.groups.get(&volume.group)?.ownership.value;
+    let is_fit = |server: &&ServerName| {
+        volume.good.contains(*server) && state.presence(server).is_some_and(|it| it.up)
+    };
+    let source = match &ownership.owner {
+        Some(owner) => Some(owner).filter(is_fit),
+        None => volume.opened_by.iter().chain(&volume.good).find(is_fit),
+    }?;
+    GroupReplicas::of(state, &volume.group).is_split().then_some((source, ownership.epoch))
+}
+
+/// Whether the last change of one of the group's volumes was a force. That takes one command for each volume, and no
+/// offline resync may begin in between.
+#[must_use]
+pub fn is_being_forced(state: &State, group: &GroupName) -> bool {
+    registered_volumes(state, group)
+        .any(|(_, item)| item.value.forced.as_ref().is_some_and(|forced| forced.at == item.at))
+}
