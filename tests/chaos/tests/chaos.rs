@@ -76,6 +76,11 @@ fn a_mirrored_database_survives_each_single_failure() {
 }
 
 #[test]
+fn a_group_with_two_disks_survives_a_failed_drive_and_a_lost_secondary() {
+    scenario("two-disks");
+}
+
+#[test]
 fn bystanders_survive_a_restart_by_hand_and_a_move() {
     scenario("bystanders");
 }

@@ -16,7 +16,7 @@ pub const WORKLOAD: Workload = Workload {
     hosts: &PAIR_AND_WITNESS,
     programs: &["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
     copied: &["/etc/mysql"],
-    features: &[],
+    features: &[SECOND_DISK],
     second_instance: "rm -rf /var/lib/second/*; chown mysql .; register instance
         exec mariadbd --no-defaults --user=mysql --datadir=$PWD --socket=$PWD/socket --skip-networking \
         --skip-grant-tables --skip-innodb --default-storage-engine=MyISAM --key-buffer-size=1M \
@@ -31,6 +31,7 @@ pub const WITH_SPARE: Workload = Workload { name: "mariadb-spare", hosts: &THREE
 /// With a shared disk in place of the mirror, and a power switch as its fence.
 pub const ON_SHARED_DISK: Workload = Workload {
     name: "mariadb-shared",
+    features: &[],
     describe: |layout, features| {
         describe(layout, features);
         layout.disk = None;
@@ -38,6 +39,16 @@ pub const ON_SHARED_DISK: Workload = Workload {
     ..WORKLOAD
 };
 
+/// The group has another mirrored disk. It is on files, so the faults of a drive hit only the first.
+const SECOND_DISK: &str = "second-disk";
+const ARCHIVE_DISK: &str = r#"
+[[group.resource]]
+name = "archive"
+type = "mirror_disk"
+data = "/var/tmp/archive.data"
+metadata = "/var/tmp/archive.metadata"
+size = "16 MiB"
+"#;
 const SHARED_DISK: &str = r#"
 name = "shop-disk"
 type = "disk"
@@ -88,6 +99,9 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
             .split("[[group.resource]]")
             .map(|it| if it.contains("mirror_disk") { SHARED_DISK } else { it });
         groups = resources.collect::<Vec<_>>().join("[[group.resource]]") + FENCE;
+    }
+    if features.has(SECOND_DISK) {
+        groups += ARCHIVE_DISK;
     }
     form_cluster(cluster, features, &groups)
 }
