@@ -341,7 +341,9 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
             "`tasuki mirror status` shows which replicas are up to date; wait for the resync to finish"
         }
         Refusal::LastGood(_) => "bring another replica up to date first",
-        Refusal::VolumeOpen { .. } => "stop its group first: `tasuki group stop`",
+        Refusal::VolumeOpen { .. } => {
+            "stop its group first: `tasuki group stop`; if it is stopped, wait for its resync"
+        }
         Refusal::NoSuchMonitor(_) => "`tasuki monitor status` shows the monitors",
         Refusal::StopsOthers { .. } => "stop those first, or add --force to stop them too",
         Refusal::Disabled(_) => "`tasuki resource enable` allows it to run again",

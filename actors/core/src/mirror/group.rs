@@ -11,7 +11,11 @@ use crate::{
         Item, Key, Level, State,
         mirror::{Volume, VolumeCommand, volumes_of},
     },
+    time::WallTime,
 };
+
+/// A force that has not reached all volumes after this long was interrupted.
+const FORCE_TIME_MS: u64 = 30_000;
 
 /// The up-to-date replicas and the revisions of a group's volumes. Empty below level 25, which restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,10 +95,12 @@ pub fn offline_source<'a>(state: &'a State, volume: &'a Volume) -> Option<(&'a S
     GroupReplicas::of(state, &volume.group).is_split().then_some((source, ownership.epoch))
 }
 
-/// Whether the last change of one of the group's volumes was a force. That takes one command for each volume, and no
-/// offline resync may begin in between.
+/// Whether the source may open the volume now. That would outdate an up-to-date replica whose server is down, and
+/// interrupt a force, which takes one command for each volume.
 #[must_use]
-pub fn is_being_forced(state: &State, group: &GroupName) -> bool {
-    registered_volumes(state, group)
-        .any(|(_, item)| item.value.forced.as_ref().is_some_and(|forced| forced.at == item.at))
+pub fn may_open_offline(state: &State, volume: &Volume, now: WallTime) -> bool {
+    let mut forces =
+        registered_volumes(state, &volume.group).filter_map(|(_, item)| item.value.forced.as_ref());
+    forces.all(|forced| now.0.abs_diff(forced.at.0) >= FORCE_TIME_MS)
+        && volume.good.iter().all(|server| state.presence(server).is_some_and(|it| it.up))
 }

@@ -228,6 +228,12 @@ impl Change<'_> {
     fn force_volume(&self, name: &VolumeName, server: &ServerName) -> Result<Volume, Refusal> {
         let mut volume = self.existing_volume(name)?;
         self.check_not_open(name, &volume)?;
+        // The target of an offline resync may be half copied.
+        if let Some(source) =
+            volume.owner.as_ref().filter(|source| *source != server && self.state.is_open(&volume))
+        {
+            return Err(Refusal::VolumeOpen { volume: name.clone(), server: source.clone() });
+        }
         let copies = self.replica_servers(name);
         if !copies.contains(server) {
             return Err(Refusal::NotAllowed { group: volume.group, server: server.clone() });

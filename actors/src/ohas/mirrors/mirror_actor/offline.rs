@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     ids::Epoch,
-    mirror::group::{is_being_forced, offline_source},
+    mirror::group::{may_open_offline, offline_source},
 };
 
 use super::{super::path_queue::PathRequest, Phase, State};
@@ -14,11 +14,11 @@ use super::{super::path_queue::PathRequest, Phase, State};
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 impl State {
-    /// The group's epoch, if this server is the source.
+    /// The group's epoch, if this server is the source. Without a lease, it may have missed a force of the target.
     fn epoch_as_source(&self) -> Option<Epoch> {
         let registry = self.context.state();
         let (source, epoch) = offline_source(&registry, &registry.volumes.get(&self.volume)?.value)?;
-        (source == self.context.me()).then_some(epoch)
+        (source == self.context.me() && self.context.holds_lease()).then_some(epoch)
     }
 
     pub(super) fn resync_offline_if_due(&mut self) {
@@ -27,9 +27,10 @@ impl State {
         }
         let Some(epoch) = self.epoch_as_source() else { return };
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
-        let is_forced =
-            registry.volumes.get(&self.volume).is_some_and(|it| is_being_forced(&registry, &it.value.group));
-        if is_forced || self.offline_began.is_some_and(|began| now.since(began) < RETRY_DELAY) {
+        let wall = self.context.ports.clock.wall();
+        let may_open =
+            registry.volumes.get(&self.volume).is_some_and(|it| may_open_offline(&registry, &it.value, wall));
+        if !may_open || self.offline_began.is_some_and(|began| now.since(began) < RETRY_DELAY) {
             return;
         }
         if self.must_retry_disk() {

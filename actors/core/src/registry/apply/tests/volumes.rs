@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     config::MirrorDiskConfig,
     ids::{Generation, VolumeName},
+    mirror::group::may_open_offline,
     registry::{
         Level,
         mirror::{Volume, VolumeCommand},
@@ -352,7 +353,7 @@ fn r51_the_last_complete_server_is_outdated_only_by_a_command_that_has_read_all_
 }
 
 #[test]
-fn r51_only_a_split_group_is_opened_without_an_owner_and_it_can_still_be_forced() {
+fn r51_only_a_split_group_is_opened_without_an_owner_and_its_target_is_forced_only_without_its_source() {
     let release =
         |fixture: &mut Fixture| fixture.state.groups.get_mut(&web()).unwrap().ownership.value.owner = None;
     let mut whole = with_diskless_log();
@@ -368,5 +369,13 @@ fn r51_only_a_split_group_is_opened_without_an_owner_and_it_can_still_be_forced(
     assert!(split.volume(open("lala", &[])).is_err());
     split.volume(open("kiki", &[])).unwrap();
     assert!(split.state.is_open(split.volume_facts()));
-    split.volume(VolumeCommand::Force { server: "lala".into() }).unwrap();
+    let force = VolumeCommand::Force { server: "lala".into() };
+    assert!(matches!(split.volume(force.clone()), Err(Refusal::VolumeOpen { .. })));
+    split.state.servers.get_mut(&"kiki".into()).unwrap().presence.as_mut().unwrap().value.up = false;
+    assert!(!may_open_offline(&split.state, split.volume_facts(), WallTime(0)));
+    split.volume(force).unwrap();
+    let forced = split.volume_facts().forced.as_ref().unwrap().at;
+    let may_open =
+        |after: u64| may_open_offline(&split.state, split.volume_facts(), WallTime(forced.0 + after));
+    assert_eq!([1000, 60_000].map(may_open), [false, true]);
 }
