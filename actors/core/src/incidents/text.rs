@@ -375,6 +375,13 @@ fn next(
 ) -> String {
     match (down, away(incident).next()) {
         (Some(outage), _) => next_for_group(wording, state, incident, &outage.group),
+        // A forced recovery has left it behind. With its old registry, it could run services twice.
+        (None, Some(server)) if state.presence(server).is_none() => sentence!(
+            wording,
+            "keep {server} off until its data directory is erased, then join it again; \
+             or run `tasuki server remove {server}`",
+            server
+        ),
         (None, Some(server)) => {
             sentence!(
                 wording,

@@ -358,6 +358,8 @@ fn a_forced_recovery_keeps_open_incidents_and_records_the_lost_quorum() {
     let all: Vec<_> = story.state().incidents.all().map(|one| (one.cause.word(), one.status())).collect();
     assert_eq!(all, [("resource-failed", Status::Down), ("quorum-lost", Status::Degraded)]);
     assert_eq!(story.state().incidents.get(2).unwrap().outage(WallTime(0)).as_secs(), 600);
+    let next = describe(story.state(), story.state().incidents.get(2).unwrap(), WallTime(story.now)).next;
+    assert!(next.starts_with("keep kiki off"), "{next}");
 }
 
 #[test]
