@@ -17,11 +17,21 @@ pub struct Rules {
     pub drops_failed_drives: bool,
     /// A group without a complete server is resynced although it does not run.
     pub resyncs_offline: bool,
+    /// A replica whose stream is lost is outdated if the other volume still reaches its server.
+    pub drops_lost_streams: bool,
+    /// An operator's rebuild outdates the failed replica that keeps the last complete server from starting the group.
+    pub rebuilds_stopped: bool,
 }
 
 impl Rules {
-    pub const ALL: Self =
-        Self { stands_down: true, registry_checks: true, drops_failed_drives: true, resyncs_offline: true };
+    pub const ALL: Self = Self {
+        stands_down: true,
+        registry_checks: true,
+        drops_failed_drives: true,
+        resyncs_offline: true,
+        drops_lost_streams: true,
+        rebuilds_stopped: true,
+    };
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +43,32 @@ type Replicas = [[bool; 2]; 2];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Proposal {
     server: usize,
-    has_failed: bool,
+    is_for_cut_link: bool,
     read: Replicas,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Link {
+    #[default]
+    Up,
+    Cut,
+    /// Only this volume's stream is lost.
+    Without(usize),
+}
+
+impl Link {
+    fn next(self) -> Self {
+        match self {
+            Self::Up => Self::Cut,
+            Self::Cut => Self::Without(0),
+            Self::Without(0) => Self::Without(1),
+            Self::Without(_) => Self::Up,
+        }
+    }
+
+    fn carries(self, volume: usize) -> bool {
+        self != Self::Cut && self != Self::Without(volume)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -42,7 +76,7 @@ pub struct World {
     good: Replicas,
     failed: Replicas,
     lacks_writes: Replicas,
-    is_cut: bool,
+    link: Link,
     primary: Option<usize>,
     proposals: [Option<Proposal>; 2],
     was_split_by_link: bool,
@@ -75,7 +109,7 @@ impl World {
     }
 
     fn is_reachable(&self, volume: usize, server: usize) -> bool {
-        !self.failed[volume][server] && (!self.is_cut || self.primary == Some(server))
+        !self.failed[volume][server] && (self.link.carries(volume) || self.primary == Some(server))
     }
 
     fn has_all_data(&self) -> bool {
@@ -89,13 +123,17 @@ impl World {
 
     fn decide(&mut self, rules: Rules, volume: usize, server: usize) {
         let has_failed = self.failed[volume][server];
-        let is_kept =
-            rules.stands_down && self.is_last_complete(server) && !(has_failed && rules.drops_failed_drives);
+        let is_dropped = match has_failed {
+            true => rules.drops_failed_drives,
+            false => rules.drops_lost_streams && self.is_reachable(1 - volume, server),
+        };
+        let is_kept = rules.stands_down && self.is_last_complete(server) && !is_dropped;
         if is_kept || !self.good[volume][1 - server] {
-            self.was_stopped_needlessly |= self.has_all_data() && has_failed;
+            self.was_stopped_needlessly |= self.has_all_data();
             self.stop();
         } else {
-            self.proposals[volume] = Some(Proposal { server, has_failed, read: self.good });
+            let is_for_cut_link = !has_failed && self.link == Link::Cut;
+            self.proposals[volume] = Some(Proposal { server, is_for_cut_link, read: self.good });
         }
     }
 }
@@ -132,7 +170,7 @@ impl Model for CompleteServer {
             before.good[volume][server] && !before.is_reachable(volume, server)
         };
         match step {
-            Step::ToggleLink => world.is_cut ^= true,
+            Step::ToggleLink => world.link = world.link.next(),
             Step::ToggleDrive { volume, server } => world.failed[volume][server] ^= true,
             Step::Crash => world.stop(),
             Step::Write(volume) if runs && !blocks(volume, 0) && !blocks(volume, 1) => {
@@ -143,19 +181,28 @@ impl Model for CompleteServer {
             {
                 world.decide(rules, volume, server);
             }
+            Step::Decide { volume, server }
+                if !runs
+                    && rules.rebuilds_stopped
+                    && world.is_last_complete(server)
+                    && world.failed[volume][server] =>
+            {
+                world.good[volume][server] = world.good[volume][1 - server].then_some(false)?;
+            }
             Step::Commit(volume) => {
-                let Proposal { server, has_failed, read } = world.proposals[volume].take()?;
+                let Proposal { server, is_for_cut_link, read } = world.proposals[volume].take()?;
                 let splits = world.is_last_complete(server);
                 if !(rules.registry_checks && splits && read != world.good) {
                     world.good[volume][server] = false;
-                    world.was_split_by_link |= splits && !has_failed;
+                    world.was_split_by_link |= splits && is_for_cut_link;
                 }
             }
             Step::Resync { volume, server } if !world.good[volume][server] => {
                 let has_source =
                     world.primary == Some(1 - server) || !runs && rules.resyncs_offline && world.is_split();
                 world.good[volume][server] =
-                    (has_source && !world.is_cut && world.failed[volume] == [false; 2]).then_some(true)?;
+                    (has_source && world.link.carries(volume) && world.failed[volume] == [false; 2])
+                        .then_some(true)?;
                 world.lacks_writes[volume][server] = world.lacks_writes[volume][1 - server];
             }
             Step::Start(server) if !runs && world.is_complete(server) => world.primary = Some(server),
@@ -173,7 +220,7 @@ impl Model for CompleteServer {
             Property::always("a lost link leaves a complete server", |_, world: &World| {
                 !world.was_split_by_link
             }),
-            Property::always("a failed drive stops no group that has its data", |_, world: &World| {
+            Property::always("no group that has its data is stopped", |_, world: &World| {
                 !world.was_stopped_needlessly
             }),
             Property::always("a split group recovers", |model: &Self, world: &World| {
@@ -183,6 +230,15 @@ impl Model for CompleteServer {
                 };
                 let is_due = world.primary.is_none() && world.is_split() && world.has_all_data();
                 !is_due || (0..2).all(|server| !has_drives(server) || resyncs(server))
+            }),
+            Property::always("a dead drive blocks no stopped group", |model: &Self, world: &World| {
+                let is_blocked = |volume: usize, server: usize| {
+                    world.is_last_complete(server)
+                        && world.failed[volume][server]
+                        && model.next_state(world, Step::Decide { volume, server }).is_none()
+                };
+                let is_due = world.primary.is_none() && world.has_all_data();
+                !is_due || !(0..2).any(|volume| (0..2).any(|server| is_blocked(volume, server)))
             }),
             Property::sometimes("a split group runs", |_, world: &World| {
                 world.is_split() && world.primary.is_some()

@@ -103,8 +103,13 @@ fn r51_a_group_keeps_or_regains_a_complete_server() {
     assert_eq!(without(|_| ()), (None, true));
     assert_eq!(without(|rules| rules.stands_down = false).0, split);
     assert_eq!(without(|rules| rules.registry_checks = false).0, split);
-    let stopped = Some("a failed drive stops no group that has its data");
+    let stopped = Some("no group that has its data is stopped");
     assert_eq!(without(|rules| rules.drops_failed_drives = false).0, stopped);
+    assert_eq!(without(|rules| rules.drops_lost_streams = false).0, stopped);
+    assert_eq!(
+        without(|rules| rules.rebuilds_stopped = false).0,
+        Some("a dead drive blocks no stopped group")
+    );
     assert_eq!(without(|rules| rules.resyncs_offline = false).0, Some("a split group recovers"));
 }
 
