@@ -38,7 +38,7 @@ use tokio::{
 
 use super::{
     connection::{Connection, Subscriber},
-    protocol::{Call, Request, RequestId, Settings, Status},
+    protocol::{Call, OpenRequest, Request, RequestId, Settings, Status},
 };
 
 /// The pause between attempts to reach a mirror process that is starting.
@@ -176,14 +176,24 @@ async fn keep_configured(connection: Arc<Connection>, identity: Identity, node: 
 
 #[async_trait]
 impl Volumes for RemoteVolumes {
-    async fn open(&self, mut spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+        self.open_replica(OpenRequest { spec, is_newcomer: false }).await
+    }
+
+    async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+        self.open_replica(OpenRequest { spec, is_newcomer: true }).await
+    }
+}
+
+impl RemoteVolumes {
+    async fn open_replica(&self, mut request: OpenRequest) -> Result<OpenedVolume, VolumeError> {
         let connection = self.connect().await?;
-        if spec.is_forced() {
-            spec.start_over = connection.ask(Request::CanForce).await.is_ok();
+        if request.spec.is_forced() {
+            request.spec.start_over = connection.ask(Request::CanForce).await.is_ok();
         }
         let (latest, (sender, events)) = (Arc::<Mutex<_>>::default(), mpsc::unbounded_channel());
         let subscriber = Subscriber { status: latest.clone(), events: sender };
-        let (id, adopted) = connection.send(Request::Open(Box::new(spec)), Some(subscriber));
+        let (id, adopted) = connection.send(Request::Open(Box::new(request)), Some(subscriber));
         let adopted = adopted.await?;
         let first =
             latest.lock().unwrap_or_else(PoisonError::into_inner).clone().ok_or(VolumeError::Ended)?;

@@ -44,13 +44,22 @@ pub enum Request {
     /// The part of the registry that says which certificates are valid.
     Credentials(Box<State>),
     /// Answered with the [`VolumeSpec`] of an earlier node, if the replica is open already.
-    Open(Box<VolumeSpec>),
+    Open(Box<OpenRequest>),
     Call(RequestId, Call),
     /// Closes the replicas that this connection has not opened, except these.
     CloseUnclaimed(Vec<VolumeName>),
     Ping,
     /// Succeeds if the mirror process knows [`VolumeSpec::is_forced`]. An older one would erase the replica's history.
     CanForce,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct OpenRequest {
+    #[serde(flatten)]
+    pub spec: VolumeSpec,
+    /// An older mirror process ignores it.
+    #[serde(default)]
+    pub is_newcomer: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use super::{
-    protocol::{Call, Request, RequestId, Settings, ToMirror, ToNode, write_lines},
+    protocol::{Call, OpenRequest, Request, RequestId, Settings, ToMirror, ToNode, write_lines},
     replica::{Reporter, perform, reply},
 };
 use crate::ports::SystemVolumes;
@@ -129,10 +129,10 @@ impl Server {
                 self.close_unclaimed(&keep);
                 Ok(Value::Null)
             }
-            Request::Open(spec) => {
+            Request::Open(request) => {
                 let (server, node) = (self.clone(), node.clone());
                 return drop(tokio::spawn(async move {
-                    if let Err(error) = server.open(id, *spec, &node).await {
+                    if let Err(error) = server.open(id, *request, &node).await {
                         let _the_node_is_gone = node.send(ToNode::Reply(id, Err(error)));
                     }
                 }));
@@ -190,7 +190,13 @@ impl Server {
     }
 
     /// Replies, unless it fails.
-    async fn open(self: &Arc<Self>, id: RequestId, spec: VolumeSpec, node: &Node) -> Result<(), VolumeError> {
+    async fn open(
+        self: &Arc<Self>,
+        id: RequestId,
+        request: OpenRequest,
+        node: &Node,
+    ) -> Result<(), VolumeError> {
+        let OpenRequest { spec, is_newcomer } = request;
         let (name, turn) =
             (spec.volume.clone(), lock(&self.opening).entry(spec.volume.clone()).or_default().clone());
         let _turn = turn.lock().await;
@@ -199,7 +205,11 @@ impl Server {
             Some(_) => None,
             None => {
                 let volumes = lock(&self.volumes).as_ref().map(|(_, volumes)| volumes.clone());
-                let opened = volumes.ok_or(VolumeError::Ended)?.open(spec.clone()).await?;
+                let volumes = volumes.ok_or(VolumeError::Ended)?;
+                let opened = match is_newcomer {
+                    true => volumes.open_as_newcomer(spec.clone()).await?,
+                    false => volumes.open(spec.clone()).await?,
+                };
                 lock(&self.replicas)
                     .insert(name.clone(), Replica { spec, path: opened.path, reporter: None });
                 Some(opened.events)

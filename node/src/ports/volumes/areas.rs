@@ -1,6 +1,7 @@
 //! Opens the data and management areas of a replica. All functions block.
 
 use std::{
+    collections::BTreeMap,
     path::Path,
     sync::Arc,
     thread,
@@ -62,6 +63,7 @@ pub(super) fn open(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Mana
         Err(AreaError::Blank(path)) => return Err(VolumeError::Lost(path)),
         Err(error) => return Err(area_error(error)),
     };
+    shrink_unused(spec, &data, &management)?;
     let size = management.superblock().geometry.size;
     if data.size() < size {
         let found = data.size();
@@ -72,6 +74,17 @@ pub(super) fn open(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Mana
     trust::check(spec, &data, &management, &checkpoint)?;
     management.set_checkpoint_file(checkpoint);
     Ok((data, management))
+}
+
+/// A newcomer whose path has led to a wrong drive has taken that drive's size, which the right one need not have.
+fn shrink_unused(spec: &VolumeSpec, data: &FileArea, management: &Management) -> Result<(), VolumeError> {
+    let superblock = management.superblock();
+    let was_refused =
+        superblock.history.0.is_empty() && superblock.binding().is_some_and(|it| it.is_displaced);
+    if spec.may_be_new && was_refused && data.size() < superblock.geometry.size {
+        management.resize(Geometry::of(data.size()), &BTreeMap::new()).map_err(area_error)?;
+    }
+    Ok(())
 }
 
 pub(super) fn area_error(error: AreaError) -> VolumeError {

@@ -30,6 +30,7 @@ use tasuki_net::{
     listen::ServeError,
     peer::{Cuts, MirrorDialer, MirrorListener, StreamSettings},
 };
+use tasuki_storage::volume::{Area, Management};
 use tasuki_system::layout::Layout;
 use tasuki_volume::path::{Dialer, IoHold, Options, StreamAcceptor, Volume};
 use tokio::{
@@ -150,8 +151,12 @@ impl SystemVolumes {
 impl Volumes for SystemVolumes {
     async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         let (path, events) = self.open_path(spec).await?;
-        let copy = path.copy();
-        Ok(OpenedVolume { path, copy, events })
+        Ok(OpenedVolume { copy: path.copy(), path, events })
+    }
+
+    async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+        let (path, events) = self.open_with(spec, trust::check_newcomer).await?;
+        Ok(OpenedVolume { copy: path.copy(), path, events })
     }
 }
 
@@ -159,6 +164,15 @@ impl SystemVolumes {
     async fn open_path(
         &self,
         spec: VolumeSpec,
+    ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
+        self.open_with(spec, |_, _| Ok(())).await
+    }
+
+    /// `check` sees the areas before any primary can reach them.
+    async fn open_with(
+        &self,
+        spec: VolumeSpec,
+        check: fn(&dyn Area, &Management) -> Result<(), VolumeError>,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
         self.listener.listen(&spec.at).map_err(listen_error)?;
         let name = spec.volume.clone();
@@ -179,6 +193,7 @@ impl SystemVolumes {
         let opened = spawn_blocking(move || {
             let open = if was_open { areas::reopen } else { areas::open };
             let (data, management) = open(&spec, &data_dir)?;
+            check(&data, &management)?;
             Volume::open(Arc::new(data), management, &spec.peers, options, dialer)
                 .map_err(path::to_volume_error)
         });

@@ -60,17 +60,14 @@ fn check_checkpoint(spec: &VolumeSpec, management: &Management, path: &Path) -> 
 
 /// Trusts the data area only if nothing shows that the metadata describes another, and binds the two.
 fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
-    let read_error = |error: io::Error| {
-        VolumeError::Disk(format!("TSK-1820: cannot read {}: {error}", data.place().display()))
-    };
+    let read_error = |error| unreadable(data, error);
     let superblock = management.superblock();
     let is_displaced = superblock.binding().is_some_and(|binding| binding.is_displaced);
     if superblock.failed.is_some() && !is_displaced && !spec.is_forced() {
         return Ok(());
     }
     // A replica that was never used has nothing to prove, and may be prepared by hand.
-    let is_unused = superblock.history.0.is_empty() && superblock.disk == DiskState::Consistent;
-    let Some(binding) = superblock.binding().filter(|_| !is_unused) else {
+    let Some(binding) = superblock.binding().filter(|_| !is_unused(&superblock)) else {
         return bind(data, management, None);
     };
     let found = binding.examine(data).map_err(read_error)?;
@@ -102,6 +99,26 @@ fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) ->
     }
     mark_suspect(spec, management, &why)?;
     bind(data, management, None)
+}
+
+/// Keeps the first resync of a server that joins a volume from overwriting a file system or other known content (R52).
+pub(super) fn check_newcomer(data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
+    if !is_unused(&management.superblock())
+        || Content::of(data).map_err(|error| unreadable(data, error))?.is_none()
+    {
+        return Ok(());
+    }
+    // The next opening must not recognise the device as this replica's.
+    management.store(|superblock| superblock.bind().identity = None).map_err(area_error)?;
+    await_operator(data, management)
+}
+
+fn is_unused(superblock: &Superblock) -> bool {
+    superblock.history.0.is_empty() && superblock.disk == DiskState::Consistent
+}
+
+fn unreadable(data: &dyn Area, error: io::Error) -> VolumeError {
+    VolumeError::Disk(format!("TSK-1820: cannot read {}: {error}", data.place().display()))
 }
 
 fn await_operator(data: &dyn Area, management: &Management) -> Result<(), VolumeError> {

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use super::Change;
 use crate::{
     config::{ClusterConfig, GroupConfig},
-    ids::{GroupName, ServerName},
+    ids::{GroupName, ServerName, VolumeName},
     registry::{Level, State, mirror::volumes_of},
 };
 
@@ -25,6 +25,18 @@ impl State {
     pub fn retiring_replica(&self, name: &GroupName) -> Option<&ServerName> {
         self.awaited_config(name)?;
         self.groups.get(name)?.config.as_ref()?.value.servers.last()
+    }
+
+    /// Whether a server may be getting its first replica of a volume that was not created with it: it has joined the
+    /// group, or the disk was added while it is a retiring secondary.
+    #[must_use]
+    pub fn is_newcomer(&self, group: &GroupName, volume: &VolumeName, server: &ServerName) -> bool {
+        let (group, facts) = (self.current_name(group), self.volumes.get(volume).map(|item| &item.value));
+        let owner = self.groups.get(group).and_then(|entry| entry.ownership.value.owner.as_ref());
+        let is_retiring =
+            self.retiring_replica(group) == Some(server) && owner.is_some_and(|owner| owner != server);
+        facts.is_none_or(|it| !it.good.contains(server))
+            && (is_retiring || facts.is_some_and(|it| it.compare.contains(server)))
     }
 
     /// Whether a server is up to date in every volume of the group that has data.

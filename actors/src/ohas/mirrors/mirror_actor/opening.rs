@@ -79,7 +79,8 @@ impl State {
             before.abort();
         }
         let (context, me, volume) = (self.context.clone(), self.me.clone(), self.volume.clone());
-        let (disk, peers) = (config.disk.clone(), config.rules.peers.clone());
+        let (disk, peers, group) =
+            (config.disk.clone(), config.rules.peers.clone(), config.rules.group.clone());
         self.repairing = {
             let mut inner = self.volume_slot.inner();
             inner.opened_as = Some(config.clone());
@@ -98,6 +99,7 @@ impl State {
             let facts = registry.volumes.get(&volume);
             let may_be_new = facts.is_none_or(|item| !item.value.good.contains(context.me()));
             let start_over = repairing && may_be_new || is_just_forced(&registry, &volume, context.me());
+            let is_newcomer = registry.is_newcomer(&group, &volume, context.me());
             let spec = VolumeSpec {
                 volume,
                 config: disk,
@@ -108,7 +110,9 @@ impl State {
                 may_be_new,
                 start_over,
             };
-            let opened = context.ports.volumes.open(spec).await;
+            let volumes = &context.ports.volumes;
+            let opened =
+                if is_newcomer { volumes.open_as_newcomer(spec).await } else { volumes.open(spec).await };
             let _gone = me.cast(MirrorMsg::Opened(opened));
         }));
     }

@@ -120,6 +120,34 @@ async fn r50_another_device_is_overwritten_only_if_it_is_blank_or_an_operator_sa
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r52_a_newcomers_file_system_is_overwritten_only_if_an_operator_says_so() {
+    use DiskState::{Consistent, Failed, Inconsistent};
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let state = async |host: &Host, spec: &VolumeSpec| {
+        let opened = host.volumes.open_as_newcomer(spec.clone()).await.unwrap();
+        opened.path.close().await;
+        opened.copy.disk
+    };
+    let raw = vec![1; SIZE as usize];
+    let xfs = [b"XFSB", &raw[4..]].concat();
+    let mut spec = lala.spec(&kiki.name, true);
+    fs::write(lala.data(), &raw).unwrap();
+    assert_eq!(state(&lala, &spec).await, Consistent);
+    fs::write(lala.data(), &xfs).unwrap();
+    assert_eq!([state(&lala, &spec).await, state(&lala, &spec).await], [Failed; 2]);
+    (spec.config.data, spec.config.size) = (lala.dir.join("right"), None);
+    fs::write(&spec.config.data, &raw[..raw.len() / 2]).unwrap();
+    assert_eq!(state(&lala, &spec).await, Inconsistent, "the path was corrected, to a smaller drive");
+
+    let spec = kiki.spec(&lala.name, true);
+    fs::write(kiki.data(), &xfs).unwrap();
+    assert_eq!(opened(&kiki, spec.clone()).await.disk, Consistent, "a new disk may be prepared by hand");
+    assert_eq!(state(&kiki, &spec).await, Failed);
+    assert_eq!(state(&kiki, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn r50_a_force_opens_a_changed_replica_and_leaves_an_intact_one_alone() {
     let dir = TempDir::new().unwrap();
     let (kiki, lala) = two(&dir);

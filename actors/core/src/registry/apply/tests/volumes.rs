@@ -292,6 +292,11 @@ fn r52_a_replaced_replica_stays_until_its_successor_is_up_to_date() {
     assert_eq!(fixture.state.config().unwrap().groups[&web()].servers, names(&["kiki", "mimi"]));
     assert_eq!(fixture.volume_facts().good, set(&["kiki", "lala"]));
     assert!(fixture.volume_facts().compare.contains(&ServerName::from("mimi")));
+    let newcomers = |volume: &str| {
+        ["kiki", "lala", "mimi"]
+            .map(|server| fixture.state.is_newcomer(&web(), &volume.into(), &server.into()))
+    };
+    assert_eq!((newcomers("data"), newcomers("added")), ([false, false, true], [false, true, false]));
     fixture.volume(up_to_date("mimi")).unwrap();
     assert_eq!(
         (servers(&fixture), &fixture.volume_facts().good),
