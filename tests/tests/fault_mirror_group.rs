@@ -70,7 +70,7 @@ fn run(drives: &StallableStores, fault: impl FnOnce(&Fixture<'_>) -> io::Result<
     let _witness = Witness::join(&stage.cluster)?;
     stage.await_whole()?;
     stage.cluster.move_to(0)?;
-    add_log(&stage)?;
+    stage.cluster.push(0, &config_with_log(&stage))?;
     let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());
     let fixture = Fixture { stage: &stage, drives, writer };
     fixture.await_good(LOG, &NAMES[..2])?;
@@ -95,7 +95,7 @@ fn run(drives: &StallableStores, fault: impl FnOnce(&Fixture<'_>) -> io::Result<
 }
 
 /// Also gives `DISK` the default recovery.
-fn add_log(stage: &MirroredCluster) -> io::Result<()> {
+fn config_with_log(stage: &MirroredCluster) -> String {
     let areas = |server: usize, separator: &str| {
         format!(
             "data = {:?}{separator}metadata = {:?}",
@@ -116,7 +116,7 @@ disk_timeout = "4s"
 "#
     );
     let recovery = "\n\non_start_failure = { retries = 1000, failovers = 1, final = \"none\" }";
-    stage.cluster.push(0, &stage.cluster.config().replace(recovery, &log))
+    stage.cluster.config().replace(recovery, &log)
 }
 
 #[test]
@@ -164,5 +164,41 @@ fn r51_a_failed_drive_of_a_split_group_is_rebuilt_while_the_group_is_stopped() {
         stage.await_whole()?;
         fixture.await_good(LOG, &NAMES[..2])?;
         stage.cluster.move_to(1)
+    });
+}
+
+#[test]
+fn r51_a_new_data_path_on_the_last_complete_server_stops_nothing() {
+    takes_over_after(|fixture| {
+        let Fixture { stage, writer, .. } = fixture;
+        let before = stage.disk()?;
+        let [old, new] = ["data", "new"].map(|name| format!("{:?}", stage.place(1, name)));
+        stage.cluster.push(0, &config_with_log(stage).replace(&old, &new))?;
+        fixture.await_status(DISK, "outdated", |status| status["generation"] != before["generation"])?;
+        fixture.await_good(DISK, &NAMES[..2])?;
+        stage.await_lines(writer, 10)?;
+        assert_eq!(stage.disk()?["epoch"], before["epoch"], "the disk was reopened");
+        stage.cluster.lab().black_hole(1, LINK)
+    });
+}
+
+#[test]
+fn r51_the_last_complete_server_returns_with_a_blank_drive_and_is_rebuilt() {
+    takes_over_after(|fixture| {
+        let stage = fixture.stage;
+        let rebuild = |disk| ["mirror", "rebuild", disk, "--server", NAMES[1]];
+        stage.must(0, &["group", "stop", GROUP])?;
+        assert!(!stage.said(0, &rebuild(DISK))?.0, "a working replica was given up");
+        stage.cluster.power_off(1)?;
+        assert!(!stage.said(0, &rebuild(DISK))?.0, "an unreachable replica was given up");
+        std::fs::remove_file(stage.place(1, "data"))?;
+        std::fs::remove_file(stage.place(1, "meta"))?;
+        stage.cluster.power_on(1)?;
+        fixture.await_status(DISK, "found blank", |status| {
+            status["copies"][1]["here"]["problem"].as_str().is_some_and(|problem| !problem.is_empty())
+        })?;
+        assert_eq!(stage.disk()?["good"], json!(NAMES[..2]));
+        stage.must(0, &rebuild(DISK))?;
+        stage.must(0, &["group", "start", GROUP]).map(drop)
     });
 }

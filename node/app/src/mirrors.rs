@@ -6,6 +6,7 @@
 
 mod differences;
 mod io;
+mod offline_rebuild;
 mod remedies;
 mod requests;
 mod snapshots;

@@ -1,7 +1,7 @@
 //! Keeps a *complete* server for each group: one that is up to date in all its volumes, and so can start it (R51).
 //!
-//! The last complete server is not outdated for being unreachable. A faulty drive must be, or it would stop a group that
-//! can still serve. That group is then *split*, and its volumes are resynced even while it does not run.
+//! The last complete server is not outdated for being unreachable. A faulty drive or a single lost stream outdates it,
+//! or it would stop a group that can still serve. That group is then *split*, and is resynced even while it does not run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +37,17 @@ impl GroupReplicas {
     /// A volume in which `server` is not up to date, and the servers that are.
     pub(super) fn lacked_by(&self, server: &ServerName) -> Option<(&VolumeName, &BTreeSet<ServerName>)> {
         self.0.iter().map(|(name, (good, _))| (name, good)).find(|(_, good)| !good.contains(server))
+    }
+
+    /// The peers that are in sync with every volume in which `primary` is outdated, and which it thus serves diskless.
+    #[must_use]
+    pub fn diskless_peers(
+        &self,
+        primary: &ServerName,
+        in_sync: impl Fn(&VolumeName) -> BTreeSet<ServerName>,
+    ) -> BTreeSet<ServerName> {
+        let diskless = self.0.iter().filter(|(_, (good, _))| !good.contains(primary));
+        diskless.map(|(name, _)| in_sync(name)).reduce(|all, peers| &all & &peers).unwrap_or_default()
     }
 
     fn complete(&self) -> impl Iterator<Item = &ServerName> {
@@ -78,6 +89,23 @@ fn registered_volumes<'a>(
     names.filter_map(|name| state.volumes.get(&name).map(|item| (name, item)))
 }
 
+/// The only server that can start the group of a closed volume. If its replica is unusable, no primary would ever
+/// outdate that, so an operator's rebuild may. `None` below level 27.
+#[must_use]
+pub fn only_complete_server(state: &State, name: &VolumeName) -> Option<ServerName> {
+    let is_closed = !state.is_open(&state.volumes.get(name)?.value);
+    let group = GroupReplicas::around(state, name);
+    let is_due = is_closed && state.level() >= Level::OFFLINE_REBUILD && group.complete().count() == 1;
+    group.complete().next().filter(|_| is_due).cloned()
+}
+
+/// Whether a diskless primary may depend on this server's replica, so that closing it would fail the primary's I/O.
+#[must_use]
+pub fn backs_diskless_primary(state: &State, volume: &Volume, server: &ServerName) -> bool {
+    let is_diskless = volume.owner.as_ref().is_some_and(|primary| !volume.good.contains(primary));
+    is_diskless && volume.good.contains(server) && state.is_open(volume)
+}
+
 /// The server that opens a volume of a split group without a device, to resync it, and the group's epoch.
 ///
 /// An owner may be serving diskless, so no other server is chosen while there is one. Otherwise the last primary is
@@ -95,12 +123,13 @@ pub fn offline_source<'a>(state: &'a State, volume: &'a Volume) -> Option<(&'a S
     GroupReplicas::of(state, &volume.group).is_split().then_some((source, ownership.epoch))
 }
 
-/// Whether the source may open the volume now. That would outdate an up-to-date replica whose server is down, and
-/// interrupt a force, which takes one command for each volume.
+/// Whether the source may open the volume now. That would outdate an up-to-date replica whose server is down,
+/// interrupt a force, which takes one command for each volume, and overwrite an area during maintenance.
 #[must_use]
 pub fn may_open_offline(state: &State, volume: &Volume, now: WallTime) -> bool {
     let mut forces =
         registered_volumes(state, &volume.group).filter_map(|(_, item)| item.value.forced.as_ref());
     forces.all(|forced| now.0.abs_diff(forced.at.0) >= FORCE_TIME_MS)
+        && !state.is_unmanaged(&volume.group)
         && volume.good.iter().all(|server| state.presence(server).is_some_and(|it| it.up))
 }

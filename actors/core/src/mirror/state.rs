@@ -47,7 +47,7 @@ pub use self::{
 use self::{
     disk::OwnDisk,
     opening::Tenure,
-    peers::Peer,
+    peers::{Grace, Peer},
     proposals::{Answer, PendingProposal},
 };
 use super::{DiskState, geometry::Geometry, group::GroupReplicas, handshake::LocalCopy};
@@ -68,6 +68,8 @@ pub struct Mirror {
     pub away: BTreeSet<ServerName>,
     /// Refreshed before each event. The registry refuses what a stale value would allow.
     pub group: GroupReplicas,
+    /// See [`GroupReplicas::diskless_peers`]. Refreshed before each event; a wrong value is not unsafe.
+    pub diskless_peers: BTreeSet<ServerName>,
     volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
@@ -95,6 +97,7 @@ impl Mirror {
             own,
             away: BTreeSet::new(),
             group: GroupReplicas::default(),
+            diskless_peers: BTreeSet::new(),
             volume: None,
             owner: None,
             tenure: None,
@@ -193,6 +196,9 @@ impl Mirror {
             Wake::Meet => {
                 if let Some(tenure) = &mut self.tenure {
                     tenure.waited = true;
+                }
+                for peer in self.peers.values_mut().filter(|peer| peer.grace == Grace::Running) {
+                    peer.grace = Grace::Over;
                 }
             }
             Wake::Again => {

@@ -90,11 +90,14 @@ impl Level {
     /// An outage of any cause lasts until the health checks that start with the service have answered, and a degraded
     /// answer counts. A reboot does not continue the closed incident of another server.
     pub const FIRST_PASS: Self = Self(26);
+    /// The replica of a stopped group's only complete server can be outdated, so that it is rebuilt. A push keeps the
+    /// areas through which a diskless primary serves.
+    pub const OFFLINE_REBUILD: Self = Self(27);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::FIRST_PASS;
+pub const KNOWN: Level = Level::OFFLINE_REBUILD;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -140,7 +140,8 @@ pub enum VolumeCommand {
         /// Unreachable replicas, which the same entry marks as outdated (R28).
         without: BTreeSet<ServerName>,
     },
-    /// The owner continues without these replicas: they become outdated, and a new generation begins.
+    /// The owner continues without these replicas: they become outdated, and a new generation begins. While the group
+    /// has no owner, its only complete server may give up its own replica (R51).
     Outdate {
         server: ServerName,
         epoch: Epoch,

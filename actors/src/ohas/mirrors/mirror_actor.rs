@@ -344,7 +344,10 @@ impl State {
         let Some(machine) = &mut self.machine else { return };
         tracing::debug!(volume = %self.volume, ?event, "mirror");
         machine.group = GroupReplicas::around(&self.context.state(), &self.volume);
+        let in_sync = |volume: &VolumeName| self.volume_slot.peers_in_sync_with(volume).unwrap_or_default();
+        machine.diskless_peers = machine.group.diskless_peers(self.context.me(), in_sync);
         let actions = machine.on(event);
+        self.volume_slot.inner().in_sync = machine.in_sync();
         self.volume_slot.inner().apart = machine.apart();
         for action in actions {
             self.perform(action);

@@ -76,7 +76,7 @@ pub fn follow(context: &Arc<Context>, mirrors: &Mirrors) {
     });
     for name in wanted.keys() {
         if !slots.contains_key(name) {
-            let volume_slot = Arc::new(VolumeSlot::default());
+            let volume_slot = mirrors.new_slot();
             let child = child(context, mirrors, name, &volume_slot);
             slots.insert(name.clone(), volume_slot);
             mirrors.supervisor.cast(SupervisorMsg::Add(child));

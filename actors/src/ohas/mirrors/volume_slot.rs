@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
 use ractor::ActorRef;
@@ -33,12 +33,18 @@ pub struct Mirrors {
     pub(super) supervisor: Slot<SupervisorMsg>,
     /// The reconciler, notified when a volume is no longer in use.
     pub(crate) reconciler: Slot<Reconcile>,
-    slots: Mutex<BTreeMap<VolumeName, Arc<VolumeSlot>>>,
+    slots: Arc<Slots>,
 }
+
+type Slots = Mutex<BTreeMap<VolumeName, Arc<VolumeSlot>>>;
 
 impl Mirrors {
     pub(super) fn slots(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<VolumeSlot>>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn new_slot(&self) -> Arc<VolumeSlot> {
+        Arc::new(VolumeSlot { siblings: Arc::downgrade(&self.slots), ..VolumeSlot::default() })
     }
 
     pub(super) fn volume_slot(&self, volume: &VolumeName) -> Option<Arc<VolumeSlot>> {
@@ -63,6 +69,7 @@ pub type Events = Arc<AsyncMutex<mpsc::UnboundedReceiver<VolumeEvent>>>;
 pub struct VolumeSlot {
     pub slot: Slot<MirrorMsg>,
     inner: Mutex<Inner>,
+    siblings: Weak<Slots>,
     /// Notified when an attempt to open the replica ends, or the volume is closed.
     open_attempted: Notify,
 }
@@ -91,6 +98,8 @@ pub struct Inner {
     pub problem: Option<String>,
     /// Peers in split brain with this replica.
     pub apart: BTreeSet<ServerName>,
+    /// Peers in sync with this replica. Valid only while the device is up.
+    pub in_sync: BTreeSet<ServerName>,
     /// The result of the last verification.
     pub verified: Option<VerifyReport>,
     /// When a verification last began or ended.
@@ -111,6 +120,14 @@ impl VolumeSlot {
     /// The data path, while the replica is open.
     pub fn path(&self) -> Option<Arc<dyn VolumePath>> {
         self.inner().open.as_ref().map(|(path, _)| path.clone())
+    }
+
+    /// The peers that are in sync with another volume here; `None` unless its device is up.
+    pub fn peers_in_sync_with(&self, volume: &VolumeName) -> Option<BTreeSet<ServerName>> {
+        let sibling =
+            self.siblings.upgrade()?.lock().unwrap_or_else(PoisonError::into_inner).get(volume)?.clone();
+        let inner = sibling.inner();
+        inner.up.is_some().then(|| inner.in_sync.clone())
     }
 
     /// The resource runs here, or is being started or stopped.

@@ -89,7 +89,7 @@ impl App {
     ) -> Result<MirrorRequestResult, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
-        let (group_name, group) = group_of_disk(&state, volume)?;
+        group_of_disk(&state, volume)?;
         if request == MirrorRequest::Mend {
             return self.repair_local_replica(volume).await;
         }
@@ -98,6 +98,24 @@ impl App {
             MirrorRequest::Verify { server, .. } => MirrorRequest::Verify { server, repair: false },
             other => other,
         };
+        if let MirrorRequest::Rebuild { server, .. } = &request
+            && let Some(target) = self.blocking_replica(by, &state, volume).await
+            && server.as_ref().is_none_or(|server| *server == target)
+        {
+            return self.rebuild_offline(by, &state, volume, &target, &request).await;
+        }
+        self.send_to_primary(by, volume, request, here).await
+    }
+
+    pub(super) async fn send_to_primary(
+        &self,
+        by: &Caller,
+        volume: &VolumeName,
+        request: MirrorRequest,
+        here: bool,
+    ) -> Result<MirrorRequestResult, AppError> {
+        let state = self.applied();
+        let (group_name, group) = group_of_disk(&state, volume)?;
         let facts = state.volumes.get(volume).map(|item| &item.value).filter(|facts| state.is_open(facts));
         let owner = facts.and_then(|facts| facts.owner.clone());
         let owner = owner.ok_or_else(|| not_open(volume, &group_name))?;
@@ -338,7 +356,7 @@ fn still_growing(volume: &VolumeName, progress: Option<(u64, u64)>) -> AppError 
     )
 }
 
-fn refusal(message: String, remedy: &str) -> AppError {
+pub(super) fn refusal(message: String, remedy: &str) -> AppError {
     coded("TSK-1818", message, remedy, Exit::Refused)
 }
 

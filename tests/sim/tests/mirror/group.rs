@@ -173,3 +173,64 @@ async fn r51_a_drive_and_the_link_fail_during_a_replica_move() {
         continues_on(&cluster.disks().devices(LOG)[0], &cluster, &client).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn r51_one_lost_stream_to_the_last_complete_server_stops_nothing() {
+    let (cluster, client) = partly_diskless().await;
+    let starts = cluster.machine(&kiki()).starts();
+    for is_replaced in [false, true, false] {
+        cluster.disks().end_path(&lala(), VOLUME);
+        if is_replaced {
+            cluster.disks().replace_disk(&lala(), VOLUME);
+        }
+        client.await_progress().await;
+        assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
+        until_good(&cluster, &["kiki", "lala"]).await;
+        continues_on(&kiki(), &cluster, &client).await;
+    }
+    wait_for_decisions(&cluster).await;
+    assert_eq!(cluster.machine(&kiki()).starts(), starts);
+}
+
+#[tokio::test(start_paused = true)]
+async fn r51_streams_that_fail_one_after_the_other_count_as_a_cut_link() {
+    let (cluster, client) = partly_diskless().await;
+    cluster.disks().end_path(&lala(), VOLUME);
+    tokio::time::sleep(DETECT / 4).await; // the keepalive interval
+    cluster.cut_network("inter");
+    continues_on(&lala(), &cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r27_new_settings_wait_while_a_diskless_primary_needs_the_replica() {
+    let (cluster, client) = served().await;
+    cluster.disks().fail_disk(&kiki(), VOLUME);
+    until_good(&cluster, &["lala"]).await;
+    client.await_progress().await;
+    let config = mirrored(3, 2, |disk| disk.peer_timeout *= 2);
+    propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+    wait_for_decisions(&cluster).await;
+    client.await_progress().await;
+    assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
+    client.check();
+}
+
+#[tokio::test(start_paused = true)]
+async fn r51_an_offline_resync_waits_for_the_end_of_a_maintenance_and_ends_with_the_lease() {
+    let (cluster, _client) = split().await;
+    let is_source = || {
+        let path = cluster.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into())?.path);
+        path.is_some_and(|path| path.role == Role::Primary)
+    };
+    stop(&cluster).await;
+    propose(&cluster, &lala(), Command::BeginMaintenance { group: "web".into(), until: None }).await;
+    cluster.disks().end_path(&kiki(), VOLUME); // in case it has begun
+    tokio::time::sleep(NO_SERVER_DELAY).await; // several attempts would be due
+    assert!(!is_source());
+    propose(&cluster, &lala(), Command::EndMaintenance { group: "web".into() }).await;
+    until("it is open offline", is_source).await;
+    for server in &servers(&["lala", "mimi"]) {
+        cluster.kill_machine(server).await;
+    }
+    until("it is closed", || !is_source()).await;
+}

@@ -120,7 +120,7 @@ pub enum Outcome {
 /// The machine's timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wake {
-    /// The timeout for peers to connect during a promotion.
+    /// The timeout for peers to connect during a promotion, and for the other streams to fail after a link is cut.
     Meet,
     /// Reconsider a proposal that was refused or indeterminate.
     Again,

@@ -27,8 +27,18 @@ pub(super) struct Peer {
     cancelled: bool,
     /// Its drive has failed or was too slow, since it was last in sync.
     has_faulty_drive: bool,
+    pub grace: Grace,
     /// Its last refusal.
     last_refusal: Option<HandshakeRefusal>,
+}
+
+/// The wait that tells one lost stream from a cut link, whose streams time out one after the other (R51).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Grace {
+    #[default]
+    NotBegun,
+    Running,
+    Over,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -256,6 +266,9 @@ impl Mirror {
             self.advance_peer(name, &mut peer, todo);
         }
         peer.has_faulty_drive &= !peer.is_in_step();
+        if peer.is_in_step() || !self.is_good(name) {
+            peer.grace = Grace::NotBegun;
+        }
         self.peers.insert(name.clone(), peer);
     }
 

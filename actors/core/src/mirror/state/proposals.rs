@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, Mirror, Outcome, OwnDisk, PromoteError, Wake, opening::Device, peers::Stream};
+use super::{
+    Action, Mirror, Outcome, OwnDisk, PromoteError, Wake,
+    opening::Device,
+    peers::{Grace, Stream},
+};
 use crate::{
     ids::{Revision, ServerName},
     mirror::mutant::{self, MirrorMutant},
@@ -89,12 +93,32 @@ impl Mirror {
             return; // `mind_disk` fails I/O if no replica is usable
         }
         let last = self.group.last_among(&going);
-        let is_fit = |server: &ServerName| self.peers.get(server).is_some_and(|peer| !peer.is_unfit());
-        going.retain(|server| !(last.contains(server) && is_fit(server)));
-        if going.is_empty() {
-            return self.stand_down(todo);
+        going.retain(|server| !(last.contains(server) && self.may_take_over(server)));
+        if !going.is_empty() {
+            self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
+        } else if last.is_subset(&self.diskless_peers) {
+            self.begin_grace(&last, todo);
+        } else {
+            self.stand_down(todo);
         }
-        self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
+    }
+
+    /// False if the fault lies with this replica of the peer, and not with its server or the link.
+    fn may_take_over(&self, name: &ServerName) -> bool {
+        self.peers.get(name).is_some_and(|peer| {
+            let has_lost_one_stream = peer.grace == Grace::Over && self.diskless_peers.contains(name);
+            !peer.is_unfit() && !has_lost_one_stream
+        })
+    }
+
+    /// Writes stay blocked meanwhile.
+    fn begin_grace(&mut self, servers: &BTreeSet<ServerName>, todo: &mut Vec<Action>) {
+        for (name, peer) in &mut self.peers {
+            if servers.contains(name) && peer.grace == Grace::NotBegun {
+                peer.grace = Grace::Running;
+                todo.push(Action::Wake(Wake::Meet));
+            }
+        }
     }
 
     /// Leaves the group to its last complete server, without acknowledging a write that this lacks (R51).

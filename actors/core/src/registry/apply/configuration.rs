@@ -54,6 +54,7 @@ impl Change<'_> {
         removed: Option<&ServerName>,
     ) -> Result<(), Refusal> {
         self.check_names_free(config.groups.keys())?;
+        self.check_keeps_needed_areas(config)?;
         self.check_servers_kept(config, removed)
     }
 

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use super::Change;
 use crate::{
-    config::ClusterConfig,
+    config::{ClusterConfig, GroupConfig, MirrorAreas, ResourceKind},
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
     mirror::{
-        group::{GroupReplicas, offline_source},
+        group::{GroupReplicas, backs_diskless_primary, offline_source, only_complete_server},
         mutant::{self, MirrorMutant},
         verification::bounded,
     },
     registry::{
-        Key, Refusal,
+        Key, Level, Refusal,
         mirror::{ForcedReplica, Verification, Volume, VolumeCommand, configured_volume},
     },
 };
@@ -47,7 +47,8 @@ impl Change<'_> {
                 self.open_volume(name, server, *group_epoch, *epoch, without)?
             }
             VolumeCommand::Outdate { server, epoch, copies } => {
-                let mut volume = self.volume_opened_by(name, server, *epoch)?;
+                let given_up = self.volume_given_up_by(name, server, *epoch, copies);
+                let mut volume = given_up.map_or_else(|| self.volume_opened_by(name, server, *epoch), Ok)?;
                 mark_outdated(name, &mut volume, copies)?;
                 volume
             }
@@ -112,6 +113,22 @@ impl Change<'_> {
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
         Ok(volume)
+    }
+
+    /// The volume, if its group has no owner, and its only complete server outdates no replica but its own (R51).
+    fn volume_given_up_by(
+        &self,
+        name: &VolumeName,
+        server: &ServerName,
+        epoch: Epoch,
+        copies: &BTreeSet<ServerName>,
+    ) -> Option<Volume> {
+        let volume = &self.state.volumes.get(name)?.value;
+        let is_given_up = self.state.groups.get(&volume.group)?.ownership.value.owner.is_none()
+            && volume.epoch == epoch
+            && copies.iter().eq([server])
+            && only_complete_server(self.state, name).as_ref() == Some(server);
+        is_given_up.then(|| volume.clone())
     }
 
     /// The servers that are configured to hold a replica.
@@ -187,8 +204,7 @@ impl Change<'_> {
             }
         }
         let copies = self.replica_servers(name);
-        let has_left =
-            |last| self.state.level() >= crate::registry::Level::REPLICAS && !copies.contains(last);
+        let has_left = |last| self.state.level() >= Level::REPLICAS && !copies.contains(last);
         if volume
             .opened_by
             .as_ref()
@@ -274,6 +290,30 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Nor may it replace the areas through which a diskless primary serves: there is no source to resync new ones from.
+    pub(super) fn check_keeps_needed_areas(&self, config: &ClusterConfig) -> Result<(), Refusal> {
+        for (name, item) in self.state.volumes.iter().filter(|_| self.state.level() >= Level::OFFLINE_REBUILD)
+        {
+            let volume = &item.value;
+            let before = self.state.groups.get(&volume.group).and_then(|entry| entry.config.as_ref());
+            let (Some(before), Some(after), Some(primary)) =
+                (before, config.groups.get(&volume.group), &volume.owner)
+            else {
+                continue;
+            };
+            let is_replaced = |server: &ServerName| {
+                backs_diskless_primary(self.state, volume, server)
+                    && areas_of(&before.value, name, server)
+                        .zip(areas_of(after, name, server))
+                        .is_some_and(|(old, new)| old != new)
+            };
+            if after.servers.iter().any(is_replaced) {
+                return Err(Refusal::VolumeOpen { volume: name.clone(), server: primary.clone() });
+            }
+        }
+        Ok(())
+    }
+
     /// Updates volumes that were removed from the configuration or moved to other servers. An open volume is
     /// kept until it is closed.
     pub(super) fn reconcile_volumes(&mut self) {
@@ -320,6 +360,13 @@ impl Change<'_> {
     pub(super) fn set_volume(&mut self, name: &VolumeName, volume: Volume) {
         let item = self.updated_item(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
         self.state.volumes.insert(name.clone(), item);
+    }
+}
+
+fn areas_of(group: &GroupConfig, volume: &VolumeName, server: &ServerName) -> Option<MirrorAreas> {
+    match &group.resources.get(&volume.as_str().into())?.kind {
+        ResourceKind::MirrorDisk(disk) => Some(disk.areas(server)),
+        _ => None,
     }
 }
 

@@ -6,6 +6,7 @@ use tasuki_core::{
     ids::{Lineage, ServerName, VolumeName},
     mirror::{
         Role,
+        group::backs_diskless_primary,
         state::{Action, Mirror},
     },
     registry::State as Registry,
@@ -213,9 +214,14 @@ impl State {
         }
     }
 
-    /// Reopens the replica if its settings have changed and this server is not the primary.
+    /// Reopens the replica if its settings have changed, unless it is the primary or a diskless primary needs it.
     pub(super) fn reopen_if_changed(&mut self) {
         let Some(config) = self.config.clone().filter(|_| self.phase == Phase::Closed) else { return };
+        let registry = self.context.state();
+        let facts = registry.volumes.get(&self.volume);
+        if facts.is_some_and(|item| backs_diskless_primary(&registry, &item.value, self.context.me())) {
+            return;
+        }
         let open = {
             let mut inner = self.volume_slot.inner();
             let at = listen_addresses(&self.context.config(), &config.disk, self.context.me());

@@ -384,3 +384,46 @@ fn r51_only_a_split_group_is_opened_without_an_owner_and_its_target_is_forced_on
         |after: u64| may_open_offline(&split.state, split.volume_facts(), WallTime(forced.0 + after));
     assert_eq!([1000, 60_000].map(may_open), [false, true]);
 }
+
+#[test]
+fn r51_only_the_last_complete_server_of_a_stopped_group_gives_up_a_replica() {
+    let gives_up = |fixture: &Fixture, volume: &str, server: &str, copy: &str| {
+        let command = VolumeCommand::Outdate { server: server.into(), epoch: Epoch(1), copies: set(&[copy]) };
+        let mut request = proposal(&fixture.state, Command::Volume { volume: volume.into(), command });
+        let keys = [data(), "log".into()].map(Key::Volume);
+        request.read = keys.map(|key| (key.clone(), fixture.revision_of(&key))).into();
+        matches!(apply(&mut fixture.state.clone(), &request), Reply::Applied { .. })
+    };
+    let mut fixture = with_diskless_log();
+    fixture.volume(VolumeCommand::Close { server: "kiki".into(), epoch: Epoch(1) }).unwrap();
+    let owner = fixture.state.groups.get_mut(&web()).unwrap().ownership.value.owner.take();
+    assert!(!gives_up(&fixture, "data", "lala", "lala"), "older members refuse it");
+    fixture.raise_to_newest_level();
+    assert!(gives_up(&fixture, "data", "lala", "lala"));
+    assert!(!gives_up(&fixture, "log", "lala", "lala"), "it is the last replica");
+    assert!(!gives_up(&fixture, "data", "lala", "kiki"));
+    assert!(!gives_up(&fixture, "data", "kiki", "kiki"));
+    fixture.state.groups.get_mut(&web()).unwrap().ownership.value.owner = owner;
+    assert!(!gives_up(&fixture, "data", "lala", "lala"), "the group is starting");
+}
+
+#[test]
+fn r27_a_push_replaces_any_area_but_that_through_which_a_diskless_primary_serves() {
+    let accepts = |fixture: &Fixture, volume: &str, server: &str| {
+        let mut config = fixture.state.config().unwrap();
+        let resource = config.groups.get_mut(&web()).unwrap().resources.get_mut(&volume.into()).unwrap();
+        let ResourceKind::MirrorDisk(disk) = &mut resource.kind else { unreachable!() };
+        let mut areas = disk.areas(&server.into());
+        areas.data = "/dev/sdd2".into();
+        disk.per_server.insert(server.into(), areas);
+        let request = proposal(&fixture.state, Command::SetConfig { config });
+        matches!(apply(&mut fixture.state.clone(), &request), Reply::Applied { .. })
+    };
+    let mut fixture = with_diskless_log();
+    assert!(accepts(&fixture, "log", "lala"), "older members accept it");
+    fixture.raise_to_newest_level();
+    assert!(!accepts(&fixture, "log", "lala"));
+    assert!(accepts(&fixture, "log", "kiki") && accepts(&fixture, "data", "lala"));
+    fixture.state.groups.get_mut(&web()).unwrap().ownership.value.owner = None;
+    assert!(accepts(&fixture, "log", "lala"), "the group has stopped");
+}
