@@ -5,11 +5,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use tasuki_core::mirror::geometry::Geometry;
+use tasuki_core::mirror::{geometry::Geometry, state::PeerMode};
 use tasuki_storage::volume::{Area, memory::Operation};
 use tasuki_volume::block::BlockError;
 
-use crate::path_common::{EXTENT, Pair, SIZE, block, flush, read, run, until, write};
+use crate::path_common::{EXTENT, Pair, SIZE, block, flush, name, read, run, until, write};
 
 const LARGER: u64 = SIZE + (8 << 20);
 
@@ -65,8 +65,7 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
         pair.kill(1).await;
         pair.facts_are(|facts| facts.good.len() == 1).await;
         // With the peer absent, only the local data area is measured.
-        until(|| pair.up(0).volume.view().peers[0].mode == tasuki_core::mirror::state::PeerMode::Absent)
-            .await;
+        until(|| pair.up(0).volume.view().peers[0].mode == PeerMode::Absent).await;
         lengthen(&pair, 0, LARGER);
         assert_eq!(pair.up(0).volume.resize().await, Ok(LARGER));
         write(&handle, LARGER - EXTENT, block(2)).await.unwrap();
@@ -148,5 +147,19 @@ fn a_volume_that_waits_for_its_peer_does_not_grow() {
         until(|| pair.up(0).volume.view().frozen).await;
         assert!(pair.up(0).volume.resize().await.is_err());
         assert_eq!(pair.up(0).volume.copy().geometry, Geometry::of(SIZE));
+    });
+}
+
+#[test]
+fn a_connected_peer_that_waits_for_its_resync_takes_over_the_size() {
+    run(async {
+        let mut pair = Pair::new(None);
+        let _handle = pair.promote(0).await;
+        pair.still(0).await;
+        pair.up(0).volume.set_peer(&name(1), PeerMode::Absent).await;
+        (0..2).for_each(|number| lengthen(&pair, number, LARGER));
+        assert_eq!(pair.up(0).volume.resize().await, Ok(LARGER));
+        until(|| size_of(&pair, 1) == LARGER).await;
+        assert!(pair.equal());
     });
 }

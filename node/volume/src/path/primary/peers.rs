@@ -221,6 +221,9 @@ impl Engine {
             () = connect_once.stop.notified() => return,
         };
         match met {
+            HandshakeOutcome::In(welcome, ..) if welcome.copy.geometry != self.copy.geometry() => self
+                .shared
+                .tell(VolumeEvent::PeerLost { peer, why: "the volume grew during the handshake".to_owned() }),
             HandshakeOutcome::In(mut welcome, provenance, duplex) => {
                 self.compare_counters(slot, &mut welcome, provenance);
                 self.run_session(slot, epoch, welcome, duplex, (connect_once, at)).await
@@ -290,7 +293,7 @@ impl Engine {
             ended = self.keep_beside(&peer, &session, at) => ended,
             () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
             never = self.keep_counting(slot, &session) => match never {},
-            () = self.until_withheld(&session) => StreamEnded("it lacks writes of another disk of the group".to_owned()),
+            () = self.until_withheld(&session) => StreamEnded("it has missed a resize, or writes of another disk of the group".to_owned()),
             () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
         };
         drop(duplex);

@@ -5,7 +5,8 @@
 //!     ──► resize the local replica ──► resize the peers ──► accept requests beyond the old end
 //! ```
 //!
-//! A peer of protocol version 1 zeroes its range only while writes are blocked. A peer that is lost meanwhile, or connects later, adopts the primary's size during the handshake.
+//! A peer of protocol version 1 zeroes its range only while writes are blocked. A peer that is not in use, or is lost
+//! meanwhile, adopts the primary's size during its next handshake.
 
 use std::rc::Rc;
 
@@ -81,6 +82,10 @@ impl Engine {
         }
         self.copy.resize(geometry).await?;
         self.geometry.set(geometry);
+        // An idle peer would otherwise be resynced at its old size, and in its old extents.
+        for peer in self.peers.borrow().iter().filter(|peer| !peer.in_use()) {
+            peer.session.iter().for_each(|session| session.abort.notify_one());
+        }
         for session in self.sessions_in_use() {
             // A peer whose stream ends adopts the size when it reconnects.
             let _it_is_lost = session.ask(Body::Resize(geometry), Bytes::new()).await;
