@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::ids::Epoch;
+use tasuki_core::{ids::Epoch, mirror::geometry::LOG_SLOTS};
 use tasuki_storage::volume::{Area, MemoryArea, memory::Operation};
-use tasuki_volume::path::Limits;
+use tasuki_volume::path::{Limits, VolumeEvent};
 
-use crate::path_common::{EXTENT, Pair, SIZE, block, flush, read, run, until, write};
+use crate::path_common::{EXTENT, Pair, SIZE, block, flush, read, run, trim, until, write};
 
 /// Makes the selected operations wait while the returned flag is set, and counts them.
 fn stall(area: &MemoryArea, selects: fn(Operation) -> bool) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
@@ -124,5 +124,56 @@ fn a_hung_drive_blocks_no_other_volume() {
             is_stalled.store(false, SeqCst);
         };
         assert!(tokio::join!(futures::future::join_all(reads), beside).0.iter().all(Result::is_ok));
+    });
+}
+
+/// A drive that must write its zeroes would otherwise have more work queued than it can do within its timeout.
+#[test]
+fn large_discards_reach_a_drive_one_at_a_time_and_small_ones_together() {
+    for (length, expected) in [(64 << 20, 1), (1 << 20, 4)] {
+        run(async {
+            let mut pair = Pair::sized(None, 4 * length + SIZE, LOG_SLOTS);
+            let handle = pair.promote(0).await;
+            let (is_stalled, zeroings) = stall(&pair.hosts[1].data, |it| matches!(it, Operation::Zero(..)));
+            let trims = (0..4).map(|number| trim(&handle, number * length, length));
+            let beside = async {
+                until(|| zeroings.load(SeqCst) >= expected).await;
+                read(&handle, 4 * length, 4096).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(200)).await; // for more to arrive
+                let running = zeroings.load(SeqCst);
+                is_stalled.store(false, SeqCst);
+                running
+            };
+            let (results, running) = tokio::join!(futures::future::try_join_all(trims), beside);
+            assert_eq!((results.map(drop), running), (Ok(()), expected));
+        });
+    }
+}
+
+/// The kernel reports such an error once.
+#[test]
+fn a_flush_that_fails_after_its_stream_has_ended_fails_the_replica() {
+    run(async {
+        let mut pair = Pair::new(None);
+        pair.cable.has_own_runtimes.store(true, SeqCst);
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        let (cable, events, is_first) = (pair.cable.clone(), pair.up(1).said.clone(), AtomicBool::new(true));
+        pair.hosts[1].data.watch(move |operation| {
+            if !matches!(operation, Operation::Flush) || !is_first.swap(false, SeqCst) {
+                return Ok(());
+            }
+            cable.cut();
+            while !events.borrow().iter().any(|it| matches!(it, VolumeEvent::Primary { server: None, .. })) {
+                thread::sleep(Duration::from_millis(1));
+            }
+            Err(std::io::Error::other("the cache was lost"))
+        });
+        flush(&handle).await.unwrap();
+        pair.cable.mend();
+        tokio::select! {
+            () = pair.both_good() => panic!("the error was lost"),
+            () = until(|| pair.up(1).volume.view().failed.is_some()) => {}
+        }
     });
 }

@@ -171,10 +171,17 @@ impl FileArea {
         for at in (offset..offset + length).step_by(READ_BACK_BYTES as usize) {
             let bytes = &mut buffer[..(offset + length - at).min(READ_BACK_BYTES) as usize];
             self.read_at(bytes, at)?;
-            for (at, chunk) in (at..).step_by(ZEROES.len()).zip(bytes.chunks(ZEROES.len())) {
-                if *chunk != ZEROES[..chunk.len()] {
-                    self.write_at(&ZEROES[..chunk.len()], at)?;
+            let has_data: Vec<bool> =
+                bytes.chunks(ZEROES.len()).map(|it| *it != ZEROES[..it.len()]).collect();
+            bytes.fill(0);
+            // One write for each run: a drive without a write cache takes a revolution for each.
+            let mut start = 0;
+            for run in has_data.chunk_by(bool::eq) {
+                let end = bytes.len().min(start + run.len() * ZEROES.len());
+                if run[0] {
+                    self.write_at(&bytes[start..end], at + start as u64)?;
                 }
+                start = end;
             }
         }
         Ok(())
@@ -346,5 +353,17 @@ mod tests {
         assert_eq!(FileArea::data(&path, None).unwrap_err().code(), "TSK-1821");
         drop(area);
         FileArea::data(&path, None).unwrap();
+    }
+
+    #[test]
+    fn overwriting_zeroes_every_run_of_data_in_its_range_and_nothing_else() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut content = vec![7; 3 << 20];
+        content[300_000..900_000].fill(0);
+        std::fs::write(&file, &content).unwrap();
+        let (offset, length) = (4096, (2 << 20) + 8192);
+        FileArea::data(file.path(), None).unwrap().overwrite_non_zero(offset, length).unwrap();
+        content[offset as usize..][..length as usize].fill(0);
+        assert!(std::fs::read(&file).unwrap() == content);
     }
 }

@@ -71,6 +71,8 @@ pub struct Cable {
     pub besides: AtomicU64,
     /// Allows only one stream to a server.
     pub single: AtomicBool,
+    /// Serves each stream on a runtime that ends with it, as the real listener does.
+    pub has_own_runtimes: AtomicBool,
     open_streams: Arc<AtomicU64>,
 }
 
@@ -85,6 +87,7 @@ impl Cable {
             cut_beside: watch::channel(0).0,
             besides: AtomicU64::new(0),
             single: AtomicBool::new(false),
+            has_own_runtimes: AtomicBool::new(false),
             open_streams: Arc::default(),
         })
     }
@@ -207,10 +210,15 @@ impl Dialer for Wire {
         open_streams.fetch_add(1, Ordering::SeqCst);
         let (one, other) = stream::memory(64);
         let (one, other) = (self.end(one), self.end(other));
-        SERVING.spawn(async move {
+        let serve = async move {
             reception.accept(other, None).await;
             open_streams.fetch_sub(1, Ordering::SeqCst);
-        });
+        };
+        if self.0.has_own_runtimes.load(Ordering::SeqCst) {
+            std::thread::spawn(|| run(serve));
+        } else {
+            SERVING.spawn(serve);
+        }
         Ok(one)
     }
 }
@@ -590,6 +598,12 @@ pub async fn begin_flush(handle: &VolumeHandle) -> Answered {
 
 pub async fn flush(handle: &VolumeHandle) -> Result<(), BlockError> {
     begin_flush(handle).await.await.unwrap_or(Err(BlockError::Closing))
+}
+
+pub async fn trim(handle: &VolumeHandle, offset: u64, length: u64) -> Result<(), BlockError> {
+    let (answer, answered) = oneshot::channel();
+    handle.requests.send(Request::Trim { offset, length, durable: false, answer }).await.unwrap();
+    answered.await.unwrap_or(Err(BlockError::Closing))
 }
 
 pub async fn read(handle: &VolumeHandle, offset: u64, length: u32) -> Result<Bytes, BlockError> {

@@ -73,6 +73,8 @@ pub struct Engine {
     pub dialer: Arc<dyn Dialer>,
     pub ranges: RangeLocks,
     permits: Arc<Semaphore>,
+    /// One permit for each byte that may be trimmed or zeroed at a time.
+    trim_permits: Semaphore,
     geometry: Cell<Geometry>,
     /// The epoch under which it is primary and serves requests.
     primary: Cell<Option<Epoch>>,
@@ -111,6 +113,7 @@ impl Engine {
             dialer,
             ranges: RangeLocks::default(),
             permits: Arc::new(Semaphore::new(permits)),
+            trim_permits: Semaphore::new(requests::MAX_TRIM_BYTES as usize),
             geometry: Cell::new(geometry),
             primary: Cell::new(None),
             peers: RefCell::new(peers),

@@ -35,7 +35,8 @@ pub enum Barrier {
 }
 
 /// Trims and zeroings are split into pieces of this size. Each locks its range and its activity log regions.
-const MAX_TRIM_BYTES: u64 = 64 * 1024 * 1024;
+/// No more is in flight, because a drive without a command for them must read and write it all within its timeout.
+pub(super) const MAX_TRIM_BYTES: u64 = 64 * 1024 * 1024;
 /// How often held I/O checks whether the lease is back.
 const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -210,6 +211,8 @@ impl Engine {
         let mut done = 0;
         while done < length {
             let part = (length - done).min(MAX_TRIM_BYTES);
+            let _in_flight =
+                self.trim_permits.acquire_many(part as u32).await.map_err(|_| BlockError::Closing)?;
             let hole = match change(part) {
                 Change::Zero { may_trim: false, .. } => 0,
                 _ => self.hole_at(offset + done).await?,

@@ -34,6 +34,17 @@ enum Job {
     Answered(u64, Result<Bytes, DiskError>),
 }
 
+/// The tasks that an ended session has left running.
+pub(super) struct Leftovers(mpsc::UnboundedReceiver<Job>);
+
+impl Leftovers {
+    /// A connection's runtime ends with its stream. That would lose the error of a flush, and release the lock of a
+    /// growth whose zeroing is still on its way to the disk.
+    pub(super) async fn finish(mut self) {
+        while self.0.recv().await.is_some() {}
+    }
+}
+
 /// Why a session ends.
 enum SessionEnd {
     Stream(StreamEnded),
@@ -95,7 +106,7 @@ impl ReplicaGate {
         (first, resync_slot): (Body, Option<&ResyncStreamSlot>),
         duplex: Duplex,
         stop: &Notify,
-    ) -> StreamEnded {
+    ) -> (StreamEnded, Leftovers) {
         let Duplex { sink, mut source } = duplex;
         let (jobs, mut done) = mpsc::unbounded_channel();
         let mut session = Session {
@@ -167,7 +178,7 @@ impl ReplicaGate {
         }
         // R31: none of this primary's writes may reach the disk after a newer one's.
         while session.writes.next().await.is_some() {}
-        ended
+        (ended, Leftovers(done))
     }
 }
 

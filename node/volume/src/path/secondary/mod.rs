@@ -255,12 +255,13 @@ impl ReplicaGate {
         self.shared.status().source = Some((hello.primary.clone(), false));
         self.shared.tell(VolumeEvent::Primary { server: Some(hello.primary.clone()), epoch });
         let first = Body::Welcome(welcome);
-        let ended =
+        let (ended, leftovers) =
             self.serve(&hello.primary, (epoch, encoding), (first, Some(&*resync_slot)), duplex, &stop).await;
         resync_slot.end().await;
         self.shared.status().source = None;
         self.shared.tell(VolumeEvent::Primary { server: None, epoch });
         drop(ended_tx);
+        leftovers.finish().await;
         ended
     }
 
@@ -287,7 +288,7 @@ impl ReplicaGate {
         let Some((encoding, first, (stop, ended_tx))) = found else {
             return StreamEnded("the resync stream belongs to no session".to_owned());
         };
-        let ended =
+        let (ended, _they_only_read) =
             self.serve(primary, (epoch, encoding), (Body::Answer { of: 1 }, None), duplex, &stop).await;
         first.notify_one();
         drop(ended_tx);
