@@ -3,10 +3,12 @@
 use std::{
     collections::BTreeSet,
     fs,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{FileExt as _, PermissionsExt as _},
     sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
 };
 
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use tasuki_core::{config::SnapshotConfig, ids::VolumeName, mirror::DiskState};
 use tasuki_storage::volume::{Area, memory::Operation};
 use tasuki_volume::{
@@ -134,6 +136,96 @@ fn r53_a_full_store_ends_the_snapshot_and_fails_no_write() {
         assert_eq!(read(&snapshot, 512 << 10, 4096).await, Err(BlockError::Io));
         assert_eq!(secondary.report().snapshots[0].ended.as_deref(), Some("its store is full"));
         assert!(log.equal() && log.facts.lock().unwrap().good.len() == 2);
+    });
+}
+
+/// Fills 8 MiB of a volume, and takes the snapshot `s` of its secondary.
+async fn with_snapshot(change: impl FnOnce(&mut SnapshotConfig)) -> (Pair, VolumeHandle) {
+    let mut log = Pair::named("log");
+    log.kill(1).await;
+    log.peer_timeout = Duration::from_secs(10);
+    log.boot(1);
+    log.up(1).volume.set_topology(&BTreeSet::from([name(0)]), &Arc::default());
+    let handle = log.promote(0).await;
+    write(&handle, 0, vec![1; 8 << 20]).await.unwrap();
+    configure(&log, change);
+    log.up(1).volume.take_snapshot("s", &["log".into()]).await.unwrap();
+    (log, handle)
+}
+
+fn assert_only_the_snapshot_ended(pair: &Pair, reason: &str) {
+    pair.hosts[1].data.unwatch();
+    assert!(pair.equal() && pair.facts.lock().unwrap().generation == 1, "the secondary was dropped");
+    let ended = pair.up(1).volume.report().snapshots.remove(0).ended;
+    assert!(ended.as_ref().is_some_and(|why| why.contains(reason)), "{ended:?}");
+}
+
+#[test]
+fn r53_old_content_that_cannot_be_read_ends_the_snapshot_and_fails_no_replica() {
+    run(async {
+        let (pair, handle) = with_snapshot(|_| ()).await;
+        pair.hosts[1].data.watch(|operation| match operation {
+            Operation::Read(_, length) if length > EXTENT => Err(std::io::Error::other("a bad sector")),
+            _ => Ok(()),
+        });
+        write(&handle, EXTENT, block(2)).await.unwrap();
+        assert_only_the_snapshot_ended(&pair, "a bad sector");
+    });
+}
+
+#[test]
+fn r53_a_snapshot_that_holds_writes_back_for_half_the_peer_timeout_ends() {
+    run(async {
+        let (pair, handle) = with_snapshot(|_| ()).await;
+        pair.hosts[1].data.watch(|operation| {
+            if matches!(operation, Operation::Read(_, length) if length > EXTENT) {
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            Ok(())
+        });
+        let scatter = |count: u64| {
+            futures::future::try_join_all((0..count).map(|it| write(&handle, it << 16, block(2))))
+        };
+        scatter(4).await.unwrap();
+        assert_eq!(pair.up(1).volume.report().snapshots[0].ended, None);
+        scatter(128).await.unwrap();
+        assert_only_the_snapshot_ended(&pair, "delayed a write");
+    });
+}
+
+/// As after a failed writeback, once the page has left the cache.
+#[test]
+fn r53_a_store_that_has_lost_data_fails_its_reads() {
+    run(async {
+        let (pair, handle) = with_snapshot(|_| ()).await;
+        write(&handle, 0, block(2)).await.unwrap();
+        let mut open_files = fs::read_dir("/proc/self/fd").unwrap().map(|entry| entry.unwrap().path());
+        let store =
+            open_files.find(|it| fs::read_link(it).is_ok_and(|to| to.starts_with(pair.saved()))).unwrap();
+        fs::File::options().write(true).open(store).unwrap().write_all_at(&block(0), 0).unwrap();
+        let snapshot = pair.up(1).volume.snapshot_handle("s").unwrap();
+        assert_eq!(read(&snapshot, 0, 8).await, Err(BlockError::Io));
+        assert_only_the_snapshot_ended(&pair, "checksum");
+    });
+}
+
+#[test]
+fn r53_a_store_leaves_space_to_the_other_users_of_its_file_system() {
+    let directory = tempfile::tempdir().unwrap();
+    if let Err(error) =
+        mount(Some("none"), directory.path(), Some("tmpfs"), MsFlags::empty(), Some("size=8m"))
+    {
+        return println!("skipped, because no tmpfs can be mounted: {error}");
+    }
+    run(async {
+        let path = directory.path();
+        let (pair, handle) =
+            with_snapshot(|it| (it.directory, it.limit) = (Some(path.into()), Some(1 << 30))).await;
+        write(&handle, 0, vec![2; 8 << 20]).await.unwrap();
+        let written = fs::write(path.join("registry"), block(3));
+        umount2(path, MntFlags::MNT_DETACH).unwrap();
+        written.unwrap();
+        assert_only_the_snapshot_ended(&pair, "nearly full");
     });
 }
 

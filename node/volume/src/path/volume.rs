@@ -87,7 +87,8 @@ impl Volume {
         options: Options,
         dialer: Arc<dyn Dialer>,
     ) -> Result<(Arc<Self>, mpsc::UnboundedReceiver<VolumeEvent>), PathError> {
-        let opened = ReplicaStore::open(data, management, peers).map_err(DiskError::from)?;
+        let mut opened = ReplicaStore::open(data, management, peers).map_err(DiskError::from)?;
+        opened.snapshots.yield_to(options.peer_timeout);
         let copy = Arc::new(opened);
         #[cfg(feature = "planted")]
         {

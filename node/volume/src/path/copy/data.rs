@@ -59,7 +59,7 @@ impl ReplicaStore {
     /// When the disk fails or is full.
     pub async fn change(&self, offset: u64, change: Change) -> Result<(), DiskError> {
         let range = (offset, change.length());
-        let _not_during_a_snapshot = self.preserve(range).await?;
+        let _not_during_a_snapshot = self.preserve(range).await;
         let write = || async {
             let result = self.change_volatile(offset, change).await;
             self.needs_flush();
@@ -77,7 +77,7 @@ impl ReplicaStore {
         match change {
             Change::Bytes(bytes) if self.is_clean() => {
                 let range = (offset, bytes.len() as u64);
-                let _not_during_a_snapshot = self.preserve(range).await?;
+                let _not_during_a_snapshot = self.preserve(range).await;
                 self.unsampled(range, || self.write_durably(offset, bytes)).await
             }
             change => self.change(offset, change).await,

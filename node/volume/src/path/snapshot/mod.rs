@@ -31,7 +31,7 @@ use tokio::{
 };
 
 use self::store::Store;
-use super::copy::{DiskError, ReplicaStore};
+use super::copy::ReplicaStore;
 use crate::block::{BlockError, Request};
 
 /// How long the writes in flight may take to complete.
@@ -43,6 +43,8 @@ const MAX_SNAPSHOTS: usize = 8;
 #[derive(Default)]
 pub(super) struct Snapshots {
     config: Mutex<SnapshotConfig>,
+    /// How long they may delay a write.
+    max_delay: Option<Duration>,
     /// Every write holds it shared.
     writing: RwLock<()>,
     all: Mutex<Vec<Arc<Snapshot>>>,
@@ -57,7 +59,7 @@ struct Snapshot {
 }
 
 enum Content {
-    Stored(Store),
+    Stored(Box<Store>),
     External { command: PathBuf, location: Option<PathBuf> },
 }
 
@@ -90,6 +92,11 @@ impl Snapshot {
 }
 
 impl Snapshots {
+    /// Redundancy matters more than a snapshot, which therefore ends before this replica is dropped as too slow.
+    pub fn yield_to(&mut self, peer_timeout: Duration) {
+        self.max_delay = Some(peer_timeout / 2).filter(|delay| !delay.is_zero());
+    }
+
     pub fn configure(&self, config: SnapshotConfig) {
         *lock(&self.config) = config;
     }
@@ -145,14 +152,16 @@ pub(super) async fn take(copies: &[Arc<ReplicaStore>], name: &str) -> Result<(),
 
 impl ReplicaStore {
     /// Saves what the snapshots need of a range. The guard must be held until the write has completed.
-    pub(super) async fn preserve(&self, range: (u64, u64)) -> Result<RwLockReadGuard<'_, ()>, DiskError> {
+    pub(super) async fn preserve(&self, range: (u64, u64)) -> RwLockReadGuard<'_, ()> {
         let writing = self.snapshots.writing.read().await;
         let snapshots = lock(&self.snapshots.all).clone();
+        let deadline =
+            self.snapshots.max_delay.filter(|_| !snapshots.is_empty()).map(|delay| Instant::now() + delay);
         for store in snapshots.iter().filter_map(|snapshot| snapshot.store()) {
             // Boxed, so that the future of an ordinary write stays small.
-            Box::pin(store.preserve(self, range)).await?;
+            Box::pin(store.preserve(self, range, deadline)).await;
         }
-        Ok(writing)
+        writing
     }
 
     /// Does all that can be done before writes are paused.
@@ -168,7 +177,7 @@ impl ReplicaStore {
             let store = Store::create(&directory, size, config.limit);
             store.map_err(|error| format!("no store can be created in {}: {error}", directory.display()))
         };
-        spawn_blocking(create).await.map_err(|error| error.to_string())?.map(Content::Stored)
+        spawn_blocking(create).await.map_err(|error| error.to_string())?.map(Box::new).map(Content::Stored)
     }
 
     fn check_may_snapshot(&self, name: &str) -> Result<(), String> {

@@ -1,6 +1,7 @@
 //! The built-in store of a snapshot: a sparse file with the old content of every chunk that has changed since.
 
 use std::{
+    collections::BTreeMap,
     fs::{File, OpenOptions},
     io,
     os::unix::fs::{FileExt as _, OpenOptionsExt as _},
@@ -9,31 +10,34 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::{Bytes, BytesMut};
 use tasuki_core::mirror::dirty_map::DirtyMap;
+use tasuki_storage::volume::binding::checksum;
 use tokio::{task::spawn_blocking, time::timeout};
 
-use crate::path::{
-    copy::{DiskError, ReplicaStore},
-    resync::sums::is_zero,
-};
+use crate::path::{copy::ReplicaStore, resync::sums::is_zero};
 
 const CHUNK: u64 = 64 * 1024;
 const CHUNKS_PER_READ: u64 = 16;
 /// Writes wait for the store, so one that hangs is given up.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_RESERVE: u64 = 1 << 30;
 
 pub(super) struct Store {
     /// The volume's size at that moment.
     pub size: u64,
     pub limit: u64,
     pub used: AtomicU64,
+    /// The bytes that stay free on its file system, which the limits of several stores could exceed together.
+    reserve: u64,
     /// The file has no name, so it cannot outlive this process. The error says why the snapshot has ended.
     file: Mutex<Result<Arc<File>, String>>,
     saved: Mutex<DirtyMap>,
+    /// Of each chunk in the file. That is never synced, so the kernel would not report a failed writeback.
+    checksums: Mutex<BTreeMap<u64, u32>>,
     /// Held while a chunk that is not saved is read from the data area, which keeps writes away from it.
     reading: tokio::sync::Mutex<()>,
 }
@@ -49,11 +53,13 @@ impl Store {
         let file =
             options.read(true).write(true).mode(0o600).custom_flags(nix::libc::O_TMPFILE).open(directory)?;
         file.set_len(size)?;
-        let space = rustix::fs::fstatvfs(&file)?;
+        let quarter = free_space(&file)?.unwrap_or_default() / 4;
         Ok(Self {
             size,
-            limit: limit.unwrap_or(space.f_bavail * space.f_frsize / 4).min(size),
+            limit: limit.unwrap_or(quarter).min(size),
             used: AtomicU64::new(0),
+            reserve: quarter.min(MAX_RESERVE),
+            checksums: Mutex::default(),
             file: Mutex::new(Ok(Arc::new(file))),
             saved: Mutex::new(DirtyMap::new(size.div_ceil(CHUNK))),
             reading: tokio::sync::Mutex::default(),
@@ -92,8 +98,20 @@ impl Store {
         }
     }
 
-    /// Saves the content of a range that is about to change. Only an error of the replica's own disk is returned.
-    pub async fn preserve(&self, copy: &ReplicaStore, (offset, length): (u64, u64)) -> Result<(), DiskError> {
+    fn give_up(&self, copy: &ReplicaStore, why: &str) {
+        if self.ended().is_none() {
+            tracing::warn!(volume = %copy.volume, "TSK-1867: a snapshot has ended: {why}");
+            self.end(why);
+        }
+    }
+
+    /// Saves the content of a range that is about to change. Ends the snapshot if it cannot, or not by `deadline`.
+    pub async fn preserve(
+        &self,
+        copy: &ReplicaStore,
+        (offset, length): (u64, u64),
+        deadline: Option<Instant>,
+    ) {
         let (mut first, end) = (offset / CHUNK, (offset + length).min(self.size).div_ceil(CHUNK));
         while first < end && self.ended().is_none() {
             if let (next, true) = self.run(first, end) {
@@ -102,30 +120,57 @@ impl Store {
             }
             let _no_other_reader = self.reading.lock().await;
             let (next, is_saved) = self.run(first, end);
+            if !is_saved && deadline.is_some_and(|deadline| Instant::now() > deadline) {
+                self.give_up(copy, "it has delayed a write for half of `peer_timeout`");
+            }
             if !is_saved && self.ended().is_none() {
-                let (from, to) = (first * CHUNK, (next * CHUNK).min(self.size));
-                match self.save(from, copy.read(from, (to - from) as u32).await?).await {
+                match self.save(copy, first, next).await {
                     Ok(()) => drop(lock(&self.saved).set(first, next)),
-                    Err(why) => {
-                        tracing::warn!(volume = %copy.volume, "TSK-1867: a snapshot has ended: {why}");
-                        self.end(&why);
-                    }
+                    Err(why) => self.give_up(copy, &why),
                 }
             }
             first = next;
         }
-        Ok(())
     }
 
-    async fn save(&self, offset: u64, old: Bytes) -> Result<(), String> {
+    /// The offset and length of the chunks from `first` to `end`.
+    fn span(&self, first: u64, end: u64) -> (u64, u64) {
+        (first * CHUNK, (end * CHUNK).min(self.size) - first * CHUNK)
+    }
+
+    async fn save(&self, copy: &ReplicaStore, first: u64, end: u64) -> Result<(), String> {
+        let ((offset, length), reserve) = (self.span(first, end), self.reserve);
+        let old = copy
+            .read(offset, length as u32)
+            .await
+            .map_err(|why| format!("the replica cannot be read: {why}"))?;
         if is_zero(&old) {
             return Ok(());
         }
-        if self.used.load(Ordering::Relaxed) + old.len() as u64 > self.limit {
+        if self.used.load(Ordering::Relaxed) + length > self.limit {
             return Err("its store is full".to_owned());
         }
-        self.used.fetch_add(old.len() as u64, Ordering::Relaxed);
-        self.on_file(move |file| file.write_all_at(&old, offset)).await
+        self.used.fetch_add(length, Ordering::Relaxed);
+        lock(&self.checksums).extend((first..).zip(old.chunks(CHUNK as usize).map(checksum)));
+        let write = move |file: &File| match free_space(file)?.is_some_and(|free| free < reserve + length) {
+            true => Err(io::Error::other("the file system is nearly full")),
+            false => file.write_all_at(&old, offset),
+        };
+        self.on_file(write).await
+    }
+
+    async fn load(&self, copy: &ReplicaStore, first: u64, end: u64) -> Result<Vec<u8>, String> {
+        let (offset, length) = self.span(first, end);
+        let mut bytes = vec![0; length as usize];
+        let bytes = self.on_file(move |file| file.read_exact_at(&mut bytes, offset).map(|()| bytes)).await?;
+        let is_intact = |(number, chunk): (u64, &[u8])| {
+            let expected = lock(&self.checksums).get(&number).copied();
+            expected.map_or_else(|| is_zero(chunk), |expected| expected == checksum(chunk))
+        };
+        if !(first..).zip(bytes.chunks(CHUNK as usize)).all(is_intact) {
+            self.give_up(copy, "its store has returned data with a wrong checksum");
+        }
+        self.ended().map_or(Ok(bytes), Err)
     }
 
     /// Reads the volume as it was. The range must be inside it.
@@ -134,17 +179,22 @@ impl Store {
         while bytes.len() < length as usize {
             let (from, reading) = (offset + bytes.len() as u64, self.reading.lock().await);
             let (next, is_saved) = self.run(from / CHUNK, stop.div_ceil(CHUNK));
-            let mut part = vec![0; ((next * CHUNK).min(stop) - from) as usize];
+            let part = (next * CHUNK).min(stop) - from;
             if is_saved {
                 drop(reading);
-                let read = move |file: &File| file.read_exact_at(&mut part, from).map(|()| part);
-                bytes.extend_from_slice(&self.on_file(read).await?);
+                let chunks = self.load(copy, from / CHUNK, next).await?;
+                bytes.extend_from_slice(&chunks[(from % CHUNK) as usize..][..part as usize]);
             } else {
-                bytes
-                    .extend_from_slice(&copy.read(from, part.len() as u32).await.map_err(|error| error.why)?);
+                bytes.extend_from_slice(&copy.read(from, part as u32).await.map_err(|error| error.why)?);
             }
         }
         // After the end, writes no longer save what they overwrite.
         self.ended().map_or(Ok(bytes.freeze()), Err)
     }
+}
+
+/// In bytes. `None` if the file system reports no size.
+fn free_space(file: &File) -> io::Result<Option<u64>> {
+    let space = rustix::fs::fstatvfs(file)?;
+    Ok((space.f_blocks > 0).then(|| space.f_bavail * space.f_frsize))
 }
