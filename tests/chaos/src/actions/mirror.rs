@@ -16,6 +16,7 @@ pub const ACTIONS: &[Action] = &[
         .only(has_mirror),
     Action::new("mirror-rebuild", Operation, rebuild).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-resize", Operation, resize).at_once().only(has_mirror),
+    Action::new("mirror-trim", Operation, trim).at_once().only(has_mirror),
     Action::new("mirror-snapshot", Operation, snapshot).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-move", Operation, move_replica).variants(&["kiki", "lala"]).only(has_spare_server),
     Action::new("mirror-create", Operation, create).only(has_mirror),
@@ -70,6 +71,11 @@ fn resize(step: &Context<'_>) {
     if step.cluster.servers().all(|server| server.disks[0].grow(GROWTH_MEBIBYTES).is_ok()) {
         step.here(&format!("tasuki mirror resize {disk} && resize2fs /dev/tasuki/{disk}"));
     }
+}
+
+fn trim(step: &Context<'_>) {
+    let Some(mount) = step.cluster.layout.data_mount() else { return };
+    step.here(&format!("mountpoint -q {mount} && fstrim -v {mount}"));
 }
 
 /// A backup. The snapshot is gone by itself if its server restarts meanwhile.
