@@ -33,6 +33,10 @@ fn has_spare_server(layout: &Layout, service: &Service) -> bool {
 /// The spare server replaces the one that the variant names, and is replaced by it again.
 fn move_replica(step: &Context<'_>) {
     let Some(spare) = step.cluster.layout.servers.last() else { return };
+    // Below feature level 17, such a push drops the old replica at once.
+    if step.admin(r#"tasuki cluster status --json | grep -Eq '"level": *1[0-6]\b'"#) {
+        return;
+    }
     let replace = |old: &str, new: &str| {
         // The cluster may have the group's name, so the search begins at the first group.
         let edit = format!(r#"/^name *= "{}"/,/^servers/s/"{old}"/"{new}"/"#, step.group);
