@@ -88,7 +88,7 @@ ansible:
 
 # A local three-server cluster: `just lab`, then `just lab kill kiki`.
 lab *WORDS:
-    cargo run --release -- lab {{WORDS}}
+    cargo run --profile lab -- lab {{WORDS}}
 
 # Benchmarks: failover, idle cost and write latency; placement; the resource engine; mirrored volumes.
 bench:

@@ -10,7 +10,7 @@
 #   deploy/lab.sh compose …     any other word of docker compose
 #
 # TASUKI_BINARY names a program that is built already, with tasuki-guard beside it; otherwise both are built
-# here (target/release), and where there is no cargo, inside the image.
+# here (target/lab), and where there is no cargo, inside the image.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -34,16 +34,16 @@ compose() {
 program() {
     local from="${TASUKI_BINARY:-}"
     if [ -z "$from" ] && command -v cargo >/dev/null; then
-        cargo build --release --package tasuki >&2
-        from="${CARGO_TARGET_DIR:-target}/release/tasuki"
+        cargo build --profile lab --package tasuki >&2
+        from="${CARGO_TARGET_DIR:-target}/lab/tasuki"
     fi
     [ -n "$from" ] || return 0 # built inside
     [ -x "$from" ] || fail "$from is no program"
-    install -D -m 755 "$from" target/lab/tasuki
-    rm -f target/lab/tasuki-guard
-    ! [ -x "${from%/*}/tasuki-guard" ] || install -m 755 "${from%/*}/tasuki-guard" target/lab
-    strip target/lab/* 2>/dev/null || true
-    echo target/lab/tasuki
+    install -D -m 755 "$from" target/image/tasuki
+    rm -f target/image/tasuki-guard
+    ! [ -x "${from%/*}/tasuki-guard" ] || install -m 755 "${from%/*}/tasuki-guard" target/image
+    strip target/image/* 2>/dev/null || true
+    echo target/image/tasuki
 }
 
 # Waits for a condition, at most so many seconds, and says what for.
