@@ -11,6 +11,7 @@ mod upgrade;
 
 use std::{fs, thread};
 
+use serde_json::Value;
 use tasuki_tests::{
     hosts::{SERVERS, await_some},
     network::Network,
@@ -194,16 +195,24 @@ fn a_primary_that_cannot_commit_is_critical_and_a_cable_does_not_stop_it() {
 fn a_primary_that_cannot_release_a_lost_standby_is_critical() {
     let Some(stage) = Stage::start("") else { return };
     let primary = stage.primary();
+    let alerts = || -> Vec<Value> {
+        serde_json::from_str(&stage.tasuki("--json alert list --text TSK-1968")).unwrap()
+    };
+    // Commits also wait for the first base backup, which raises the same alert on a slow host.
+    let is_resolved = |alerts: &Vec<Value>| alerts.last().is_none_or(|alert| alert["over"] == true);
+    let earlier = await_some("resolved alerts", || Ok(Some(alerts()).filter(is_resolved))).unwrap().len();
+
     stage.sh(primary, "mkdir data/postgresql.auto.conf.tmp");
     stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[Stage::others(primary)[0]]));
     until("a closed health port", || stage.http(primary, 8008) == 503 && stage.check() == 2);
     // This replaces the supervisor.
     stage.configure("max_delay = \"1s\"");
     thread::sleep(DETECT * 2);
-    let alerts = stage.tasuki("alert list");
-    assert!(!alerts.contains("commits again"), "{alerts}");
+    let new = alerts().split_off(earlier);
+    assert!(!new.is_empty() && new.iter().all(|alert| alert["over"] != true), "{new:#?}");
     stage.sh(primary, "rmdir data/postgresql.auto.conf.tmp");
     until("an open health port", || stage.http(primary, 8008) == 200);
+    until("the resolved alert", || is_resolved(&alerts()));
     stage.tasuki("resource start pg");
     assert_eq!(stage.primary(), primary);
     stage.check_rows();
