@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use tasuki_core::{
     config::MirrorDiskConfig,
     ids::Revision,
+    mirror::state::PeerMode,
     registry::{
         Item,
         mirror::{Verification, Volume},
     },
+    time::WallTime,
 };
 
 use super::*;
