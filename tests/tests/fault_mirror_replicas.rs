@@ -2,7 +2,7 @@
 //! device that the kernel holds.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::Path,
     process::Command,
@@ -69,6 +69,39 @@ fn r52_a_sparse_mirror_stays_thin_is_snapshotted_and_moves_without_losing_its_se
     assert_eq!(status["copies"].as_array().unwrap().len(), 2);
     assert_eq!(sh(2, &middle(&disk.data_area(2).display().to_string())).unwrap(), "new!");
     assert!((0..3).all(|server| disk.data_area(server).metadata().unwrap().blocks() < 8192));
+}
+
+#[test]
+fn r52_raw_data_on_a_newcomer_is_kept_until_a_rebuild_names_its_server() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(4)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let disk = RawDisk::new(&cluster, "raw", areas.path());
+    for (server, byte) in [0, 0, 7].into_iter().enumerate() {
+        fs::write(disk.data_area(server), vec![byte; 16 << 20]).unwrap();
+    }
+    let newcomer_has = |byte: u8| fs::read(disk.data_area(2)).unwrap() == vec![byte; 16 << 20];
+    disk.push("initial_mkfs = false").unwrap();
+    disk.await_in_sync().unwrap();
+    let moved = disk.section("initial_mkfs = false").replace(NAMES[1], NAMES[2]);
+    cluster.push(0, &(cluster.config() + &moved)).unwrap();
+    disk.await_status("a protected newcomer", |status| status.to_string().contains("TSK-1832")).unwrap();
+
+    for flags in [&[][..], &["--full"]] {
+        let refusal = disk.command("rebuild", flags).unwrap_err().to_string();
+        assert!(refusal.contains("TSK-1832"), "{refusal}");
+    }
+    assert_eq!(disk.status().unwrap()["good"][1], NAMES[1]);
+    assert!(newcomer_has(7));
+
+    disk.command("rebuild", &["--server", NAMES[2]]).unwrap();
+    disk.await_status("the new secondary", |status| status["good"][1] == NAMES[2]).unwrap();
+    assert!(newcomer_has(0));
 }
 
 #[test]

@@ -81,7 +81,7 @@ pub trait Volumes: Send + Sync + 'static {
     /// Opens the local replica as a secondary, which accepts primaries. A volume is open at most once: one that an
     /// earlier node opened is [adopted](VolumePath::adopted) as it is.
     async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError>;
-    /// The same on a server that joins a volume. An unused replica whose data area has a known signature is opened as
+    /// The same on a server that joins a volume. A replica whose data area is neither its own nor blank is opened as
     /// failed, so that only an operator's rebuild overwrites it (R52).
     async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         self.open(spec).await

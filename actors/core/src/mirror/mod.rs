@@ -31,6 +31,7 @@ pub mod group;
 pub mod handshake;
 pub mod history;
 pub(crate) mod mutant;
+pub mod rebuild;
 pub mod report;
 pub mod resync;
 pub mod rollback;

@@ -66,6 +66,9 @@ pub struct ReplicaReport {
     pub snapshots: Vec<VolumeSnapshot>,
 }
 
+/// Begins the only degradation with which a replica still works.
+pub(super) const IS_SLOW: &str = "TSK-1833: its disk is slow";
+
 impl ReplicaReport {
     /// Why the replica is degraded, if it is.
     #[must_use]
@@ -74,7 +77,7 @@ impl ReplicaReport {
             return Some(format!("TSK-1833: {why}"));
         }
         let slow = self.disk_latency.filter(|latency| *latency >= SLOW_DISK)?;
-        Some(format!("TSK-1833: its disk is slow: a request takes {} s", slow.as_secs()))
+        Some(format!("{IS_SLOW}: a request takes {} s", slow.as_secs()))
     }
 
     /// Why the replica refuses its primary, if that needs an operator.

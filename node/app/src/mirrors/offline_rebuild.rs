@@ -8,6 +8,7 @@ use tasuki_core::{
     mirror::{
         DiskState,
         group::{GroupReplicas, only_complete_server},
+        rebuild::Condition,
     },
     registry::{
         Command, Key, State,
@@ -34,7 +35,18 @@ impl App {
         self.replicas_on(by, state, server).await.ok()?.into_iter().find(|replica| replica.volume == *volume)
     }
 
-    /// The only complete server, if it reports a problem with its replica. An idle one never counts as failed.
+    /// `None` if the server does not answer.
+    pub(super) async fn condition_on(
+        &self,
+        by: &Caller,
+        state: &State,
+        volume: &VolumeName,
+        server: &ServerName,
+    ) -> Option<Condition> {
+        self.replica_on(by, state, volume, server).await.map(|it| Condition::of(it.disk, &it.problem))
+    }
+
+    /// The only complete server, if it cannot use its replica.
     pub(super) async fn blocking_replica(
         &self,
         by: &Caller,
@@ -42,8 +54,7 @@ impl App {
         volume: &VolumeName,
     ) -> Option<ServerName> {
         let server = only_complete_server(state, volume)?;
-        let replica = self.replica_on(by, state, volume, &server).await?;
-        (!replica.problem.is_empty()).then_some(server)
+        (self.condition_on(by, state, volume, &server).await? != Condition::Usable).then_some(server)
     }
 
     /// A server whose replica works, and will still open in the next generation.
@@ -113,19 +124,27 @@ impl App {
         request: &MirrorRequest,
     ) -> Result<(), AppError> {
         let deadline = Instant::now() + OPEN_TIMEOUT;
+        let mut why = String::new();
         while Instant::now() < deadline {
             let state = self.node.read().await?;
-            let is_done = state.volumes.get(volume).is_some_and(|item| item.value.good.contains(target));
-            let replica = self.replica_on(by, &state, volume, target).await;
-            let is_open = replica.is_some_and(|it| it.disk != DiskState::Diskless);
-            if is_done || is_open && self.send_to_primary(by, volume, request.clone(), false).await.is_ok() {
+            if state.volumes.get(volume).is_some_and(|item| item.value.good.contains(target)) {
                 return Ok(());
             }
+            why = match self.replica_on(by, &state, volume, target).await {
+                None => format!("{target} does not answer"),
+                Some(replica) if replica.disk == DiskState::Diskless => "it is not open".to_owned(),
+                Some(_) => match self.send_to_primary(by, volume, request.clone(), false).await {
+                    Ok(_) => return Ok(()),
+                    Err(error) => error.to_string(),
+                },
+            };
             sleep(POLL_INTERVAL).await;
         }
         Err(refusal(
-            format!("the replica of {volume} on {target} is now outdated, but its resync has not begun"),
-            "`tasuki mirror status` shows which replica is not open, and why; then repeat the rebuild",
+            format!(
+                "the replica of {volume} on {target} is now outdated, but its resync has not begun: {why}"
+            ),
+            "`tasuki mirror status` shows the problem of each replica; correct it, and repeat the rebuild",
         ))
     }
 }

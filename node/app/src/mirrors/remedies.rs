@@ -29,7 +29,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         "TSK-1831" => {
             "check the path and the mount; it is resynced once another replica is primary, or `tasuki mirror force` uses it as it is"
         }
-        "TSK-1832" => "check the path; `tasuki mirror rebuild` overwrites that device",
+        "TSK-1832" => "check the path; `tasuki mirror rebuild NAME --server SERVER` overwrites that device",
         "TSK-1833" => "check the drive and its path; the replica returns to normal by itself",
         "TSK-1834" => "nothing, if those disks are being resynced; otherwise bring back their replicas",
         "TSK-1862" => {

@@ -7,7 +7,7 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
-    mirror::{DiskState, state::ResyncRequest},
+    mirror::{DiskState, rebuild::Condition, state::ResyncRequest},
     registry::{
         Command, Key, State,
         mirror::{VolumeCommand, volumes_of},
@@ -102,6 +102,14 @@ impl App {
             && let Some(target) = self.blocking_replica(by, &state, volume).await
             && server.as_ref().is_none_or(|server| *server == target)
         {
+            if server.is_none() {
+                return Err(refusal(
+                    format!("the replica of {volume} on {target} is unusable, but counts as up to date"),
+                    &format!(
+                        "`tasuki mirror status` says why; if its data is lost, `tasuki mirror rebuild {volume} --server {target}` overwrites it"
+                    ),
+                ));
+            }
             return self.rebuild_offline(by, &state, volume, &target, &request).await;
         }
         self.send_to_primary(by, volume, request, here).await
@@ -143,17 +151,30 @@ impl App {
         Ok(MirrorRequestResult { copies: vec![server.clone()], server, size: 0 })
     }
 
-    /// Puts a replica with a failed disk back in use before its full resync.
-    async fn repair_failed_replica(
+    /// Puts the failed ones among `copies` back in use before their full resync. The request could mean so many
+    /// `candidates`.
+    async fn repair_failed_replicas(
         &self,
         by: &Caller,
         state: &State,
         volume: &VolumeName,
-        copy: &ServerName,
+        copies: &[ServerName],
+        candidates: usize,
     ) -> Result<(), AppError> {
-        let replicas = self.replicas_on(by, state, copy).await.unwrap_or_default();
-        let is_failed = |here: &LocalReplica| here.volume == *volume && here.disk == DiskState::Failed;
-        if replicas.iter().any(is_failed) {
+        let (group, _) = group_of_disk(state, volume)?;
+        let mut failed = Vec::new();
+        for copy in copies {
+            match self.condition_on(by, state, volume, copy).await {
+                Some(condition)
+                    if !condition.may_overwrite(state.is_newcomer(&group, volume, copy), candidates) =>
+                {
+                    return Err(protected(volume, copy));
+                }
+                Some(Condition::Failed | Condition::Protected) => failed.push(copy),
+                _ => {}
+            }
+        }
+        for copy in failed {
             let (addresses, port) = endpoint_of(state, copy);
             self.fleet.mirror_order_there(copy, &addresses, port, by, volume, &MirrorRequest::Mend).await?;
         }
@@ -207,6 +228,7 @@ impl App {
                     return Err(failed(MirrorError::OpenHere(volume.clone())));
                 }
                 let mut copies = chosen(server.as_ref())?;
+                let candidates = copies.len();
                 copies.retain(|copy| full || discard || !good.contains(copy));
                 if let Some(copy) = copies.iter().find(|copy| !discard && mirrors.is_apart(volume, copy)) {
                     return Err(coded(
@@ -229,8 +251,8 @@ impl App {
                 if copies.is_empty() {
                     return Err(already_in_sync(volume));
                 }
+                self.repair_failed_replicas(by, state, volume, &copies, candidates).await?;
                 for peer in &copies {
-                    self.repair_failed_replica(by, state, volume, peer).await?;
                     let resync = ResyncRequest::Rebuild { peer: peer.clone(), full, discard };
                     mirrors.wish(volume, resync).map_err(failed)?;
                     // R51: this resync waits for those of the group's other disks.
@@ -358,6 +380,15 @@ fn still_growing(volume: &VolumeName, progress: Option<(u64, u64)>) -> AppError 
 
 pub(super) fn refusal(message: String, remedy: &str) -> AppError {
     coded("TSK-1818", message, remedy, Exit::Refused)
+}
+
+fn protected(volume: &VolumeName, server: &ServerName) -> AppError {
+    coded(
+        "TSK-1832",
+        format!("the data area of {volume} on {server} may have other data, so no replica was rebuilt"),
+        &format!("name the replica to overwrite: `tasuki mirror rebuild {volume} --server SERVER`"),
+        Exit::Refused,
+    )
 }
 
 fn not_grown(volume: &VolumeName, size: u64) -> AppError {

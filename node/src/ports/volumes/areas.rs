@@ -21,10 +21,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
 /// path's thread has ended.
-pub(super) fn reopen(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn reopen(
+    spec: &VolumeSpec,
+    data_dir: &Path,
+    is_newcomer: bool,
+) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
-        match open(spec, data_dir) {
+        match open(spec, data_dir, is_newcomer) {
             Err(VolumeError::InUse(_)) if began.elapsed() < RELEASE_TIMEOUT => thread::sleep(RETRY_INTERVAL),
             opened => return opened,
         }
@@ -32,7 +36,11 @@ pub(super) fn reopen(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Ma
 }
 
 /// Opens both areas of the local replica, creating missing ones if the replica may be new.
-pub(super) fn open(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn open(
+    spec: &VolumeSpec,
+    data_dir: &Path,
+    is_newcomer: bool,
+) -> Result<(FileArea, Management), VolumeError> {
     let areas = spec.config.areas(&spec.server);
     let larger = |found: u64| spec.config.size.is_some_and(|size| found > size);
     let (data, grown) = match FileArea::data(&areas.data, spec.config.size) {
@@ -71,7 +79,7 @@ pub(super) fn open(spec: &VolumeSpec, data_dir: &Path) -> Result<(FileArea, Mana
         return Err(area_error(AreaError::Size { path: areas.data, found, expected: what }));
     }
     let checkpoint = data_dir.join("replicas").join(format!("{}.checkpoint", spec.volume));
-    trust::check(spec, &data, &management, &checkpoint)?;
+    trust::check(spec, &data, &management, &checkpoint, is_newcomer)?;
     management.set_checkpoint_file(checkpoint);
     Ok((data, management))
 }

@@ -30,7 +30,6 @@ use tasuki_net::{
     listen::ServeError,
     peer::{Cuts, MirrorDialer, MirrorListener, StreamSettings},
 };
-use tasuki_storage::volume::{Area, Management};
 use tasuki_system::layout::Layout;
 use tasuki_volume::path::{Dialer, IoHold, Options, StreamAcceptor, Volume};
 use tokio::{
@@ -155,7 +154,7 @@ impl Volumes for SystemVolumes {
     }
 
     async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        let (path, events) = self.open_with(spec, trust::check_newcomer).await?;
+        let (path, events) = self.open_with(spec, true).await?;
         Ok(OpenedVolume { copy: path.copy(), path, events })
     }
 }
@@ -165,14 +164,13 @@ impl SystemVolumes {
         &self,
         spec: VolumeSpec,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
-        self.open_with(spec, |_, _| Ok(())).await
+        self.open_with(spec, false).await
     }
 
-    /// `check` sees the areas before any primary can reach them.
     async fn open_with(
         &self,
         spec: VolumeSpec,
-        check: fn(&dyn Area, &Management) -> Result<(), VolumeError>,
+        is_newcomer: bool,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
         self.listener.listen(&spec.at).map_err(listen_error)?;
         let name = spec.volume.clone();
@@ -192,8 +190,7 @@ impl SystemVolumes {
         let data_dir = self.data_dir.clone();
         let opened = spawn_blocking(move || {
             let open = if was_open { areas::reopen } else { areas::open };
-            let (data, management) = open(&spec, &data_dir)?;
-            check(&data, &management)?;
+            let (data, management) = open(&spec, &data_dir, is_newcomer)?;
             Volume::open(Arc::new(data), management, &spec.peers, options, dialer)
                 .map_err(path::to_volume_error)
         });

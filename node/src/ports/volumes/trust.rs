@@ -19,12 +19,27 @@ pub(super) fn check(
     data: &dyn Area,
     management: &Management,
     checkpoint: &Path,
+    is_newcomer: bool,
 ) -> Result<(), VolumeError> {
     check_checkpoint(spec, management, checkpoint)?;
     if spec.start_over && !spec.is_forced() {
-        management.store(Superblock::start_over).map_err(area_error)?;
+        accept_rebuild(spec, management, is_newcomer)?;
     }
-    check_binding(spec, data, management)
+    check_binding(spec, data, management, is_newcomer)
+}
+
+/// A member of three replicas can count as a newcomer too. Its history stays, so that a split brain is still found.
+fn accept_rebuild(spec: &VolumeSpec, management: &Management, is_newcomer: bool) -> Result<(), VolumeError> {
+    if !is_newcomer || management.superblock().binding().is_none_or(|binding| !binding.is_displaced) {
+        return management.store(Superblock::start_over).map_err(area_error);
+    }
+    mark_suspect(spec, management, "an operator has confirmed its data area")?;
+    let accepted = management.store(|superblock| {
+        let kept = (superblock.history.clone(), superblock.primary.take());
+        superblock.start_over();
+        (superblock.history, superblock.primary) = kept;
+    });
+    accepted.map_err(area_error)
 }
 
 /// Keeps a replica from being promoted, and has all of it compared. Its history stays, so it is not overwritten if it
@@ -58,13 +73,33 @@ fn check_checkpoint(spec: &VolumeSpec, management: &Management, path: &Path) -> 
     removed.map_err(|error| VolumeError::Area(format!("{why}; cannot delete {}: {error}", path.display())))
 }
 
-/// Trusts the data area only if nothing shows that the metadata describes another, and binds the two.
-fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
+/// Trusts the data area only if nothing shows that the metadata describes another, and binds the two. On a server that
+/// joins the volume, an area that fails this check must be blank, even if it is that server's former drive (R52).
+fn check_binding(
+    spec: &VolumeSpec,
+    data: &dyn Area,
+    management: &Management,
+    is_newcomer: bool,
+) -> Result<(), VolumeError> {
     let read_error = |error| unreadable(data, error);
     let superblock = management.superblock();
     let is_displaced = superblock.binding().is_some_and(|binding| binding.is_displaced);
     if superblock.failed.is_some() && !is_displaced && !spec.is_forced() {
         return Ok(());
+    }
+    let has_data = || is_blank(data).map(|is_blank| !is_blank).map_err(read_error);
+    if is_newcomer
+        && !spec.start_over
+        && (is_unused(&superblock) || superblock.binding().is_none())
+        && has_data()?
+    {
+        // The next opening must not recognise the device as this replica's.
+        let unbound = management.store(|superblock| {
+            let binding = superblock.bind();
+            (binding.identity, binding.samples) = (None, Vec::new());
+        });
+        unbound.map_err(area_error)?;
+        return await_operator(data, management);
     }
     // A replica that was never used has nothing to prove, and may be prepared by hand.
     let Some(binding) = superblock.binding().filter(|_| !is_unused(&superblock)) else {
@@ -73,10 +108,13 @@ fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) ->
     let found = binding.examine(data).map_err(read_error)?;
     let is_relied_on = !spec.may_be_new;
     let is_new_path = binding.path.is_some_and(|old| old != path_hash(data));
-    let has_signature = || Content::of(data).map(|content| content.is_some()).map_err(read_error);
+    let looks_foreign = || match is_newcomer || is_displaced && !is_new_path {
+        true => has_data(),
+        false => Content::of(data).map(|content| content.is_some()).map_err(read_error),
+    };
     // Zeroes tell no drive from another.
     let is_unknown = found.significant == 0 && (found.is_anonymous || !found.has_same_identity);
-    let is_ours = found.is_proven() && (!is_unknown || is_relied_on || !has_signature()?);
+    let is_ours = found.is_proven() && (!is_unknown || is_relied_on || !looks_foreign()?);
     let why = match superblock.failed.clone().filter(|_| is_ours) {
         Some(failure) => format!("the replica had failed ({failure})"),
         None if is_ours => return bind(data, management, Some(&found)),
@@ -89,9 +127,9 @@ fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) ->
     }
     if !is_ours && !spec.is_forced() {
         // An operator has named a new path, so only what looks like a mistake needs a second word.
-        let has_content = is_relied_on
-            || if is_new_path { has_signature()? } else { !is_blank(data).map_err(read_error)? };
+        let has_content = is_relied_on || if is_new_path { looks_foreign()? } else { has_data()? };
         match Unproven::decide(&found, is_relied_on, has_content) {
+            Unproven::Resync if is_newcomer && has_content => return await_operator(data, management),
             Unproven::Resync => {}
             Unproven::AwaitOperator => return await_operator(data, management),
             _ => return Err(VolumeError::Area(why)),
@@ -99,18 +137,6 @@ fn check_binding(spec: &VolumeSpec, data: &dyn Area, management: &Management) ->
     }
     mark_suspect(spec, management, &why)?;
     bind(data, management, None)
-}
-
-/// Keeps the first resync of a server that joins a volume from overwriting a file system or other known content (R52).
-pub(super) fn check_newcomer(data: &dyn Area, management: &Management) -> Result<(), VolumeError> {
-    if !is_unused(&management.superblock())
-        || Content::of(data).map_err(|error| unreadable(data, error))?.is_none()
-    {
-        return Ok(());
-    }
-    // The next opening must not recognise the device as this replica's.
-    management.store(|superblock| superblock.bind().identity = None).map_err(area_error)?;
-    await_operator(data, management)
 }
 
 fn is_unused(superblock: &Superblock) -> bool {

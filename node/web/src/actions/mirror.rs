@@ -192,6 +192,13 @@ fn resync_effects(
 /// The risk while a replica is being resynced.
 fn resync_risk(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String {
     let (server, group) = (&copy.server, &disk.group);
+    if copy.here.as_ref().is_some_and(|here| here.problem.starts_with("TSK-1832")) {
+        return t!(
+            "{path} on {server} may have other data, which will be destroyed.",
+            server,
+            path = copy.data.display()
+        );
+    }
     let now = if disk.good.contains(server) {
         t!("is in sync now, but will be out of sync")
     } else {
@@ -481,6 +488,10 @@ mod tests {
         let (happens, _) = describe("do=rebuild&server=lala&discard=yes", &old, true).unwrap();
         assert!(happens.contains("first saves its replica"), "{happens}");
         assert_eq!(describe("do=rebuild", &old, false).unwrap_err().code(), "TSK-1818");
+        let mut foreign = copy("lala", DiskState::Failed, LinkState::Disconnected);
+        foreign.here.as_mut().unwrap().problem = "TSK-1832: not blank".into();
+        let (_, less_safe) = describe("do=rebuild&server=lala", &disk(&["kiki"], foreign), true).unwrap();
+        assert!(less_safe.contains("/d on lala may have other data"), "{less_safe}");
 
         let equal = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
         assert_eq!(describe("do=rebuild", &equal, true).unwrap_err().code(), "TSK-1817");

@@ -32,7 +32,8 @@ fn has_spare_server(layout: &Layout, service: &Service) -> bool {
 
 /// The spare server replaces the one that the variant names, and is replaced by it again.
 fn move_replica(step: &Context<'_>) {
-    let Some(spare) = step.cluster.layout.servers.last() else { return };
+    let layout = &step.cluster.layout;
+    let (Some(spare), Some(disk)) = (layout.servers.last(), layout.mirror()) else { return };
     // Below feature level 17, such a push drops the old replica at once.
     if step.admin(r#"tasuki cluster status --json | grep -Eq '"level": *1[0-6]\b'"#) {
         return;
@@ -44,6 +45,15 @@ fn move_replica(step: &Context<'_>) {
     };
     step.on_group(Impact::Moves);
     step.admin(&replace(step.how, spare));
+    // docs/mirror.md: a drive that has grown is too large to be proven blank.
+    step.admin(&format!(
+        "for _ in $(seq 10); do
+             case $(tasuki mirror status {disk}) in
+             *TSK-1832*) exec tasuki mirror rebuild {disk} --server {spare} --no-wait ;;
+             *TSK-1868*) sleep 1 ;;
+             esac
+         done"
+    ));
     step.hold();
     step.insist(&replace(spare, step.how));
 }

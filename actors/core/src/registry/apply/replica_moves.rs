@@ -28,13 +28,12 @@ impl State {
     }
 
     /// Whether a server may be getting its first replica of a volume that was not created with it: it has joined the
-    /// group, or the disk was added while it is a retiring secondary.
+    /// group, or the disk was added while it is retiring and does not run the group.
     #[must_use]
     pub fn is_newcomer(&self, group: &GroupName, volume: &VolumeName, server: &ServerName) -> bool {
         let (group, facts) = (self.current_name(group), self.volumes.get(volume).map(|item| &item.value));
         let owner = self.groups.get(group).and_then(|entry| entry.ownership.value.owner.as_ref());
-        let is_retiring =
-            self.retiring_replica(group) == Some(server) && owner.is_some_and(|owner| owner != server);
+        let is_retiring = self.retiring_replica(group) == Some(server) && owner != Some(server);
         facts.is_none_or(|it| !it.good.contains(server))
             && (is_retiring || facts.is_some_and(|it| it.compare.contains(server)))
     }

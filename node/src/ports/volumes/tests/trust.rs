@@ -119,32 +119,56 @@ async fn r50_another_device_is_overwritten_only_if_it_is_blank_or_an_operator_sa
     }
 }
 
+async fn as_newcomer(host: &Host, spec: &VolumeSpec) -> DiskState {
+    let opened = host.volumes.open_as_newcomer(spec.clone()).await.unwrap();
+    opened.path.close().await;
+    opened.copy.disk
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r52_a_newcomers_file_system_is_overwritten_only_if_an_operator_says_so() {
+async fn r52_a_server_that_rejoins_keeps_a_drive_that_was_reused() {
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    write_and_close(lone_primary(&kiki, &lala, 1).await.unwrap(), 1001).await;
+    let spec = kiki.spec(&lala.name, true);
+    assert_eq!(as_newcomer(&kiki, &spec).await, DiskState::Consistent, "its old replica is intact");
+    fs::write(kiki.data(), vec![9; SIZE as usize]).unwrap();
+    assert_eq!([as_newcomer(&kiki, &spec).await, as_newcomer(&kiki, &spec).await], [DiskState::Failed; 2]);
+    let rebuilt = VolumeSpec { start_over: true, ..spec.clone() };
+    assert_eq!(as_newcomer(&kiki, &rebuilt).await, DiskState::Inconsistent);
+    assert_eq!(opened(&kiki, spec).await.history.generation(), Generation(1));
+    opened(&lala, lala.spec(&kiki.name, true)).await;
+    let Welcome { differing, copy, .. } = Meeting::of(&lala, &kiki, 2).await.welcome;
+    assert_eq!(differing, copy.geometry.extents());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r52_a_newcomers_data_is_overwritten_only_if_an_operator_says_so() {
     use DiskState::{Consistent, Failed, Inconsistent};
     let dir = TempDir::new().unwrap();
     let (kiki, lala) = two(&dir);
-    let state = async |host: &Host, spec: &VolumeSpec| {
-        let opened = host.volumes.open_as_newcomer(spec.clone()).await.unwrap();
-        opened.path.close().await;
-        opened.copy.disk
-    };
-    let raw = vec![1; SIZE as usize];
-    let xfs = [b"XFSB", &raw[4..]].concat();
+    let blank = vec![0; SIZE as usize];
+    let (raw, xfs) = ([&blank[1..], &[1]].concat(), [b"XFSB", &blank[4..]].concat());
     let mut spec = lala.spec(&kiki.name, true);
+    fs::write(lala.data(), &blank).unwrap();
+    assert_eq!(as_newcomer(&lala, &spec).await, Consistent);
     fs::write(lala.data(), &raw).unwrap();
-    assert_eq!(state(&lala, &spec).await, Consistent);
-    fs::write(lala.data(), &xfs).unwrap();
-    assert_eq!([state(&lala, &spec).await, state(&lala, &spec).await], [Failed; 2]);
+    assert_eq!([as_newcomer(&lala, &spec).await, as_newcomer(&lala, &spec).await], [Failed; 2]);
+    spec.config.data = lala.dir.join("wrong-too");
+    fs::write(&spec.config.data, &raw).unwrap();
+    assert_eq!(as_newcomer(&lala, &spec).await, Failed);
     (spec.config.data, spec.config.size) = (lala.dir.join("right"), None);
-    fs::write(&spec.config.data, &raw[..raw.len() / 2]).unwrap();
-    assert_eq!(state(&lala, &spec).await, Inconsistent, "the path was corrected, to a smaller drive");
+    fs::write(&spec.config.data, &blank[..blank.len() / 2]).unwrap();
+    assert_eq!(as_newcomer(&lala, &spec).await, Inconsistent, "the path was corrected, to a smaller drive");
+    spec.config.data = lala.dir.join("wrong-too");
+    assert_eq!(as_newcomer(&lala, &spec).await, Failed);
 
     let spec = kiki.spec(&lala.name, true);
     fs::write(kiki.data(), &xfs).unwrap();
     assert_eq!(opened(&kiki, spec.clone()).await.disk, Consistent, "a new disk may be prepared by hand");
-    assert_eq!(state(&kiki, &spec).await, Failed);
-    assert_eq!(state(&kiki, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
+    assert_eq!([as_newcomer(&kiki, &spec).await, as_newcomer(&kiki, &spec).await], [Failed; 2]);
+    assert_eq!(as_newcomer(&kiki, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
+    assert_eq!(as_newcomer(&kiki, &spec).await, Inconsistent, "the operator's word outlasts a restart");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
