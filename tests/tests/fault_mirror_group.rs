@@ -183,6 +183,23 @@ fn r51_a_new_data_path_on_the_last_complete_server_stops_nothing() {
 }
 
 #[test]
+fn r27_a_new_port_does_not_stop_a_diskless_primary() {
+    takes_over_after(|fixture| {
+        let Fixture { stage, writer, .. } = fixture;
+        let before = stage.disk()?;
+        stage.cluster.push(0, &config_with_log(stage).replace("per_server", "port = 29052\nper_server"))?;
+        await_true("a stream to the new port", || {
+            Ok(!stage.cluster.lab().run(0, &["ss", "-Htn", "dport", "29052"])?.stdout.is_empty())
+        })?;
+        stage.await_lines(writer, 10)?;
+        fixture.await_good(DISK, &NAMES[..2])?;
+        stage.on_disk(0, &format!("printf kept | dd of=/dev/tasuki/{LOG} conv=fsync,nocreat,notrunc"))?;
+        assert_eq!(stage.disk()?["epoch"], before["epoch"], "the group was restarted");
+        stage.cluster.move_to(1)
+    });
+}
+
+#[test]
 fn r51_the_last_complete_server_returns_with_a_blank_drive_and_is_rebuilt() {
     takes_over_after(|fixture| {
         let stage = fixture.stage;
@@ -198,6 +215,7 @@ fn r51_the_last_complete_server_returns_with_a_blank_drive_and_is_rebuilt() {
             status["copies"][1]["here"]["problem"].as_str().is_some_and(|problem| !problem.is_empty())
         })?;
         assert_eq!(stage.disk()?["good"], json!(NAMES[..2]));
+        assert!(!stage.said(0, &rebuild(DISK)[..3])?.0, "a replica was given up without its name");
         stage.must(0, &rebuild(DISK))?;
         stage.must(0, &["group", "start", GROUP]).map(drop)
     });

@@ -40,6 +40,11 @@ fn is_just_forced(registry: &Registry, volume: &VolumeName, server: &ServerName)
     })
 }
 
+/// A replica that a diskless primary needs is not reopened, so it keeps its settings and its address.
+fn is_needed(registry: &Registry, volume: &VolumeName, server: &ServerName) -> bool {
+    registry.volumes.get(volume).is_some_and(|item| backs_diskless_primary(registry, &item.value, server))
+}
+
 impl State {
     /// A start must not fail for a refusal that a force has overruled since. Returns whether the replica is being opened.
     pub(super) fn retry_if_forced(&mut self) -> bool {
@@ -217,9 +222,7 @@ impl State {
     /// Reopens the replica if its settings have changed, unless it is the primary or a diskless primary needs it.
     pub(super) fn reopen_if_changed(&mut self) {
         let Some(config) = self.config.clone().filter(|_| self.phase == Phase::Closed) else { return };
-        let registry = self.context.state();
-        let facts = registry.volumes.get(&self.volume);
-        if facts.is_some_and(|item| backs_diskless_primary(&registry, &item.value, self.context.me())) {
+        if is_needed(&self.context.state(), &self.volume, self.context.me()) {
             return;
         }
         let open = {
@@ -260,7 +263,7 @@ impl State {
         let config = self.context.config();
         for (peer, (at, epoch)) in &mut self.dialled {
             let now = listen_addresses(&config, &disk, peer);
-            if now != *at {
+            if now != *at && !is_needed(&self.context.state(), &self.volume, peer) {
                 tracing::info!(volume = %self.volume, %peer, at = ?now, "the peer's address has changed");
                 path.connect(peer, &now, *epoch);
                 *at = now;
