@@ -76,10 +76,10 @@ upgrade:
 
 # Builds the Debian package and the RPM, and tests their contents and the former in a clean Debian.
 package:
-    cargo build --profile dist -p tasuki
+    cargo build --release
     deploy/debian/build.sh
     deploy/rpm/build.sh
-    TASUKI_PROGRAM={{justfile_directory()}}/target/dist/tasuki cargo test -p tasuki-tests --test deploy -- deploy_debian deploy_rpm --nocapture
+    TASUKI_PROGRAM={{justfile_directory()}}/target/release/tasuki cargo test -p tasuki-tests --test deploy -- deploy_debian deploy_rpm --nocapture
 
 # The Ansible role, with both packages and firewalld, on containers with systemd; needs root and takes minutes.
 ansible:

@@ -3,8 +3,8 @@
 #
 #   build.sh [--program FILE] [--version VERSION] [--to DIRECTORY] [--fast]
 #
-# Defaults: FILE is target/dist/tasuki, with tasuki-guard beside it; VERSION is the program's; DIRECTORY is
-# target/debian or target/rpm. --fast uses minimal compression, for tests.
+# Defaults: FILE is the newer of target/release/tasuki and target/dist/tasuki, with tasuki-guard beside it; VERSION is
+# the program's; DIRECTORY is target/debian or target/rpm. --fast uses minimal compression, for tests.
 
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 # The files that an upgrade keeps if the operator has edited them.
@@ -21,7 +21,8 @@ require() {
 # read_options FORMAT [OPTION…]: sets program, guard, version, to and fast. Creates work, a temporary directory.
 # shellcheck disable=SC2034 # The callers use them.
 read_options() {
-    program="$root/target/dist/tasuki" version='' to="$root/target/$1" fast=''
+    program="$root/target/release/tasuki" version='' to="$root/target/$1" fast=''
+    if [ "$root/target/dist/tasuki" -nt "$program" ]; then program="$root/target/dist/tasuki"; fi
     shift
     while [ $# -gt 0 ]; do
         case "$1" in
@@ -32,7 +33,7 @@ read_options() {
         *) echo "unknown option: $1" >&2; exit 2 ;;
         esac
     done
-    [ -x "$program" ] || fail "there is no program $program: cargo build --profile dist -p tasuki"
+    [ -x "$program" ] || fail "there is no program $program: cargo build --release"
     program="$(realpath "$program")"
     guard="$(dirname "$program")/tasuki-guard"
     [ -x "$guard" ] || fail "there is no $guard, which is built with $program"
