@@ -24,6 +24,7 @@ use tasuki_core::{
 use tasuki_storage::{
     StoreError,
     journal::{self, Decisions},
+    json::Json,
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -197,7 +198,7 @@ pub fn list(dir: &Path, limit: usize) -> Result<Vec<Entry>, StoreError> {
             at: one.at,
             about: one.about,
             // Decisions written by an incompatible version are listed as empty.
-            decisions: decode(&one.outcome).unwrap_or_default(),
+            decisions: Json::from_json_value(&one.outcome).unwrap_or_default(),
             has_input: one.has_input,
         })
         .collect())
@@ -215,15 +216,9 @@ pub fn find(dir: &Path, id: u64) -> Result<Option<(Entry, Option<RecordedInput>)
         source: error.into(),
     };
     let has_input = !one.input.is_null();
-    let input = if has_input { Some(decode(&one.input).map_err(unreadable)?) } else { None };
-    let decisions = decode(&one.outcome).map_err(unreadable)?;
+    let input = if has_input { Some(Json::from_json_value(&one.input).map_err(unreadable)?) } else { None };
+    let decisions = Json::from_json_value(&one.outcome).map_err(unreadable)?;
     Ok(Some((Entry { id: one.id, at: one.at, about: one.about, decisions, has_input }, input)))
-}
-
-/// Decodes by way of text. `from_value` would compile a second deserializer for every type of the registry, a
-/// tenth of this crate's code.
-fn decode<T: serde::de::DeserializeOwned>(value: &serde_json::Value) -> serde_json::Result<T> {
-    serde_json::from_slice(&serde_json::to_vec(value)?)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ractor::{Actor, ActorRef, SpawnErr};
 use tasuki_core::{
     ids::{Revision, ServerName},
@@ -60,29 +61,31 @@ pub async fn start(options: NodeOptions, ports: Ports) -> Result<(NodeHandle, Jo
 ///
 /// # Errors
 /// When a part does not start: a store that cannot be opened, for example.
-pub async fn start_on(
+pub fn start_on(
     options: NodeOptions,
     mut ports: Ports,
     threads: Threads,
-) -> Result<(NodeHandle, JoinHandle<()>), String> {
-    let incoming = ports.links.incoming();
-    let registry = watch::Sender::new(Arc::new(State::default()));
-    let adopted = ports.profile.adopted();
-    ports.peers = Arc::new(Directory::new(ports.peers, registry.subscribe(), adopted, &options.config));
-    let context = Arc::new(Context::new(options, ports, threads, registry));
-    let parts = Parts::new(&context);
-    let spawned = Actor::spawn(None, Supervisor, ohas::children(&context, &parts)).await;
-    let (root, ended) = spawned.map_err(|error| root_cause(&error))?;
-    let mut tasks = Vec::new();
-    if let Some(incoming) = incoming {
-        let routing = route(context.clone(), parts.sync.clone(), incoming, Handle::current());
-        tasks.push(match &context.threads.sync {
-            Some(sync) => sync.spawn(routing),
-            None => task::spawn(routing),
-        });
-    }
-    let inner = Inner { context, parts, root, tasks: Mutex::new(tasks) };
-    Ok((NodeHandle { inner: Arc::new(inner) }, ended))
+) -> BoxFuture<'static, Result<(NodeHandle, JoinHandle<()>), String>> {
+    Box::pin(async move {
+        let incoming = ports.links.incoming();
+        let registry = watch::Sender::new(Arc::new(State::default()));
+        let adopted = ports.profile.adopted();
+        ports.peers = Arc::new(Directory::new(ports.peers, registry.subscribe(), adopted, &options.config));
+        let context = Arc::new(Context::new(options, ports, threads, registry));
+        let parts = Parts::new(&context);
+        let spawned = Actor::spawn(None, Supervisor, ohas::children(&context, &parts)).await;
+        let (root, ended) = spawned.map_err(|error| root_cause(&error))?;
+        let mut tasks = Vec::new();
+        if let Some(incoming) = incoming {
+            let routing = route(context.clone(), parts.sync.clone(), incoming, Handle::current());
+            tasks.push(match &context.threads.sync {
+                Some(sync) => sync.spawn(routing),
+                None => task::spawn(routing),
+            });
+        }
+        let inner = Inner { context, parts, root, tasks: Mutex::new(tasks) };
+        Ok((NodeHandle { inner: Arc::new(inner) }, ended))
+    })
 }
 
 /// The root cause of a start failure, without the intermediate supervisors.
@@ -217,42 +220,46 @@ impl Inner {
         &self.parts
     }
 
-    pub async fn serve_peer(
-        &self,
-        from: &ServerName,
+    pub fn serve_peer<'a>(
+        &'a self,
+        from: &'a ServerName,
         method: PeerMethod,
         body: Bytes,
-    ) -> Result<Bytes, PeerError> {
-        let raft = self.context.raft.borrow().clone();
-        let raft = raft.ok_or_else(|| PeerError::Unreachable("the registry is starting".into()))?;
-        match lease_call::read(method, &body) {
-            Some(LeaseRpc::Lease(server, _)) if server != *from => {
-                return Err(PeerError::Refused(format!("{from} asks for the lease of {server}")));
+    ) -> BoxFuture<'a, Result<Bytes, PeerError>> {
+        Box::pin(async move {
+            let raft = self.context.raft.borrow().clone();
+            let raft = raft.ok_or_else(|| PeerError::Unreachable("the registry is starting".into()))?;
+            match lease_call::read(method, &body) {
+                Some(LeaseRpc::Lease(server, _)) if server != *from => {
+                    return Err(PeerError::Refused(format!("{from} asks for the lease of {server}")));
+                }
+                Some(LeaseRpc::Lease(server, request)) => {
+                    return lease_call::answer(&self.parts.sync.lease, (server, request)).await;
+                }
+                Some(LeaseRpc::Booted(new)) => {
+                    self.parts.sync.lease.cast(LeaseMsg::Booted(from.clone(), new));
+                    return lease_call::written(&());
+                }
+                Some(LeaseRpc::Answered(term)) => {
+                    return lease_call::written(&raft.answered_before(term).await);
+                }
+                None => {}
             }
-            Some(LeaseRpc::Lease(server, request)) => {
-                return lease_call::answer(&self.parts.sync.lease, (server, request)).await;
+            let state = self.context.state();
+            if method == PeerMethod::Propose && !state.speaks_for_others(from) {
+                let asked = serde_json::from_slice(&body).map_err(|e| PeerError::Refused(e.to_string()))?;
+                if let ToLeader::Propose { proposal, .. } = asked
+                    && !state.may_propose(from, &proposal.command)
+                {
+                    let what = &proposal.command;
+                    return Err(PeerError::Refused(format!(
+                        "{from} is a witness and may not propose: {what}"
+                    )));
+                }
             }
-            Some(LeaseRpc::Booted(new)) => {
-                self.parts.sync.lease.cast(LeaseMsg::Booted(from.clone(), new));
-                return lease_call::written(&());
-            }
-            Some(LeaseRpc::Answered(term)) => {
-                return lease_call::written(&raft.answered_before(term).await);
-            }
-            None => {}
-        }
-        let state = self.context.state();
-        if method == PeerMethod::Propose && !state.speaks_for_others(from) {
-            let asked = serde_json::from_slice(&body).map_err(|e| PeerError::Refused(e.to_string()))?;
-            if let ToLeader::Propose { proposal, .. } = asked
-                && !state.may_propose(from, &proposal.command)
-            {
-                let what = &proposal.command;
-                return Err(PeerError::Refused(format!("{from} is a witness and may not propose: {what}")));
-            }
-        }
-        drop(state); // while it is held, applying a change must clone the registry
-        raft.serve_peer(method, &body).await
+            drop(state); // while it is held, applying a change must clone the registry
+            raft.serve_peer(method, &body).await
+        })
     }
 
     pub async fn tree(&self) -> Option<TreeNode> {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tasuki_core::{
     ids::{Lineage, ProposalId, RaftId, Revision, ServerName, Term},
     planted::{self, Planted},
@@ -31,54 +32,56 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// # Errors
 /// When it is refused, there is no quorum, or the outcome is unknown. In the last case it may still be
 /// applied, so the caller must read before retrying (R13).
-pub async fn propose(
+pub fn propose(
     context: &Arc<Context>,
     author: Author,
     command: Command,
     reason: Option<Reason>,
     read: Vec<(Key, Revision)>,
-) -> Result<Accepted, RegistryError> {
-    let _turn = context.turns.take(&command).await;
-    // A leader's decision is bound to its term and must not be forwarded to the next leader (R3, R4).
-    let term = match &author {
-        Author::Leader(_) if !planted::is(Planted::OldDecisions) => Some(leading_term(context)?),
-        _ => None,
-    };
-    let lineage = match command {
-        Command::Initialise { .. } => None,
-        _ => Some(lineage(context).await?),
-    };
-    // Check the feature level here too, so that an older leader is not sent a command that it cannot read.
-    let (needs, state) = (level::needs(&command, reason.as_ref()), context.state());
-    if needs > state.level() {
-        return Err(RegistryError::Refused(state.not_yet(needs)));
-    }
-    drop(state); // while it is held, applying a change must clone the registry
-    let at = context.ports.clock.wall();
-    let proposal = Proposal { id: None, author, at, lineage, read, reason, command };
-    let answer = match term {
-        Some(term) => {
-            let raft = context.raft.borrow().clone();
-            let raft = raft.ok_or_else(|| RegistryError::NoQuorum("the registry is starting".into()))?;
-            raft.propose_in_term(term, proposal, LIMIT).await
+) -> BoxFuture<'_, Result<Accepted, RegistryError>> {
+    Box::pin(async move {
+        let _turn = context.turns.take(&command).await;
+        // A leader's decision is bound to its term and must not be forwarded to the next leader (R3, R4).
+        let term = match &author {
+            Author::Leader(_) if !planted::is(Planted::OldDecisions) => Some(leading_term(context)?),
+            _ => None,
+        };
+        let lineage = match command {
+            Command::Initialise { .. } => None,
+            _ => Some(lineage(context).await?),
+        };
+        // Check the feature level here too, so that an older leader is not sent a command that it cannot read.
+        let (needs, state) = (level::needs(&command, reason.as_ref()), context.state());
+        if needs > state.level() {
+            return Err(RegistryError::Refused(state.not_yet(needs)));
         }
-        None => {
-            // The request's id deduplicates on one leader, the proposal's id across leaders.
-            let id = rand::random();
-            let proposal = Proposal { id: Some(ProposalId(id)), ..proposal };
-            let request = ToLeader::Propose { id, proposal: Box::new(proposal) };
-            ask_leader(context, request).await?
+        drop(state); // while it is held, applying a change must clone the registry
+        let at = context.ports.clock.wall();
+        let proposal = Proposal { id: None, author, at, lineage, read, reason, command };
+        let answer = match term {
+            Some(term) => {
+                let raft = context.raft.borrow().clone();
+                let raft = raft.ok_or_else(|| RegistryError::NoQuorum("the registry is starting".into()))?;
+                raft.propose_in_term(term, proposal, LIMIT).await
+            }
+            None => {
+                // The request's id deduplicates on one leader, the proposal's id across leaders.
+                let id = rand::random();
+                let proposal = Proposal { id: Some(ProposalId(id)), ..proposal };
+                let request = ToLeader::Propose { id, proposal: Box::new(proposal) };
+                ask_leader(context, request).await?
+            }
+        };
+        match answer {
+            FromLeader::Reply(reply) => match *reply {
+                Reply::Applied { revision, raft_id } => Ok(Accepted { revision, raft_id }),
+                Reply::Refused(refusal) => Err(RegistryError::Refused(refusal)),
+            },
+            FromLeader::Failed(why) => Err(RegistryError::NoQuorum(why)),
+            FromLeader::Unclear(why) => Err(RegistryError::Unclear(why)),
+            other => Err(RegistryError::Unclear(format!("the leader answered {other:?}"))),
         }
-    };
-    match answer {
-        FromLeader::Reply(reply) => match *reply {
-            Reply::Applied { revision, raft_id } => Ok(Accepted { revision, raft_id }),
-            Reply::Refused(refusal) => Err(RegistryError::Refused(refusal)),
-        },
-        FromLeader::Failed(why) => Err(RegistryError::NoQuorum(why)),
-        FromLeader::Unclear(why) => Err(RegistryError::Unclear(why)),
-        other => Err(RegistryError::Unclear(format!("the leader answered {other:?}"))),
-    }
+    })
 }
 
 /// The term in which this server currently leads.
@@ -101,19 +104,21 @@ async fn lineage(context: &Context) -> Result<Lineage, RegistryError> {
 ///
 /// # Errors
 /// When no quorum answers in time. The outcome is never unknown, because a read changes nothing.
-pub async fn read(context: &Arc<Context>) -> Result<Arc<State>, RegistryError> {
-    let index = match ask_leader(context, ToLeader::ReadIndex).await {
-        Ok(FromLeader::Index(index)) => index,
-        Ok(FromLeader::Failed(why) | FromLeader::Unclear(why)) => return Err(read_error(&why)),
-        Ok(other) => return Err(read_error(&format!("the leader answered {other:?}"))),
-        Err(error) => return Err(into_read_error(error)),
-    };
-    let mut applied = context.applied.subscribe();
-    let reached = tokio::time::timeout(LIMIT, applied.wait_for(|applied| *applied >= index)).await;
-    match reached {
-        Ok(Ok(_)) => Ok(context.state()),
-        _ => Err(read_error("this server is lagging behind the leader")),
-    }
+pub fn read(context: &Arc<Context>) -> BoxFuture<'_, Result<Arc<State>, RegistryError>> {
+    Box::pin(async move {
+        let index = match ask_leader(context, ToLeader::ReadIndex).await {
+            Ok(FromLeader::Index(index)) => index,
+            Ok(FromLeader::Failed(why) | FromLeader::Unclear(why)) => return Err(read_error(&why)),
+            Ok(other) => return Err(read_error(&format!("the leader answered {other:?}"))),
+            Err(error) => return Err(into_read_error(error)),
+        };
+        let mut applied = context.applied.subscribe();
+        let reached = tokio::time::timeout(LIMIT, applied.wait_for(|applied| *applied >= index)).await;
+        match reached {
+            Ok(Ok(_)) => Ok(context.state()),
+            _ => Err(read_error("this server is lagging behind the leader")),
+        }
+    })
 }
 
 fn read_error(why: &str) -> RegistryError {

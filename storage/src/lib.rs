@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`registry`] | the Raft log, the vote and the snapshots; opened with [`registry::open`] |
 //! | [`journal`] | the latest decisions with their inputs, for `explain` and replay |
+//! | [`json`] | the JSON codecs of the registry's large types, compiled once |
 //! | [`votes`] | voting files on shared storage: disk heartbeats, and the two-node tie-break record |
 //! | [`volume`] | one replica of a mirrored volume: its data area and management area |
 //! | [`memory`] | an in-memory log, for tests and simulations |
@@ -19,6 +20,7 @@
 pub mod any_log;
 pub mod error;
 pub mod journal;
+pub mod json;
 pub mod memory;
 pub mod raft_types;
 pub mod registry;

@@ -3,16 +3,20 @@
 
 use std::{fs, path::PathBuf};
 
+use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::GroupConfig,
     ids::{BootId, Epoch, GroupName, ResourceName},
 };
 use tasuki_system::{layout::Layout, records::Records};
 
+#[derive(Serialize, Deserialize)]
+struct Stored(#[serde(with = "tasuki_storage::json")] GroupConfig);
+
 /// One record for each group. Without one, a node assumes the registry's configuration, so errors are only logged.
 pub(super) struct RunningConfigs {
     directory: PathBuf,
-    records: Records<GroupConfig>,
+    records: Records<Stored>,
     /// Takes the place of a resource in the records' names.
     whole_group: ResourceName,
 }
@@ -26,7 +30,7 @@ impl RunningConfigs {
     pub(super) fn record(&self, group: &GroupName, epoch: Epoch, config: Option<&GroupConfig>) {
         let recorded = match config {
             Some(config) => fs::create_dir_all(&self.directory)
-                .and_then(|()| self.records.write(group, &self.whole_group, epoch, config.clone())),
+                .and_then(|()| self.records.write(group, &self.whole_group, epoch, Stored(config.clone()))),
             None => self.records.remove(group, &self.whole_group),
         };
         if let Err(error) = recorded {
@@ -40,6 +44,6 @@ impl RunningConfigs {
         let read = self.records.read(group, &self.whole_group);
         let record = read
             .inspect_err(|error| tracing::warn!(%group, %error, "unreadable record of a group's settings"));
-        record.ok()?.filter(|record| record.epoch == epoch).map(|record| record.content)
+        record.ok()?.filter(|record| record.epoch == epoch).map(|record| record.content.0)
     }
 }

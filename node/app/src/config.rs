@@ -7,6 +7,7 @@ pub(super) mod text;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tasuki_config::MOST_SHOWN;
 use tasuki_core::{
@@ -14,6 +15,7 @@ use tasuki_core::{
     ids::{Revision, ServerName},
     registry::{Author, Command, Key, Level, Proposal, Reply, State, apply, level},
 };
+use tasuki_storage::json::Json;
 
 use super::{
     App, AppError, Caller, Role,
@@ -152,73 +154,77 @@ impl App {
 
     /// Like [`App::adopt`], for any source of the configuration.
     #[expect(clippy::too_many_arguments, reason = "a configuration, and all that is known of it")]
-    pub(super) async fn adopt_from(
-        &self,
-        by: &Caller,
-        state: &State,
+    pub(super) fn adopt_from<'a>(
+        &'a self,
+        by: &'a Caller,
+        state: &'a State,
         config: ClusterConfig,
         mut warnings: Vec<Problem>,
         dry_run: bool,
         read: Vec<(Key, Revision)>,
-        wanted: text::ConfigSource<'_>,
-    ) -> Result<Push, AppError> {
-        // The level may rise during the wait below, and an edit must not undo the new default.
-        let config = if state.level() < Level::ISOLATION { wanted.as_written(state, config) } else { config };
-        let required = level::of_config(&config.clone().at_level(state.level()));
-        let mut wanted_levels = vec![(required, APPLY_TIMEOUT)];
-        if state.highest_spoken() >= Level::ROLES {
-            wanted_levels.push((Level::ROLES, TEXT_LEVEL_TIMEOUT));
-        }
-        if state.highest_spoken() >= Level::ISOLATION && level::of_config(&config) > required {
-            wanted_levels.push((Level::ISOLATION, TEXT_LEVEL_TIMEOUT));
-        }
-        wanted_levels.retain(|(level, _)| state.is_soon_at(*level));
-        let newer;
-        let state = if wanted_levels.is_empty() {
-            state
-        } else {
-            for (wanted_level, within) in wanted_levels {
-                let mut states = self.node.watch();
-                // After a timeout, the refusal names the members that have not reported.
-                let _ = tokio::time::timeout(within, states.wait_for(|state| state.level() >= wanted_level))
-                    .await;
+        wanted: text::ConfigSource<'a>,
+    ) -> BoxFuture<'a, Result<Push, AppError>> {
+        Box::pin(async move {
+            // The level may rise during the wait below, and an edit must not undo the new default.
+            let config =
+                if state.level() < Level::ISOLATION { wanted.as_written(state, config) } else { config };
+            let required = level::of_config(&config.clone().at_level(state.level()));
+            let mut wanted_levels = vec![(required, APPLY_TIMEOUT)];
+            if state.highest_spoken() >= Level::ROLES {
+                wanted_levels.push((Level::ROLES, TEXT_LEVEL_TIMEOUT));
             }
-            newer = self.node.read().await?;
-            &newer
-        };
-        let nested = mount_points::problems(&config, Some(state));
-        if nested.iter().any(|problem| !problem.warning) {
-            return Err(AppError::Config(nested));
-        }
-        warnings.extend(nested);
-        let command = wanted.command(state, &config);
-        let config = config.at_level(state.level());
-        let after = would_accept(state, by, command.clone())?;
-        let identical = state.versions.back().map(|version| version.revision).filter(|_| match wanted {
-            text::ConfigSource::File(_) => after.config_revision() == state.config_revision(),
-            text::ConfigSource::Edit => after.config() == state.config(),
-            text::ConfigSource::Without(_) | text::ConfigSource::Again(..) => false,
-        });
-        drop(after);
-        let consequences = consequences(state, &config, self.resources.as_deref()).await;
-        let text = tasuki_config::to_toml(&config);
-        let checked = self.check_on_all_servers(state, &config, &text, Revision(0), &mut warnings).await;
-        if let Some(why) = refusal_reasons(&checked) {
-            return Err(AppError::ConfigElsewhere(why));
-        }
-        idempotent::record(identical.is_none());
-        if dry_run {
-            warnings.extend(self.hazard_warning(state, command));
-            return Ok(Push { revision: None, servers: checked, warnings, consequences });
-        }
-        let revision = match identical {
-            Some(revision) => revision,
-            None => self.propose_if_unchanged(by, command, read).await?.revision,
-        };
-        // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
-        // old one only at its next start.
-        let servers = self.check_on_all_servers(state, &config, "", revision, &mut warnings).await;
-        Ok(Push { revision: Some(revision), servers, warnings, consequences })
+            if state.highest_spoken() >= Level::ISOLATION && level::of_config(&config) > required {
+                wanted_levels.push((Level::ISOLATION, TEXT_LEVEL_TIMEOUT));
+            }
+            wanted_levels.retain(|(level, _)| state.is_soon_at(*level));
+            let newer;
+            let state = if wanted_levels.is_empty() {
+                state
+            } else {
+                for (wanted_level, within) in wanted_levels {
+                    let mut states = self.node.watch();
+                    // After a timeout, the refusal names the members that have not reported.
+                    let _ =
+                        tokio::time::timeout(within, states.wait_for(|state| state.level() >= wanted_level))
+                            .await;
+                }
+                newer = self.node.read().await?;
+                &newer
+            };
+            let nested = mount_points::problems(&config, Some(state));
+            if nested.iter().any(|problem| !problem.warning) {
+                return Err(AppError::Config(nested));
+            }
+            warnings.extend(nested);
+            let command = wanted.command(state, &config);
+            let config = config.at_level(state.level());
+            let after = would_accept(state, by, command.clone())?;
+            let identical = state.versions.back().map(|version| version.revision).filter(|_| match wanted {
+                text::ConfigSource::File(_) => after.config_revision() == state.config_revision(),
+                text::ConfigSource::Edit => after.config() == state.config(),
+                text::ConfigSource::Without(_) | text::ConfigSource::Again(..) => false,
+            });
+            drop(after);
+            let consequences = consequences(state, &config, self.resources.as_deref()).await;
+            let text = tasuki_config::to_toml(&config);
+            let checked = self.check_on_all_servers(state, &config, &text, Revision(0), &mut warnings).await;
+            if let Some(why) = refusal_reasons(&checked) {
+                return Err(AppError::ConfigElsewhere(why));
+            }
+            idempotent::record(identical.is_none());
+            if dry_run {
+                warnings.extend(self.hazard_warning(state, command));
+                return Ok(Push { revision: None, servers: checked, warnings, consequences });
+            }
+            let revision = match identical {
+                Some(revision) => revision,
+                None => self.propose_if_unchanged(by, command, read).await?.revision,
+            };
+            // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
+            // old one only at its next start.
+            let servers = self.check_on_all_servers(state, &config, "", revision, &mut warnings).await;
+            Ok(Push { revision: Some(revision), servers, warnings, consequences })
+        })
     }
 
     /// The present configuration and the revision that was read.
@@ -231,7 +237,7 @@ impl App {
         let config = state
             .config()
             .ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))?;
-        let config_json = serde_json::to_string(&secrets::shown_to(by, &config)).map_err(|error| {
+        let config_json = secrets::shown_to(by, &config).to_json().map_err(|error| {
             AppError::Failed(format!("cannot serialise the configuration as JSON: {error}"))
         })?;
         Ok(ShownConfig {
@@ -246,28 +252,30 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, or the text is not a configuration.
-    pub async fn config_check_here(
-        &self,
-        by: &Caller,
-        text: &str,
+    pub fn config_check_here<'a>(
+        &'a self,
+        by: &'a Caller,
+        text: &'a str,
         wait_for: Revision,
-    ) -> Result<LocalCheck, AppError> {
-        by.must_be(Role::Viewer)?;
-        // The result reveals whether any given file exists. A server asks on behalf of an administrator.
-        if !by.is_server() && !text.is_empty() {
-            by.must_be(Role::Admin)?;
-        }
-        let (problems, warnings) = if text.is_empty() {
-            Default::default()
-        } else {
-            let (config, _) = parse_change(text, "", self.applied().config().as_ref())?;
-            self.local_problems(&config).await
-        };
-        let mut states = self.node.watch();
-        // A timeout is not an error: the reply carries this server's revision.
-        let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
-        let revision = states.borrow().revision;
-        Ok(LocalCheck { revision, problems, warnings })
+    ) -> BoxFuture<'a, Result<LocalCheck, AppError>> {
+        Box::pin(async move {
+            by.must_be(Role::Viewer)?;
+            // The result reveals whether any given file exists. A server asks on behalf of an administrator.
+            if !by.is_server() && !text.is_empty() {
+                by.must_be(Role::Admin)?;
+            }
+            let (problems, warnings) = if text.is_empty() {
+                Default::default()
+            } else {
+                let (config, _) = parse_change(text, "", self.applied().config().as_ref())?;
+                self.local_problems(&config).await
+            };
+            let mut states = self.node.watch();
+            // A timeout is not an error: the reply carries this server's revision.
+            let _ = tokio::time::timeout(APPLY_TIMEOUT, states.wait_for(|s| s.revision >= wait_for)).await;
+            let revision = states.borrow().revision;
+            Ok(LocalCheck { revision, problems, warnings })
+        })
     }
 
     /// Adds the servers' warnings to `warnings`, each once.

@@ -21,6 +21,7 @@ use tasuki_core::{
     },
     registry::{Author, Command, Proposal, Refusal, Reply, State, apply, desired_state::DesiredState},
 };
+use tasuki_storage::json::Json;
 
 pub use self::restart::restart;
 use super::{
@@ -354,7 +355,7 @@ fn forecast_error(error: ForecastError) -> AppError {
 /// # Errors
 /// When the text is not a snapshot.
 pub fn read_snapshot(text: &str, file: &str) -> Result<ClusterSnapshot, AppError> {
-    serde_json::from_str(text).map_err(|error| AppError::Coded {
+    ClusterSnapshot::from_json(text.as_bytes()).map_err(|error| AppError::Coded {
         code: "TSK-1721".to_owned(),
         message: format!("{file} is not a saved state: {error}"),
         remedy: "`tasuki plan --save FILE` writes one, on a server of the cluster".to_owned(),

@@ -16,6 +16,7 @@ use tasuki_app::{
 };
 use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
 use tasuki_rpc::client::Client;
+use tasuki_storage::json::Json;
 
 use self::push::Stops;
 pub(super) use self::push::load_for_node;
@@ -205,7 +206,7 @@ pub(super) async fn push_file(
 /// The current configuration, and its text.
 pub(super) async fn current(client: &Client) -> Result<(ClusterConfig, String), AppError> {
     let shown = client.config_show().await?;
-    let config = serde_json::from_str(&shown.config_json)
+    let config = ClusterConfig::from_json(shown.config_json.as_bytes())
         .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))?;
     Ok((config, shown.text))
 }

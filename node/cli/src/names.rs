@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use clap::{Arg, Command, CommandFactory as _};
 use tasuki_app::AppError;
 use tasuki_core::config::{ClusterConfig, ResourceKind};
+use tasuki_storage::json::Json;
 
 use super::{
     Context,
@@ -81,7 +82,7 @@ async fn fetch_names(context: &Context, kind: Kind) -> Result<Vec<String>, AppEr
     if kind == Kind::Type {
         return Ok(client.type_list().await?.into_iter().map(|one| one.name.to_string()).collect());
     }
-    let config: ClusterConfig = serde_json::from_str(&client.config_show().await?.config_json)
+    let config = ClusterConfig::from_json(client.config_show().await?.config_json.as_bytes())
         .map_err(|error| AppError::Failed(error.to_string()))?;
     Ok(names_in(&config, kind))
 }

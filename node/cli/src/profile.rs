@@ -13,6 +13,7 @@ use tasuki_app::{
 };
 use tasuki_core::config::profile::Profile;
 use tasuki_identity::Identity;
+use tasuki_storage::json::Json;
 
 use super::{
     Context,
@@ -34,7 +35,7 @@ pub(super) async fn perform(context: &Context, verb: ProfileVerb) -> Result<(), 
             let unreadable =
                 |error| AppError::Failed(format!("the node has no profile that can be read ({error})"));
             let signed: Value = serde_json::from_str(&signed).map_err(unreadable)?;
-            let profile: Profile = serde_json::from_value(signed["profile"].clone()).map_err(unreadable)?;
+            let profile = Profile::from_json_value(&signed["profile"]).map_err(unreadable)?;
             let by = signed["signed_by"].as_str().unwrap_or_default().to_owned();
             context.out.show(&signed, |_| render_profile(&profile, &by, context.out.color))
         }

@@ -15,6 +15,7 @@ use tasuki_core::{
 };
 use tasuki_identity::Identity;
 use tasuki_rpc::client::Client;
+use tasuki_storage::json::Json;
 
 use super::{Context, output::exactly};
 
@@ -126,7 +127,7 @@ async fn instances(client: &Client, status: &ClusterStatus) -> Result<Vec<Instan
             continue;
         }
         let item = client.registry_get(format!("groups/{}/config", group.name)).await?;
-        let config: GroupConfig = serde_json::from_value(item.value)
+        let config = GroupConfig::from_json_value(&item.value)
             .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
         let of = config.resources.values().filter_map(|resource| resource.kind.promotes());
         promoted.extend(of.map(|of| (of.to_owned(), group.server.clone())));

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, future::BoxFuture};
 use socket2::{Domain, Protocol, Socket, Type};
 use tasuki_identity::Identity;
 pub use tasuki_identity::ServeError;
@@ -114,20 +114,22 @@ pub async fn serve_tcp_apart(
 }
 
 /// Like [`serve_tcp_apart`], with the given connection limits.
-pub async fn serve_in(
-    slots: &ConnectionSlots,
+pub fn serve_in<'a>(
+    slots: &'a ConnectionSlots,
     listeners: Vec<TcpListener>,
     identity: Identity,
     routes: Routes,
-    frontend_runtime: &Handle,
+    frontend_runtime: &'a Handle,
     shutdown: CancellationToken,
-) -> Result<(), ServeError> {
-    let serving = listeners.into_iter().map(|listener| {
-        let (slots, routes, shutdown) = (slots.clone(), routes.clone(), shutdown.clone());
-        serve_one(slots, listener, identity.clone(), routes, frontend_runtime.clone(), shutdown)
-    });
-    futures::future::join_all(serving).await;
-    Ok(())
+) -> BoxFuture<'a, Result<(), ServeError>> {
+    Box::pin(async move {
+        let serving = listeners.into_iter().map(|listener| {
+            let (slots, routes, shutdown) = (slots.clone(), routes.clone(), shutdown.clone());
+            serve_one(slots, listener, identity.clone(), routes, frontend_runtime.clone(), shutdown)
+        });
+        futures::future::join_all(serving).await;
+        Ok(())
+    })
 }
 
 /// Serves one listener. When the trusted CAs change, clients must reconnect; running calls finish on their
@@ -241,13 +243,26 @@ pub async fn serve_those(
     shutdown: CancellationToken,
     may_enter: impl Fn(&tokio::net::UnixStream) -> bool + Sync,
 ) -> Result<(), ServeError> {
-    let LocalSocket { listener, file } = socket;
-    let incoming = UnixListenerStream::new(listener).then(pause_after_error);
-    let incoming = incoming.filter(|accepted| ready(accepted.as_ref().map_or(true, &may_enter)));
-    let served =
-        server().add_routes(routes).serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned()).await;
-    drop(file);
-    Ok(served?)
+    serve_local(socket, routes, shutdown, &may_enter).await
+}
+
+fn serve_local(
+    socket: LocalSocket,
+    routes: Routes,
+    shutdown: CancellationToken,
+    may_enter: &(dyn Fn(&tokio::net::UnixStream) -> bool + Sync),
+) -> BoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(async move {
+        let LocalSocket { listener, file } = socket;
+        let incoming = UnixListenerStream::new(listener).then(pause_after_error);
+        let incoming = incoming.filter(|accepted| ready(accepted.as_ref().map_or(true, may_enter)));
+        let served = server()
+            .add_routes(routes)
+            .serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned())
+            .await;
+        drop(file);
+        Ok(served?)
+    })
 }
 
 pub(super) fn server() -> Server {

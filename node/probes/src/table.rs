@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// All probe types.
-pub const PROBE_TYPES: &[ProbeType] = &[
+// As a constant, it would compile all probes again in each crate that reads it.
+pub static PROBE_TYPES: &[ProbeType] = &[
     ip::PROBE,
     exec::PROBE,
     password::PROBE,

@@ -42,7 +42,7 @@ pub enum Request {
     /// The first request, repeated after each change.
     Configure(Box<Settings>),
     /// The part of the registry that says which certificates are valid.
-    Credentials(Box<State>),
+    Credentials(#[serde(with = "tasuki_storage::json")] Box<State>),
     /// Answered with the [`VolumeSpec`] of an earlier node, if the replica is open already.
     Open(Box<OpenRequest>),
     Call(RequestId, Call),

@@ -22,21 +22,24 @@ mod trace;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures::future::BoxFuture;
 use tasuki_app::App;
 use tasuki_core::ids::ServerName;
 
 /// Serves metrics and sends traces while the configuration asks for them. Returns when the node has stopped;
 /// dropping the future closes the listeners.
-pub async fn run(app: App, server: ServerName) {
-    let totals = Arc::new(Mutex::new(outages::Totals::default()));
-    let (queue, exporting) =
-        otlp::exporter(app.watch(), collector::Credentials::from_environment(), totals.clone());
-    let scraper = scrape::Scraper::new(app.clone(), totals.clone());
-    tokio::select! {
-        () = listen::serve(app.watch(), &server, scraper) => {}
-        () = outages::follow(app.watch(), &server, &totals, queue) => {}
-        () = exporting => {}
-    }
+pub fn run(app: App, server: ServerName) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let totals = Arc::new(Mutex::new(outages::Totals::default()));
+        let (queue, exporting) =
+            otlp::exporter(app.watch(), collector::Credentials::from_environment(), totals.clone());
+        let scraper = scrape::Scraper::new(app.clone(), totals.clone());
+        tokio::select! {
+            () = listen::serve(app.watch(), &server, scraper) => {}
+            () = outages::follow(app.watch(), &server, &totals, queue) => {}
+            () = exporting => {}
+        }
+    })
 }
 
 fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {

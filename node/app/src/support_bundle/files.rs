@@ -19,6 +19,7 @@ use tasuki_core::{
     registry::{Change, State},
     time::WallTime,
 };
+use tasuki_storage::json::Json;
 use tasuki_system::exec::Launcher;
 
 use super::{
@@ -91,7 +92,12 @@ impl App {
         let mut files = vec![
             json_file("state/status", self.cluster_report(by).await),
             json_file("state/what-if", self.plan_matrix(by).await),
-            json_file("state/plan", self.plan_picture(by).await),
+            json_file(
+                "state/plan",
+                self.plan_picture(by).await.and_then(|snapshot| {
+                    snapshot.to_json_value().map_err(|error| AppError::Failed(error.to_string()))
+                }),
+            ),
             json_file("state/registry", Ok(registry::dump(state))),
             json_file("state/decisions", self.last_decisions().await),
             text_file("state/parts.txt", self.node.tree().await),

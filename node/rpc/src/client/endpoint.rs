@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tasuki_app::{AppError, Role};
 use tasuki_identity::{Credentials, IdentityError, explain_tls};
@@ -57,23 +58,25 @@ impl NodeEndpoint {
         self.dial(None).await
     }
 
-    async fn dial(&self, timeout: Option<Duration>) -> Result<Channel, AppError> {
-        let Some(address) = &self.address else {
-            let own = connect_local(&self.data.join("tasuki.sock"), timeout).await;
-            let denied = matches!(own, Err(AppError::PermissionDenied { .. }));
-            let for_users = Path::new(USER_SOCKET_PATH);
-            return if denied && admits_user(for_users).await {
-                connect_local(for_users, timeout).await
-            } else {
-                own
+    fn dial(&self, timeout: Option<Duration>) -> BoxFuture<'_, Result<Channel, AppError>> {
+        Box::pin(async move {
+            let Some(address) = &self.address else {
+                let own = connect_local(&self.data.join("tasuki.sock"), timeout).await;
+                let denied = matches!(own, Err(AppError::PermissionDenied { .. }));
+                let for_users = Path::new(USER_SOCKET_PATH);
+                return if denied && admits_user(for_users).await {
+                    connect_local(for_users, timeout).await
+                } else {
+                    own
+                };
             };
-        };
-        let Some(identity) = &self.identity else {
-            return Err(AppError::Unauthenticated(
-                "a call to another server needs a client certificate".to_owned(),
-            ));
-        };
-        connect_remote(resolve(address).await?, identity, timeout).await
+            let Some(identity) = &self.identity else {
+                return Err(AppError::Unauthenticated(
+                    "a call to another server needs a client certificate".to_owned(),
+                ));
+            };
+            connect_remote(resolve(address).await?, identity, timeout).await
+        })
     }
 }
 

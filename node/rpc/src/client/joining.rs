@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tasuki_app::{
     AppError,
     error::Exit,
@@ -84,36 +85,40 @@ impl JoinAttempt<'_> {
     }
 
     /// Verifies the member's certificate authority before it sends the token.
-    async fn join_via(
-        &self,
-        member: &str,
+    fn join_via<'a>(
+        &'a self,
+        member: &'a str,
         connect_timeout: Duration,
         began: WallTime,
-    ) -> Result<Admission, JoinFailure> {
-        let address = resolve(member).await.map_err(JoinFailure::Nobody)?;
-        let found = verify_authority(address, self.token, connect_timeout).await;
-        let authority: Authority = found.map_err(|error| JoinFailure::Nobody(error.into()))?;
-        let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .map_err(|error| JoinFailure::Refused(AppError::Failed(chain(&error))))?;
-        let tls_endpoint =
-            authority.way(endpoint.connect_timeout(connect_timeout).timeout(JOIN_REQUEST_TIMEOUT));
-        let channel =
-            tls_endpoint.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(
-                |error| JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error)))),
-            )?;
-        let asked = JoinRequest {
-            token_id: self.token.id.clone(),
-            secret: self.token.secret().to_owned(),
-            server: self.server.clone(),
-            public_key: self.key.public_key(),
-            witness: self.witness,
-            level: level::KNOWN,
-            began: Some(began),
-        };
-        Client::over(channel).cluster_join(asked).await.map_err(|error| match error.exit() {
-            Exit::Unreachable => JoinFailure::Busy(error),
-            _ => JoinFailure::Refused(error),
+    ) -> BoxFuture<'a, Result<Admission, JoinFailure>> {
+        Box::pin(async move {
+            let address = resolve(member).await.map_err(JoinFailure::Nobody)?;
+            let found = verify_authority(address, self.token, connect_timeout).await;
+            let authority: Authority = found.map_err(|error| JoinFailure::Nobody(error.into()))?;
+            let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
+            let endpoint = Endpoint::from_shared(format!("https://{address}"))
+                .map_err(|error| JoinFailure::Refused(AppError::Failed(chain(&error))))?;
+            let tls_endpoint =
+                authority.way(endpoint.connect_timeout(connect_timeout).timeout(JOIN_REQUEST_TIMEOUT));
+            let channel =
+                tls_endpoint.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(
+                    |error| {
+                        JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
+                    },
+                )?;
+            let asked = JoinRequest {
+                token_id: self.token.id.clone(),
+                secret: self.token.secret().to_owned(),
+                server: self.server.clone(),
+                public_key: self.key.public_key(),
+                witness: self.witness,
+                level: level::KNOWN,
+                began: Some(began),
+            };
+            Client::over(channel).cluster_join(asked).await.map_err(|error| match error.exit() {
+                Exit::Unreachable => JoinFailure::Busy(error),
+                _ => JoinFailure::Refused(error),
+            })
         })
     }
 

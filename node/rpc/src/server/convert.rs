@@ -13,6 +13,7 @@ use tasuki_core::{
     registry::{Author, Key, Level, state::Target},
     time::{Timestamp, WallTime},
 };
+use tasuki_storage::json::Json;
 
 /// A message with a missing or invalid field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -382,10 +383,10 @@ impl OnWire<String> for Author {
 impl OnWire<String> for ClusterConfig {
     fn into_wire(self) -> String {
         // Cannot fail: the registry stores it as JSON.
-        serde_json::to_string(&self).unwrap_or_default()
+        self.to_json().unwrap_or_default()
     }
 
     fn from_wire(json: String) -> Result<Self> {
-        serde_json::from_str(&json).map_err(|_| Malformed("configuration"))
+        Self::from_json(json.as_bytes()).map_err(|_| Malformed("configuration"))
     }
 }

@@ -12,6 +12,7 @@ use tasuki_core::{
     placement::forecast::Interruption,
 };
 use tasuki_proto::v1::ForecastRequest;
+use tasuki_storage::json::Json;
 
 use super::{
     calls::{HandlerTable, asked},
@@ -25,7 +26,7 @@ calls! {
     /// A JSON snapshot of the cluster, for offline forecasts.
     fn plan_picture() -> String = PictureRequest, |app, by| {
         let picture = app.plan_picture(&by).await?;
-        serde_json::to_string(&picture)
+        picture.to_json()
             .map_err(|error| AppError::Failed(format!("cannot encode the state as JSON: {error}")))
     };
     /// Explains the placement of everything with this name.

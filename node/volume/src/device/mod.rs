@@ -106,23 +106,26 @@ impl Device {
         Self::attach_as(DeviceSpec { backend: Some(DeviceBackend::Loop), ..spec }, true).await
     }
 
-    async fn attach_as(spec: DeviceSpec, is_read_only: bool) -> Result<Self, DeviceError> {
-        let backends = choose_backends(spec.backend)?;
-        let links = Links { own: spec.folder.join(&spec.name), configured: spec.link.clone() };
-        links.check()?;
-        let make = move |backend| {
-            let (spec, links) = (spec.clone(), links.clone());
-            async move {
-                let record = Record { name: spec.name, backend, node: PathBuf::new(), links };
-                let device = Self::create(record.clone(), spec.door, spec.run.clone(), is_read_only).await;
-                if device.is_err() {
-                    record.remove(&spec.run);
+    fn attach_as(spec: DeviceSpec, is_read_only: bool) -> BoxFuture<'static, Result<Self, DeviceError>> {
+        Box::pin(async move {
+            let backends = choose_backends(spec.backend)?;
+            let links = Links { own: spec.folder.join(&spec.name), configured: spec.link.clone() };
+            links.check()?;
+            let make = move |backend| {
+                let (spec, links) = (spec.clone(), links.clone());
+                async move {
+                    let record = Record { name: spec.name, backend, node: PathBuf::new(), links };
+                    let device =
+                        Self::create(record.clone(), spec.door, spec.run.clone(), is_read_only).await;
+                    if device.is_err() {
+                        record.remove(&spec.run);
+                    }
+                    device
                 }
-                device
-            }
-            .boxed()
-        };
-        first_that_works(&backends, make).await
+                .boxed()
+            };
+            first_that_works(&backends, make).await
+        })
     }
 
     async fn create(

@@ -100,29 +100,34 @@ impl StandaloneBuilder {
     }
 
     /// Serves until the process exits.
-    pub async fn serve(self, listener: TcpListener) {
-        let alone = std::sync::Arc::new(self);
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                // Usually too many open files, which is transient.
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            };
-            let alone = alone.clone();
-            let answering =
-                hyper_util::service::TowerToHyperService::new(tower::service_fn(move |request| {
-                    let alone = alone.clone();
-                    async move {
-                        Ok::<_, Infallible>(with_security_headers(alone.handle_request(request).await, ""))
-                    }
-                }));
-            tokio::spawn(async move {
-                let mut builder = Builder::new(TokioExecutor::new());
-                builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-                // A connection error has no recipient.
-                let _ = builder.serve_connection(TokioIo::new(stream), answering).await;
-            });
-        }
+    pub fn serve(self, listener: TcpListener) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let alone = std::sync::Arc::new(self);
+            loop {
+                let Ok((stream, _)) = listener.accept().await else {
+                    // Usually too many open files, which is transient.
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    continue;
+                };
+                let alone = alone.clone();
+                let answering =
+                    hyper_util::service::TowerToHyperService::new(tower::service_fn(move |request| {
+                        let alone = alone.clone();
+                        async move {
+                            Ok::<_, Infallible>(with_security_headers(
+                                alone.handle_request(request).await,
+                                "",
+                            ))
+                        }
+                    }));
+                tokio::spawn(async move {
+                    let mut builder = Builder::new(TokioExecutor::new());
+                    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+                    // A connection error has no recipient.
+                    let _ = builder.serve_connection(TokioIo::new(stream), answering).await;
+                });
+            }
+        })
     }
 
     async fn handle_request<B>(&self, request: Request<B>) -> Response<Body>

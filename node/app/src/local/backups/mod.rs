@@ -27,6 +27,7 @@ use tasuki_core::{
     registry::{Level, State, level::KNOWN},
     time::WallTime,
 };
+use tasuki_storage::json::Json;
 
 pub use self::{
     automatic::run_backup_schedule,
@@ -86,7 +87,7 @@ impl Backup {
     pub fn written(&self) -> Result<Vec<u8>, serde_json::Error> {
         let mut body = serde_json::to_vec(&Marked::new(&self.origin))?;
         body.push(b'\n');
-        serde_json::to_writer(&mut body, &self.state)?;
+        body.extend(self.state.to_json()?.as_bytes());
         body.push(b'\n');
         let mut whole = format!("{MAGIC} {}\n", checksum(&body)).into_bytes();
         whole.append(&mut body);
@@ -105,7 +106,7 @@ impl Backup {
         }
         let (head, state) = split_line(body).ok_or(NOT_A_BACKUP)?;
         let origin = parse_origin(head)?;
-        let state = serde_json::from_slice(state).map_err(|error| format!("it cannot be read: {error}"))?;
+        let state = State::from_json(state).map_err(|error| format!("it cannot be read: {error}"))?;
         Ok(Self { origin, state })
     }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tasuki_core::{config::profile::Profile, format::Format};
 use tasuki_identity::{Identity, IdentityError};
+use tasuki_storage::json::Json;
 
 pub use self::{adopt::adopt, peers::responding_servers, store::ProfileFileStore};
 use crate::{
@@ -153,7 +154,7 @@ impl SignedProfile {
         let envelope: Envelope = serde_json::from_str(text)
             .map_err(|error| untrusted(format!("it is not a signed profile ({error})")))?;
         identity.verify(envelope.profile.to_string().as_bytes(), &envelope.signature).map_err(untrusted)?;
-        let profile: Profile = serde_json::from_value(envelope.profile.clone())
+        let profile = Profile::from_json_value(&envelope.profile)
             .map_err(|error| untrusted(format!("another version of Tasuki wrote it ({error})")))?;
         if profile.lineage != *identity.lineage() {
             return Err(untrusted(format!(

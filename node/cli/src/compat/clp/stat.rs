@@ -14,6 +14,7 @@ use tasuki_core::{
     membership::view::PathState,
     registry::state::{GroupState, ResourceState},
 };
+use tasuki_storage::json::Json;
 
 use super::parser::CommandSpec;
 use crate::Context;
@@ -58,7 +59,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), Ap
     status.monitors = client.monitor_status(None).await?;
     // Without a quorum, states are available but comments are not.
     let config = client.config_show().await.ok();
-    let config = config.and_then(|shown| serde_json::from_str::<ClusterConfig>(&shown.config_json).ok());
+    let config = config.and_then(|shown| ClusterConfig::from_json(shown.config_json.as_bytes()).ok());
     let snapshot = StatusSnapshot {
         status,
         config,

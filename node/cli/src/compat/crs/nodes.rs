@@ -11,6 +11,7 @@ use tasuki_core::{
     ids::{NetworkName, ServerName},
 };
 use tasuki_rpc::client::Client;
+use tasuki_storage::json::Json;
 
 use super::{parser::CommandSpec, unsupported};
 use crate::Context;
@@ -27,7 +28,7 @@ const OLSNODES_SPEC: CommandSpec = CommandSpec {
 /// Fetches the configuration, for details that the status lacks.
 pub(super) async fn fetch_config(client: &Client) -> Result<ClusterConfig, AppError> {
     let shown = client.config_show().await?;
-    serde_json::from_str(&shown.config_json)
+    ClusterConfig::from_json(shown.config_json.as_bytes())
         .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))
 }
 

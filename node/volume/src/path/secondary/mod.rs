@@ -65,45 +65,47 @@ impl StreamAcceptor {
 
     /// Serves one incoming stream until it ends. `caller` is the transport's authenticated peer, if known,
     /// and must be the primary that the handshake names.
-    pub async fn accept(&self, mut duplex: Duplex, caller: Option<ServerName>) -> StreamEnded {
-        let first = match timeout(HANDSHAKE_TIMEOUT, duplex.source.next()).await {
-            Ok(Ok(packet)) => packet,
-            Ok(Err(ended)) => return ended,
-            Err(_) => return StreamEnded("it sent no handshake in time".to_owned()),
-        };
-        let (hello, epoch) = match decode(first) {
-            Ok(Frame { body: Body::Hello(hello), number: 1, epoch, .. }) => (hello, epoch),
-            Ok(Frame { body: Body::Beside { volume, primary, token }, number: 1, epoch, .. }) => {
-                if caller.is_some_and(|caller| caller != primary) {
-                    return StreamEnded("its handshake does not match its identity or epoch".to_owned());
+    pub fn accept(&self, mut duplex: Duplex, caller: Option<ServerName>) -> BoxFuture<'_, StreamEnded> {
+        Box::pin(async move {
+            let first = match timeout(HANDSHAKE_TIMEOUT, duplex.source.next()).await {
+                Ok(Ok(packet)) => packet,
+                Ok(Err(ended)) => return ended,
+                Err(_) => return StreamEnded("it sent no handshake in time".to_owned()),
+            };
+            let (hello, epoch) = match decode(first) {
+                Ok(Frame { body: Body::Hello(hello), number: 1, epoch, .. }) => (hello, epoch),
+                Ok(Frame { body: Body::Beside { volume, primary, token }, number: 1, epoch, .. }) => {
+                    if caller.is_some_and(|caller| caller != primary) {
+                        return StreamEnded("its handshake does not match its identity or epoch".to_owned());
+                    }
+                    let Some(volume) = self.volume(&volume) else {
+                        return StreamEnded("the volume is not open here".to_owned());
+                    };
+                    // In its own task, like the session below.
+                    let serving = tokio::spawn(async move {
+                        volume.accept_resync_stream(&primary, epoch, &token, duplex).await
+                    });
+                    return serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()));
                 }
-                let Some(volume) = self.volume(&volume) else {
-                    return StreamEnded("the volume is not open here".to_owned());
-                };
-                // In its own task, like the session below.
-                let serving = tokio::spawn(async move {
-                    volume.accept_resync_stream(&primary, epoch, &token, duplex).await
-                });
-                return serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()));
+                Ok(_) => return StreamEnded("its first frame is not a handshake".to_owned()),
+                Err(why) => return StreamEnded(why.to_string()),
+            };
+            if hello.epoch != epoch || caller.is_some_and(|caller| caller != hello.primary) {
+                return StreamEnded("its handshake does not match its identity or epoch".to_owned());
             }
-            Ok(_) => return StreamEnded("its first frame is not a handshake".to_owned()),
-            Err(why) => return StreamEnded(why.to_string()),
-        };
-        if hello.epoch != epoch || caller.is_some_and(|caller| caller != hello.primary) {
-            return StreamEnded("its handshake does not match its identity or epoch".to_owned());
-        }
-        match self.volume(&hello.volume) {
-            // In its own task, so that a primary's frames are applied or dropped in order even if the
-            // transport is cancelled midway (R31).
-            Some(volume) => {
-                let serving = tokio::spawn(async move { volume.accept(hello, duplex).await });
-                serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()))
+            match self.volume(&hello.volume) {
+                // In its own task, so that a primary's frames are applied or dropped in order even if the
+                // transport is cancelled midway (R31).
+                Some(volume) => {
+                    let serving = tokio::spawn(async move { volume.accept(hello, duplex).await });
+                    serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()))
+                }
+                None => {
+                    let why = HandshakeRefusal::NoVolume(hello.volume.clone());
+                    refuse(&mut duplex, epoch, why).await
+                }
             }
-            None => {
-                let why = HandshakeRefusal::NoVolume(hello.volume.clone());
-                refuse(&mut duplex, epoch, why).await
-            }
-        }
+        })
     }
 }
 
