@@ -2,15 +2,16 @@
 //! run on this host. Prints a table of ratios.
 //!
 //! - `MIRROR_BENCH_DIR`: a directory on the disk to measure (`/var/tmp`).
-//! - `MIRROR_BENCH_SECONDS`: the duration of each measurement (3); half of it for most of those in `device`.
+//! - `MIRROR_BENCH_SECONDS`: the duration of each measurement (3); a third of it for most of those in `device`.
 //! - `MIRROR_BENCH_ONLY`: selects parts by words in their titles (`depth 1,reads`). Arguments after `--` replace
 //!   it, as in `-- device`.
 //! - `MIRROR_BENCH_LINES`: selects the lines of a part in the same way.
 //! - `MIRROR_BENCH_CPU=1`: adds CPU microseconds per operation by thread, which are comparable even on a busy
 //!   host.
+//! - `MIRROR_BENCH_FLOOR`: the C source of a minimal mirror, which `device` compares with.
 //! - `MIRROR_BENCH_RESYNC_GIB=20`: the size of a sparse volume that gets a 1% resync and then a full one.
 //!
-//! The part `device` runs real servers, and needs root, fio, 7 GiB and about three minutes. `TASUKI_PROGRAM` names
+//! The part `device` runs real servers, and needs root, fio, 9 GiB and about ten minutes. `TASUKI_PROGRAM` names
 //! its binary. In the other parts, both servers are threads of this process. They use gRPC with mutual TLS over
 //! loopback, as a cluster does; a separate line shows plain TCP.
 #![allow(clippy::unwrap_used)]

@@ -37,7 +37,7 @@ impl Lab {
             ))?;
             let mut passes_frames = in_network(&self.hub, "python3")
                 .args(["-c", include_str!("delay.py"), &port, &format!("f{port}")])
-                .arg(one_way_delay.as_millis().to_string())
+                .arg((one_way_delay.as_secs_f64() * 1000.0).to_string())
                 .stdout(Stdio::piped())
                 .spawn()?;
             let output = passes_frames.stdout.take();

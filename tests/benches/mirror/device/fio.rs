@@ -1,87 +1,101 @@
-//! The fio workloads. All use direct I/O, and the final flush of a write workload counts towards its time.
+//! The fio workloads. The final flush of a write workload counts towards its time.
 
 use std::{io, path::Path, process::Command, time::Duration};
 
 use serde_json::Value;
 
-use super::{medians, run};
-use crate::{SIZE, table::forget};
+use super::run;
+use crate::SIZE;
 
+#[derive(PartialEq)]
 pub struct Workload {
-    title: &'static str,
-    /// Options of fio, separated by spaces.
+    pub title: &'static str,
+    /// Options of fio, separated by spaces. The defaults are direct, synchronous requests of 4 KiB.
     options: &'static str,
 }
 
+pub const COMMIT: Workload =
+    Workload { title: "4 KiB write + fsync", options: "--time_based --rw=randwrite --fsync=1" };
+pub const READ: Workload = Workload { title: "4 KiB cold read", options: "--time_based --rw=randread" };
+pub const READ_BESIDE_COMMITS: Workload = Workload {
+    title: "4 KiB cold read beside a committing writer",
+    options: "--time_based --rw=randread --name=writer --time_based --rw=randwrite --fsync=1",
+};
+/// For a new file. Each append is a journal commit.
+pub const APPEND: Workload = Workload {
+    title: "4 KiB append + fsync on ext4",
+    options: "--direct=0 --rw=write --fsync=1 --size=512m --fallocate=none --create_on_open=1 --unlink=1",
+};
+
 /// For targets that were [filled](fill).
-pub const DENSE: [Workload; 6] = [
+pub const DENSE: [Workload; 8] = [
+    COMMIT,
+    APPEND,
     Workload {
-        title: "4 KiB write + fsync, QD1",
-        options: "--time_based --rw=randwrite --bs=4k --ioengine=psync --fsync=1",
+        title: "32 writers, each with fsync",
+        options: "--time_based --rw=randwrite --fsync=1 --numjobs=32",
     },
     Workload {
-        title: "32 writers, each fsync",
-        options: "--time_based --rw=randwrite --bs=4k --ioengine=psync --fsync=1 --numjobs=32",
+        title: "4 KiB write, depth 32",
+        options: "--time_based --rw=randwrite --ioengine=libaio --iodepth=32",
     },
     Workload {
-        title: "4 KiB random write, QD32",
-        options: "--time_based --rw=randwrite --bs=4k --ioengine=libaio --iodepth=32",
-    },
-    Workload {
-        title: "1 MiB sequential write, QD4",
+        title: "1 MiB sequential write, depth 4",
         options: "--time_based --rw=write --bs=1m --ioengine=libaio --iodepth=4",
     },
+    READ,
+    READ_BESIDE_COMMITS,
     Workload {
-        title: "4 KiB cold random read, QD1",
-        options: "--time_based --rw=randread --bs=4k --ioengine=psync",
-    },
-    Workload {
-        title: "4 KiB cold random read, QD32",
-        options: "--time_based --rw=randread --bs=4k --ioengine=libaio --iodepth=32",
+        title: "4 KiB cold read, depth 32",
+        options: "--time_based --rw=randread --ioengine=libaio --iodepth=32",
     },
 ];
 
 /// Shows misses of the activity log. Every round writes the same blocks, so only the first one allocates them,
 /// and the four files that it writes to take at most 768 MiB.
 pub const SPARSE: Workload = Workload {
-    title: "4 KiB random write, QD32, over 16 GiB of a sparse 100 GiB",
-    options: "--size=16g --io_size=192m --randrepeat=1 --rw=randwrite --bs=4k --ioengine=libaio --iodepth=32",
+    title: "4 KiB write, depth 32, over 16 GiB of a sparse 100 GiB",
+    options: "--runtime=0 --size=16g --io_size=192m --randrepeat=1 --rw=randwrite --ioengine=libaio --iodepth=32",
 };
 
 impl Workload {
-    /// `targets` are the raw file, the loop device and the mirrored disk, whose files are all in `dir`.
-    pub fn print_row(&self, dir: &Path, targets: [&Path; 3], time: Duration) -> io::Result<()> {
-        let [raw, plain, mirrored] = medians::<3>(|target| {
-            forget(dir);
-            self.requests_per_second(targets[target], time)
-        })?;
-        let ratios = format!("{:.2} | {:.2}", plain / raw, mirrored / raw);
-        println!("| {} | {raw:.0} | {plain:.0} | {mirrored:.0} | {ratios} |", self.title);
-        Ok(())
-    }
-
-    fn requests_per_second(&self, target: &Path, time: Duration) -> io::Result<f64> {
+    pub fn command(&self, target: &Path, time: Duration) -> Command {
         let mut command = fio(target);
-        command.args(["--thread", "--group_reporting", "--norandommap", "--randrepeat=0"]);
+        command.args(["--thread", "--group_reporting", "--norandommap", "--randrepeat=0", "--bs=4k"]);
         command.args(["--output-format=json", &format!("--runtime={}ms", time.as_millis())]);
-        let output = run(command.args(self.options.split(' ')))?;
+        command.arg("--name=mirror").args(self.options.split(' '));
+        command
+    }
+}
+
+/// The reads of a run or, if it had none, the writes.
+pub struct Report {
+    pub requests: f64,
+    pub per_second: f64,
+}
+
+impl Report {
+    pub fn of(command: &mut Command) -> io::Result<Self> {
+        let output = run(command)?;
         // Notes may precede the report.
         let report: Value = serde_json::from_str(&output[output.find('{').unwrap_or_default()..])?;
-        let rates = ["read", "write"].map(|direction| report["jobs"][0][direction]["iops"].as_f64());
-        let rate: f64 = rates.into_iter().flatten().sum();
-        if rate > 0.0 { Ok(rate) } else { Err(io::Error::other(format!("{}: {output}", self.title))) }
+        let found = ["read", "write"].into_iter().find_map(|direction| {
+            let figure = |key| report["jobs"][0][direction][key].as_f64().filter(|figure| *figure > 0.0);
+            Some(Self { requests: figure("total_ios")?, per_second: figure("iops")? })
+        });
+        found.ok_or_else(|| io::Error::other(format!("{command:?} has made no request: {output}")))
     }
 }
 
 /// Writes random data to every block, because the first write to a block costs more than later ones.
 pub fn fill(target: &Path) -> io::Result<()> {
-    let options = ["--rw=write", "--bs=1m", "--refill_buffers"];
+    let options = ["--name=fill", "--rw=write", "--bs=1m", "--refill_buffers"];
     run(fio(target).arg(format!("--size={SIZE}")).args(options)).map(drop)
 }
 
 fn fio(target: &Path) -> Command {
     let mut command = Command::new("fio");
-    command.args(["--name=mirror", "--direct=1", "--end_fsync=1"]);
+    command.args(["--direct=1", "--end_fsync=1"]);
     command.arg(format!("--filename={}", target.display()));
     command
 }

@@ -15,8 +15,12 @@ pub struct LoopDevice {
 
 impl LoopDevice {
     pub fn attach(file: &Path) -> io::Result<Self> {
+        Self::attach_by(Command::new("losetup"), file)
+    }
+
+    pub fn attach_by(mut losetup: Command, file: &Path) -> io::Result<Self> {
         let args = ["--find", "--show", "--direct-io=on", "--sector-size=4096"];
-        Ok(Self { path: run(Command::new("losetup").args(args).arg(file))?.trim().into() })
+        Ok(Self { path: run(losetup.args(args).arg(file))?.trim().into() })
     }
 }
 

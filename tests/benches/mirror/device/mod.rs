@@ -1,9 +1,15 @@
 //! Measures a mirrored disk as applications use it: through the block device, on real servers in the lab. Every
 //! figure is the median of interleaved rounds. Both replicas share this host's disk and processors.
 
+mod contenders;
+mod costs;
+mod ext4;
 mod fio;
+mod floor;
+mod latency;
 mod loop_device;
 mod pgbench;
+mod rounds;
 
 use std::{
     fs::{self, File},
@@ -18,10 +24,14 @@ use tasuki_tests::hosts::{
     postgres, raw_disk::RawDisk,
 };
 
-use self::loop_device::LoopDevice;
-use crate::{Bench, SIZE, has, table::forget};
+use self::{
+    contenders::Contenders,
+    floor::Floor,
+    loop_device::LoopDevice,
+    rounds::{ROUNDS, interleaved},
+};
+use crate::{Bench, SIZE, has, names, table::forget};
 
-const ROUNDS: usize = 3;
 /// Long enough that a saturated host loses no lease.
 const DETECT: Duration = Duration::from_secs(5);
 const SPARSE_SIZE: u64 = 100 << 30;
@@ -46,82 +56,112 @@ impl Bench {
         cluster.push(0, &(cluster.config() + &groups))?;
         let primary = dense.await_in_sync()?;
         let (device, sparse_device) = (dense.device(primary)?, sparse.device(sparse.await_in_sync()?)?);
-        let generations = || -> io::Result<_> {
-            Ok([dense.status()?["generation"].clone(), sparse.status()?["generation"].clone()])
-        };
-        let before = generations()?;
+        let lab = cluster.lab();
+        println!("Tasuki's device is {}", device.display());
 
         let [raw, backing, standby] = ["raw", "loop", "standby"].map(|name| dir.join(name));
-        for target in [&raw, &backing, &device] {
-            fio::fill(target)?;
-        }
-        let plain = LoopDevice::attach(&backing)?;
-        println!("### Through the block device, median of {ROUNDS} rounds\n");
-        println!("| requests per second | raw file | loop device | Tasuki | loop / raw | Tasuki / raw |");
-        println!("|---|--:|--:|--:|--:|--:|");
-        for workload in &fio::DENSE {
-            workload.print_row(dir, [&raw, &plain.path, &device], self.time / 2)?;
-        }
-        let [sparse_raw, sparse_backing] = ["sparse-raw", "sparse-loop"].map(|name| dir.join(name));
-        sparse_file(&sparse_raw)?;
-        sparse_file(&sparse_backing)?;
-        let sparse_plain = LoopDevice::attach(&sparse_backing)?;
-        fio::SPARSE.print_row(dir, [&sparse_raw, &sparse_plain.path, &sparse_device], self.time)?;
-
-        match postgres::programs() {
+        [&raw, &backing, &standby, &device].into_iter().try_for_each(|target| fio::fill(target))?;
+        let (plain, floor) = (LoopDevice::attach(&backing)?, Floor::start(lab, primary, dir)?);
+        let contenders = Contenders {
+            bench: self,
+            dir,
+            raw: &raw,
+            plain: &plain.path,
+            mirrored: &device,
+            floor: floor.as_ref(),
+        };
+        let print_heading = || -> io::Result<()> {
+            let micros = latency::round_trip(lab, primary, 1 - primary)?.as_micros();
+            println!(
+                "\n### With a round trip of {micros} µs: the median of {ROUNDS} rounds, ± half their range\n"
+            );
+            println!("{}", contenders::HEADER);
+            Ok(())
+        };
+        let print_pgbench = || match postgres::programs() {
+            _ if !names(&self.lines, "pgbench") => Ok(()),
             Some(bin) => {
-                fio::fill(&standby)?;
-                let replicated = [LoopDevice::attach(&raw)?, LoopDevice::attach(&standby)?];
+                let (sender, standby) = (LoopDevice::attach(&raw)?, LoopDevice::attach(&standby)?);
                 let devices = pgbench::Devices {
                     plain: &plain.path,
                     mirrored: &device,
-                    sender: &replicated[0].path,
-                    standby: &replicated[1].path,
+                    sender: &sender.path,
+                    standby: &standby.path,
                 };
-                pgbench::print(cluster.lab(), primary, &bin, &devices, self.time)?;
+                pgbench::print(lab, primary, &bin, &devices, self.time)
             }
-            None => println!("\npgbench: skipped, because PostgreSQL is not installed"),
-        }
-        if generations()? != before {
-            return Err(io::Error::other("a replica fell out of sync, so the figures above are void"));
-        }
+            None => {
+                println!("\npgbench: skipped, because PostgreSQL is not installed");
+                Ok(())
+            }
+        };
 
-        // Without zeroes, which a resync need not send.
-        fio::fill(&device)?;
-        let rates = medians(|contender| {
-            forget(dir);
-            let took = match contender {
-                0 => time_copy(&dense.data_area(primary), &dir.join("cp"))?,
-                _ => time_resync(&cluster, &dense, 1 - primary)?,
-            };
-            Ok((SIZE >> 20) as f64 / took.as_secs_f64())
+        while_in_sync(&[&dense, &sparse], || {
+            print_heading()?;
+            contenders.print_rates(&fio::DENSE, self.time / 3)?;
+            self.print_sparse(dir, &sparse_device)?;
+            contenders.print_costs([
+                cluster.mirror_process(primary)?.pid,
+                cluster.mirror_process(1 - primary)?.pid,
+            ])?;
+            print_pgbench()
         })?;
-        print_ratios(&format!("{} MiB", SIZE >> 20), "MiB/s", ["cp and sync", "full resync"], rates);
+        if names(&self.lines, "resync") {
+            print_resync(&cluster, &dense, primary, dir)?;
+        }
+        let _delay = latency::add(lab, primary)?;
+        while_in_sync(&[&dense], || {
+            print_heading()?;
+            contenders.print_rates(&[fio::COMMIT, fio::APPEND, fio::READ_BESIDE_COMMITS], self.time / 3)?;
+            print_pgbench()
+        })?;
         println!();
         run(Command::new("cmp").arg(dense.data_area(0)).arg(dense.data_area(1))).map(drop)
     }
+
+    fn print_sparse(&self, dir: &Path, mirrored: &Path) -> io::Result<()> {
+        let [raw, backing] = ["sparse-raw", "sparse-loop"].map(|name| dir.join(name));
+        sparse_file(&raw)?;
+        sparse_file(&backing)?;
+        let plain = LoopDevice::attach(&backing)?;
+        Contenders { bench: self, dir, raw: &raw, plain: &plain.path, mirrored, floor: None }
+            .print_rates(&[fio::SPARSE], self.time)
+    }
 }
 
-/// Measures `N` contenders in turn, [`ROUNDS`] times, so that a slow phase of the host affects them all.
-fn medians<const N: usize>(mut measure: impl FnMut(usize) -> io::Result<f64>) -> io::Result<[f64; N]> {
-    let mut samples: [Vec<f64>; N] = std::array::from_fn(|_| Vec::new());
-    for _ in 0..ROUNDS {
-        for (contender, rates) in samples.iter_mut().enumerate() {
-            rates.push(measure(contender)?);
-        }
+/// A mirror that has dropped its secondary is faster, and must not be reported.
+fn while_in_sync(disks: &[&RawDisk<'_>], measure: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let generations = || -> io::Result<Vec<_>> {
+        disks
+            .iter()
+            .map(|disk| disk.await_in_sync().and_then(|_| Ok(disk.status()?["generation"].take())))
+            .collect()
+    };
+    let before = generations()?;
+    measure()?;
+    match generations()? == before {
+        true => Ok(()),
+        false => Err(io::Error::other("a replica fell out of sync, so the figures above are void")),
     }
-    Ok(samples.map(|mut rates| {
-        rates.sort_by(f64::total_cmp);
-        rates[ROUNDS / 2]
-    }))
 }
 
-/// Prints a table of rates, with their ratios to the first.
-fn print_ratios<const N: usize>(title: &str, unit: &str, names: [&str; N], rates: [f64; N]) {
-    println!("\n| {title} | {unit} | ratio |\n|---|--:|--:|");
-    for (name, rate) in names.into_iter().zip(rates) {
-        println!("| {name} | {rate:.0} | {:.2} |", rate / rates[0]);
-    }
+fn print_resync(cluster: &Cluster, disk: &RawDisk<'_>, primary: usize, dir: &Path) -> io::Result<()> {
+    // Without zeroes, which a resync need not send.
+    fio::fill(&disk.device(primary)?)?;
+    let contenders: [&dyn Fn() -> io::Result<Duration>; 2] =
+        [&|| time_copy(&disk.data_area(primary), &dir.join("cp")), &|| {
+            time_resync(cluster, disk, 1 - primary)
+        }];
+    let rates = interleaved(&contenders, |time| {
+        forget(dir);
+        Ok((SIZE >> 20) as f64 / time()?.as_secs_f64())
+    })?;
+    let ratio = rates[1].median / rates[0].median;
+    println!(
+        "\nMiB/s of a full resync: {}, which is {ratio:.2} of `cp` with `sync` ({})",
+        rates[1], rates[0]
+    );
+    Ok(())
 }
 
 /// The standard output of a command, or an error if it fails.

@@ -12,11 +12,11 @@ use tasuki_tests::{
     network::{Lab, Network},
 };
 
-use super::{medians, print_ratios, run};
+use super::{ext4, rounds::interleaved, run};
 
 /// About 150 MB of tables, which leaves a device room for the write-ahead log.
 const SCALE: u32 = 10;
-const CLIENTS: u32 = 8;
+const CLIENTS: [u32; 2] = [1, 8];
 
 /// Their content is overwritten.
 pub struct Devices<'a> {
@@ -46,9 +46,15 @@ pub fn print(lab: &Lab, primary: usize, bin: &Path, devices: &Devices<'_>, time:
     let standby = mount(1 - primary, 5435, devices.standby)?;
     standby.follow(&databases[2])?;
 
-    let rates = medians(|contender| databases[contender].transactions_per_second(time))?;
-    let names = ["ext4 on a loop device", "ext4 on Tasuki", "ext4 on a loop device, synchronous standby"];
-    print_ratios(&format!("pgbench, scale {SCALE}, {CLIENTS} clients"), "transactions/s", names, rates);
+    println!(
+        "\n| pgbench at scale {SCALE} between checkpoints, transactions per second | not replicated | Tasuki | synchronous standby | Tasuki / standby |"
+    );
+    println!("|---|--:|--:|--:|--:|");
+    for clients in CLIENTS {
+        let rates = interleaved(&databases, |database| database.transactions_per_second(clients, time))?;
+        let ratio = rates[1].median / rates[2].median;
+        println!("| clients: {clients} | {} | {} | {} | {ratio:.2} |", rates[0], rates[1], rates[2]);
+    }
     Ok(())
 }
 
@@ -64,14 +70,9 @@ struct Database<'a> {
 impl Database<'_> {
     fn make_file_system(&self, device: &Path) -> io::Result<()> {
         fs::create_dir(&self.mount)?;
-        let (device, mount) = (device.display(), self.mount.display());
-        // Discarding or zeroing would leave unwritten extents in the file below.
-        let script = format!(
-            "mkfs.ext4 -qF -E nodiscard,lazy_itable_init,lazy_journal_init {device}
-             mount -o noinit_itable {device} {mount}
-             install -d -m 700 -o postgres -g postgres {mount}/pg"
-        );
-        run(self.lab.command(self.server, "sh")?.args(["-ec", &script])).map(drop)
+        ext4::make_and_mount(self.lab.command(self.server, "sh")?, device, &self.mount)?;
+        let options = ["-d", "-m700", "-opostgres", "-gpostgres"];
+        run(self.lab.command(self.server, "install")?.args(options).arg(self.mount.join("pg"))).map(drop)
     }
 
     /// Runs a script as the database's user, with an environment that selects this database.
@@ -121,9 +122,9 @@ impl Database<'_> {
         self.shell("sync -f $PGDATA").map(drop)
     }
 
-    fn transactions_per_second(&self, time: Duration) -> io::Result<f64> {
+    fn transactions_per_second(&self, clients: u32, time: Duration) -> io::Result<f64> {
         let seconds = time.as_secs().max(1);
-        let report = self.shell(&format!("pgbench --client {CLIENTS} --jobs 2 --time {seconds}"))?;
+        let report = self.shell(&format!("pgbench --client {clients} --jobs 2 --time {seconds}"))?;
         self.settle()?;
         let rate =
             report.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
