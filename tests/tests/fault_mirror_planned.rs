@@ -1,8 +1,9 @@
-//! Planned work on a mirrored disk raises no error: its creation, a change of the resync limit, moves and a
-//! requested resync.
+//! Planned work on a mirrored disk raises no error: its creation, a change of the resync limit, moves, and a
+//! requested or paused resync.
 
 use std::{io, time::Duration};
 
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
@@ -82,4 +83,35 @@ fn assert_no_errors(cluster: &Cluster, disk: &str) {
     let listed = cluster.tasuki(0, &["--json", "alert", "list", "--level", "error"]).unwrap();
     let alerts = done(succeeded(&listed));
     assert!(!MONITORS.iter().chain([&disk]).any(|name| alerts.contains(name)), "{alerts}");
+}
+
+#[test]
+fn a_pause_outlasts_the_node_and_can_be_ended_while_the_peer_is_away() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let cluster = done(Cluster::start(ClusterOptions::with_detect(DETECT).unwrap()));
+    done(cluster.await_newest_level());
+    let disk = RawDisk::new(&cluster, "paused", cluster.lab().folder());
+    for (server, byte) in [(0, 1), (1, 2)] {
+        std::fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
+    }
+    done(disk.push(&keys(CRAWL)));
+    let link = |status: &Value| status["copies"][1]["link"].clone();
+    let resyncing =
+        || done(disk.await_status("resync", |status| status["copies"][1]["progress"].is_object()));
+    resyncing();
+    done(disk.command("pause", &[]));
+    let before = done(disk.await_status("pause", |status| link(status) == "paused"));
+
+    done(done(cluster.node(0)).signal(Signal::SIGKILL));
+    done(disk.await_status("pause in the next epoch", |status| {
+        status["copies"][1]["here"]["epoch"].as_u64() > before["epoch"].as_u64() && link(status) == "paused"
+    }));
+
+    done(cluster.power_off(1));
+    done(disk.await_status("lost peer", |status| link(status) == "disconnected"));
+    done(disk.command("resume", &[]));
+    done(cluster.power_on(1));
+    assert_eq!(link(&resyncing()), "sync_target");
 }

@@ -2,7 +2,10 @@
 
 use tasuki_core::{
     ids::Epoch,
-    mirror::state::{Action, Adoption},
+    mirror::{
+        LinkState,
+        state::{Action, Adoption, Event, ResyncRequest},
+    },
 };
 
 use super::{super::wiring::listen_addresses, Phase, State};
@@ -46,6 +49,9 @@ impl State {
                 self.set_phase(Phase::Closing);
                 self.perform(Action::Demoted);
             }
+        }
+        if view.peers.iter().any(|peer| peer.link == LinkState::Paused) {
+            self.on_event(Event::Wish(ResyncRequest::Pause));
         }
         self.volume_slot.end_adoption();
     }

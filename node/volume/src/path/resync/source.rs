@@ -76,7 +76,7 @@ impl ChecksumHeuristic {
 }
 
 impl Engine {
-    /// Begins a resync (R30); it ends with `Synced`, or with its stream.
+    /// Begins a resync (R30); it ends with `Synced`, or with its stream. The pause of an earlier one does not apply.
     pub fn start_resync(self: &Rc<Self>, slot: usize, full: bool, save: bool) {
         let engine = self.clone();
         let work = work(async move {
@@ -93,6 +93,7 @@ impl Engine {
         });
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.stop_work();
+            peer.resting.rests.set(false);
             peer.work = Some(work.abort_handle());
         }
     }
