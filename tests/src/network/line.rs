@@ -1,6 +1,7 @@
 //! Adds latency or a bandwidth limit to a server's links.
 
 use std::{
+    fs,
     io::{self, BufRead, BufReader},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -40,6 +41,8 @@ impl Lab {
                 .arg((one_way_delay.as_secs_f64() * 1000.0).to_string())
                 .stdout(Stdio::piped())
                 .spawn()?;
+            // The default adds 50 µs to each wait.
+            let _only_less_exact = fs::write(format!("/proc/{}/timerslack_ns", passes_frames.id()), "1");
             let output = passes_frames.stdout.take();
             far.0.push(passes_frames);
             let mut line = String::new();
