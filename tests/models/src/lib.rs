@@ -17,3 +17,4 @@ pub mod restoration;
 pub mod rollback;
 pub mod votes;
 pub mod walk;
+pub mod write_cache;

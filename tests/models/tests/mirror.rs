@@ -129,3 +129,22 @@ fn r50_a_restored_replica_is_never_the_source_and_no_crash_looks_like_a_restore(
     assert_eq!(with(|rules| rules.increments = 2).0, loss);
     assert_eq!(with(|rules| rules.tolerance = 0).0, Some("only a restore raises an alarm"));
 }
+
+#[test]
+fn r33_a_mirror_that_acknowledges_at_the_flush_loses_no_flushed_write() {
+    use tasuki_models::write_cache::{Rules, WriteCache};
+    let without = |disable: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        disable(&mut rules);
+        let walk = walk("a write cache", WriteCache(rules), MOST);
+        (walk.broken.map(|(what, _)| what), walk.complete && walk.never.is_empty())
+    };
+    let (loss, stale) =
+        (Some("no flushed write is lost"), Some("the primary reads what it has acknowledged"));
+    assert_eq!(without(|_| ()), (None, true));
+    assert_eq!(without(|rules| rules.flush_waits_for_peer = false).0, loss);
+    assert_eq!(without(|rules| rules.flush_follows_writes = false).0, loss);
+    assert_eq!(without(|rules| rules.diskless_follows_writes = false).0, stale);
+    assert!(without(|rules| rules.write_waits_for_own_disk = false).0.is_some());
+    assert!(without(|rules| rules.records_unflushed = false).0.is_some());
+}

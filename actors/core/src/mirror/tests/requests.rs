@@ -14,7 +14,7 @@ impl World {
     /// Submits a request to a server that believes it has the volume open; `None` is a flush.
     pub fn request(&mut self, side: Side, extent: Option<u64>) -> bool {
         let sides = self.sides();
-        let known: Vec<u64> = self.promise.extents.iter().map(|known| known.acknowledged).collect();
+        let mut known: Vec<u64> = self.promise.extents.iter().map(|known| known.acknowledged).collect();
         let id = self.next;
         let Some(process) = self.process(side) else { return false };
         let path = &mut process.path;
@@ -23,6 +23,12 @@ impl World {
         let busy = path.flights.len() > 3 || path.flights.iter().any(overlaps);
         if !path.attached || path.detaching || path.failing || busy {
             return false;
+        }
+        // With `acknowledge = "flush"`, these writes may be acknowledged already, so a flush must cover them (R33).
+        for flight in path.flights.iter().filter(|flight| flight.local) {
+            if let What::Write(at) = flight.what {
+                known[at as usize] = known[at as usize].max(flight.id);
+            }
         }
         let what = extent.map_or(What::Flush(known), What::Write);
         let legs = vec![Leg::None; sides];
@@ -184,7 +190,11 @@ impl World {
                 }
             }
             What::Flush(then) => {
+                let in_flight: Vec<u64> = path.flights.iter().map(|flight| flight.id).collect();
                 for (now, then) in self.promise.extents.iter_mut().zip(then) {
+                    if in_flight.contains(&then) {
+                        now.acknowledged = now.acknowledged.max(then);
+                    }
                     now.flushed = now.flushed.max(then.min(now.acknowledged));
                 }
                 self.counts.flushes += 1;
