@@ -47,6 +47,9 @@ pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnO
 
 fn serve(data: &Path, run: &Path) -> io::Result<std::convert::Infallible> {
     let layout = Layout::open(data, run)?;
+    // Freeing a large block raises glibc's thresholds for returning memory to the kernel (mallopt(3)). Each frame of
+    // 1 MiB would otherwise fault its pages in again.
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
     scheduling::process_ahead();
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(server::serve(layout))
 }

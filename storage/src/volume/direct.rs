@@ -19,6 +19,11 @@ pub fn is_aligned(offset: u64, length: usize) -> bool {
     offset.is_multiple_of(ALIGNMENT as u64) && length.is_multiple_of(ALIGNMENT)
 }
 
+/// Whether the kernel can transfer these bytes where they are.
+pub(super) fn needs_no_copy(bytes: &[u8], offset: u64) -> bool {
+    is_aligned(offset, bytes.len()) && bytes.as_ptr().addr().is_multiple_of(ALIGNMENT)
+}
+
 /// Bytes at an aligned address.
 #[derive(Debug)]
 pub struct AlignedBuffer {
@@ -84,12 +89,18 @@ impl DirectIo {
     }
 
     pub(super) fn read(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        if needs_no_copy(bytes, offset) {
+            return file.read_exact_at(bytes, offset);
+        }
         let (blocks, skip) = read_blocks(file, offset, bytes.len())?;
         bytes.copy_from_slice(&blocks[skip..skip + bytes.len()]);
         Ok(())
     }
 
     pub(super) fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+        if needs_no_copy(bytes, offset) {
+            return file.write_all_at(bytes, offset);
+        }
         if is_aligned(offset, bytes.len()) {
             return file.write_all_at(&AlignedBuffer::copy_of(bytes), offset);
         }

@@ -22,7 +22,7 @@ use rustix::{
 
 use super::{
     area::Area,
-    direct::DirectIo,
+    direct::{DirectIo, needs_no_copy},
     discard::discard,
     error::AreaError,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
@@ -244,7 +244,7 @@ impl Area for FileArea {
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        if self.direct.is_some() {
+        if self.direct.is_some() && !needs_no_copy(bytes, offset) {
             return self.write_at(bytes, offset).and_then(|()| self.flush());
         }
         self.check_bounds(bytes.len(), offset)?;

@@ -24,6 +24,8 @@ struct PanicState {
 
 /// Spawns a local task, and catches its panic.
 pub(super) fn work(what: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    // A request's future has kilobytes, which each layer of a spawn would copy.
+    let what = Box::pin(what);
     spawn_local(async move {
         if let Err(panic) = AssertUnwindSafe(what).catch_unwind().await {
             record_panic(panic.as_ref());

@@ -122,12 +122,11 @@ async fn serve_requests(
     }
 }
 
-/// Clears and pads the buffer, so that a write's data will be page-aligned. Returns the offset of the
+/// Leaves only padding in the buffer, so that a write's data will be page-aligned. Returns the offset of the
 /// request.
 fn align_buffer(buffer: &mut Vec<u8>) -> usize {
     let head = IN_HEADER_LEN + WRITE_HEADER_LEN;
     let start = (PAGE_BYTES - (buffer.as_ptr() as usize + head) % PAGE_BYTES) % PAGE_BYTES;
-    buffer.clear();
     buffer.resize(start, 0);
     start
 }

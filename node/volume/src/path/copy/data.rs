@@ -90,7 +90,7 @@ impl ReplicaStore {
             return Ok(());
         }
         let data = self.data.clone();
-        self.on_thread(move || Ok(data.write_durable(&bytes, offset)?))
+        self.on_thread(move || Ok(data.write_durable(&at_aligned_address(&bytes), offset)?))
             .await
             .inspect_err(|_| self.needs_flush())
     }
@@ -120,9 +120,9 @@ impl ReplicaStore {
         }
         let data = self.data.clone();
         self.on_thread(move || {
-            let mut bytes = vec![0; length];
+            let mut bytes = AlignedBuffer::zeroed(length);
             data.read_at(&mut bytes, offset)?;
-            Ok(bytes.into())
+            Ok(Bytes::from_owner(bytes))
         })
         .await
     }

@@ -1,6 +1,7 @@
 //! Notices a disk that hangs or is slow, and gives it up if another replica can take its place (R27).
 
 use std::{
+    cell::Cell,
     pin::pin,
     sync::{
         Mutex, OnceLock, PoisonError,
@@ -10,7 +11,10 @@ use std::{
 };
 
 use tasuki_core::mirror::report::Latency;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout_at},
+};
 
 use super::{DiskError, ReplicaStore};
 
@@ -52,6 +56,20 @@ impl Drop for Overdue<'_> {
     }
 }
 
+/// Tokio wakes its own thread, through the kernel, for a timer that precedes all others. So a busy thread always keeps
+/// one that precedes those of its requests.
+fn end_of_step() -> Instant {
+    thread_local! {
+        static EARLIEST: Cell<Option<Instant>> = const { Cell::new(None) };
+    }
+    let now = Instant::now();
+    if EARLIEST.get().is_none_or(|earliest| earliest <= now) {
+        EARLIEST.set(Some(now + STEP));
+        tokio::spawn(sleep_until(now + STEP));
+    }
+    now + STEP
+}
+
 impl DiskTimeout {
     fn limit(&self) -> Duration {
         Duration::from_millis(self.limit.load(Ordering::Relaxed))
@@ -72,7 +90,7 @@ impl DiskTimeout {
             if let Some(error) = self.expired.get() {
                 return Err(error.clone());
             }
-            if let Ok(result) = tokio::time::timeout(STEP, &mut request).await {
+            if let Ok(result) = timeout_at(end_of_step(), &mut request).await {
                 return result;
             }
             waited += STEP;
