@@ -29,8 +29,10 @@ const FLUSH_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
 const CHECKSUM_CHUNK_BYTES: u32 = 4096;
 /// A shorter hole is not worth a query.
 const MIN_HOLE_BYTES: u64 = 2 * RUN;
-/// In a full resync, checksums are not worth requesting if fewer than one run in this many is mostly equal.
-const MAX_RUNS_PER_MATCH: u32 = 8;
+/// In a full resync, checksums are no longer worth requesting after this many runs in a row that mostly differ.
+const MAX_MISSES: u32 = 16;
+/// Then one run in this many is compared, until one is mostly equal.
+const RUNS_PER_TRIAL: u32 = 64;
 
 /// Why a resync stops.
 enum ResyncError {
@@ -50,28 +52,18 @@ impl From<DiskError> for ResyncError {
 struct ChecksumHeuristic {
     /// A partial resync covers whole extents and regions, of which little may differ.
     always: bool,
-    compared: Cell<u32>,
-    equal: Cell<u32>,
+    misses: Cell<u32>,
     calls: Cell<u32>,
 }
 
 impl ChecksumHeuristic {
     fn should_compare(&self) -> bool {
         self.calls.set(self.calls.get().wrapping_add(1));
-        let (asked, equal) = (self.compared.get(), self.equal.get());
-        self.always
-            || asked < 16
-            || equal * MAX_RUNS_PER_MATCH >= asked
-            || self.calls.get().is_multiple_of(16)
+        self.always || self.misses.get() < MAX_MISSES || self.calls.get().is_multiple_of(RUNS_PER_TRIAL)
     }
 
     fn record(&self, equal: bool) {
-        if self.compared.get() >= 64 {
-            self.compared.set(self.compared.get() / 2);
-            self.equal.set(self.equal.get() / 2);
-        }
-        self.compared.set(self.compared.get() + 1);
-        self.equal.set(self.equal.get() + u32::from(equal));
+        self.misses.set(if equal { 0 } else { self.misses.get().saturating_add(1) });
     }
 }
 
@@ -413,6 +405,8 @@ mod tests {
         let worth = ChecksumHeuristic::default();
         let asked =
             (0..200).filter(|_| worth.should_compare().then(|| worth.record(false)).is_some()).count();
-        assert!((16..40).contains(&asked), "{asked}");
+        assert_eq!(asked, 19);
+        worth.record(true);
+        assert!((0..100).all(|_| worth.should_compare()), "equal data is not sent");
     }
 }
