@@ -268,6 +268,23 @@ fn r27_the_side_that_has_the_data_records_what_a_primary_without_a_disk_lacks() 
 }
 
 #[test]
+fn r29_the_peer_of_a_diskless_primary_takes_no_write_that_it_cannot_log() {
+    run(async {
+        let mut pair = Pair::new(None);
+        let handle = pair.promote(0).await;
+        pair.hosts[0].data.watch(|_| Err(io::Error::other("the disk is broken")));
+        write(&handle, 0, block(1)).await.unwrap();
+        pair.still(0).await;
+        pair.hosts[1].management.watch(|_| Err(io::Error::other("the metadata's disk is broken")));
+        let written = begin_write(&handle, 8 << 20, block(2)).await;
+        tokio::select! {
+            result = written => panic!("the write has ended with {result:?}"),
+            () = until(|| pair.up(0).volume.view().frozen) => assert!(!holds(&pair.hosts[1].data, 8 << 20, 2)),
+        }
+    });
+}
+
+#[test]
 fn r26_a_peer_whose_stream_ended_after_the_resync_is_not_taken_for_good() {
     assert_rule_needed(Planted::R26Blind, |mut pair| async move {
         let handle = pair.promote(0).await;

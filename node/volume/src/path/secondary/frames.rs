@@ -411,11 +411,14 @@ impl Session<'_> {
         let copy = self.copy().clone();
         let geometry = copy.geometry();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
-        if copy.enter(regions.0, regions.1).await == Err(EnterError::Full) {
-            self.wait_for_writes().await?;
-            copy.flush().await?;
-            copy.keep_maps(false).await?;
-            copy.enter(regions.0, regions.1).await?;
+        match copy.enter(regions.0, regions.1).await {
+            Err(EnterError::Full) => {
+                self.wait_for_writes().await?;
+                copy.flush().await?;
+                copy.keep_maps(false).await?;
+                copy.enter(regions.0, regions.1).await?;
+            }
+            entered => entered?,
         }
         let mut journal = copy.journal();
         let slot = journal.slot(&self.primary).ok_or_else(|| self.no_replica_error())?;
