@@ -9,15 +9,20 @@
 //! A region is written only while it is `In`, that is, while a log on disk lists it. It is evicted only when
 //! its writes are on every disk, or its dirty bits are durable. The log on disk lists an evicted region until
 //! it is next written, which is harmless.
+//!
+//! A long table is stored as a bitmap, in which the regions of a large volume share bits. A region whose bit is set
+//! already is `In` at once.
 
 use std::collections::BTreeMap;
+
+use super::geometry::{Geometry, LOG_SLOTS};
 
 /// Writes are numbered from one.
 pub type WriteNumber = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Region {
-    /// A log that lists it is on disk.
+    /// The log on disk covers it, and so does any that is being written.
     logged: bool,
     /// Writes in flight.
     in_flight: u32,
@@ -32,6 +37,9 @@ pub struct Activity {
     limit: usize,
     regions: BTreeMap<u32, Region>,
     use_counter: u64,
+    regions_per_bit: u32,
+    /// The log on disk is a bitmap with these bits, and so is any that is being written.
+    is_bitmap: bool,
 }
 
 /// Whether a write may begin.
@@ -49,7 +57,19 @@ impl Activity {
     /// A table of at most `limit` regions.
     #[must_use]
     pub fn new(limit: usize) -> Self {
-        Self { limit: limit.max(2), regions: BTreeMap::new(), use_counter: 0 }
+        Self {
+            limit: limit.max(2),
+            regions: BTreeMap::new(),
+            use_counter: 0,
+            regions_per_bit: 1,
+            is_bitmap: false,
+        }
+    }
+
+    /// Sets the limit and the bitmap's granularity. No log may be on its way to the disk.
+    pub fn set_geometry(&mut self, geometry: Geometry) {
+        self.set_limit(geometry.log_slots());
+        (self.regions_per_bit, self.is_bitmap) = (geometry.regions_per_log_bit(), false);
     }
 
     /// Changes the limit. If that is lower, the next write evicts the surplus.
@@ -100,10 +120,11 @@ impl Activity {
             for region in leaving {
                 self.regions.remove(&region);
             }
+            self.is_bitmap &= self.len() > LOG_SLOTS;
         }
         for region in missing {
-            self.regions
-                .insert(region, Region { logged: false, in_flight: 0, last_write: 0, last_used: uses });
+            let logged = self.is_bit_set(region);
+            self.regions.insert(region, Region { logged, in_flight: 0, last_write: 0, last_used: uses });
         }
         let mut entry = Entry::In;
         for (_, it) in self.regions.range_mut(first..end) {
@@ -120,6 +141,12 @@ impl Activity {
         entry
     }
 
+    fn is_bit_set(&self, region: u32) -> bool {
+        let first = region - region % self.regions_per_bit;
+        let sharing = first..first.saturating_add(self.regions_per_bit);
+        self.is_bitmap && self.regions.range(sharing).any(|(_, it)| it.logged)
+    }
+
     /// Records the number of an admitted write.
     pub fn write(&mut self, first: u32, end: u32, number: WriteNumber) {
         for (_, it) in self.regions.range_mut(first..end) {
@@ -134,7 +161,8 @@ impl Activity {
         }
     }
 
-    /// The regions to log, sorted. Write them, then call [`Self::logged`] with the same list.
+    /// The regions to log, sorted. Write them, then call [`Self::logged`] with the same list, before the next
+    /// table is taken.
     #[must_use]
     pub fn table(&self) -> Vec<u32> {
         self.regions.keys().copied().collect()
@@ -145,11 +173,13 @@ impl Activity {
         for (region, it) in self.regions.iter_mut().filter(|(_, it)| !it.logged) {
             it.logged = table.binary_search(region).is_ok();
         }
+        self.is_bitmap = table.len().min(self.len()) > LOG_SLOTS;
     }
 
     /// Evicts every idle region that has settled. Returns whether the table is empty.
     pub fn settle(&mut self, mut settled: impl FnMut(u32, WriteNumber) -> bool) -> bool {
         self.regions.retain(|region, it| it.in_flight > 0 || !it.logged || !settled(*region, it.last_write));
+        self.is_bitmap &= self.len() > LOG_SLOTS;
         self.regions.is_empty()
     }
 

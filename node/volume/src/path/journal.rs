@@ -140,9 +140,11 @@ pub struct Journal {
 impl Journal {
     /// For these peers, with their persisted dirty maps.
     pub fn new(geometry: Geometry, peers: Vec<(ServerName, DirtyMap)>) -> Self {
+        let mut activity = Activity::new(geometry.log_slots());
+        activity.set_geometry(geometry);
         Self {
             geometry,
-            activity: Activity::new(geometry.log_slots()),
+            activity,
             legs: peers.into_iter().map(|(server, map)| Leg::new(server, map)).collect(),
             last_write: 0,
             pending: BTreeSet::new(),

@@ -80,7 +80,7 @@ impl ReplicaStore {
             leg.map = converted(&leg.map, before, geometry);
         }
         journal.geometry = geometry;
-        journal.activity.set_limit(geometry.log_slots());
+        journal.activity.set_geometry(geometry);
         Ok(())
     }
 }

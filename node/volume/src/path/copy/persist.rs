@@ -36,7 +36,14 @@ impl ReplicaStore {
         self.flush().await?;
         self.keep_maps(false).await?;
         let _one_at_a_time = self.log_lock.lock().await;
-        let table = self.journal().activity.table();
+        let table = {
+            let mut journal = self.journal();
+            // A growth may have lowered the number of slots.
+            if journal.activity.len() > journal.geometry.log_slots() {
+                journal.settle();
+            }
+            journal.activity.table()
+        };
         let logged = table.clone();
         self.with_management(move |it| {
             it.log(&table)?;
