@@ -14,9 +14,13 @@ use tasuki_app::{
     error::Problem,
     impact, mount_points,
 };
-use tasuki_core::{config::ClusterConfig, group::changes::ResourceChange};
+use tasuki_core::{
+    config::{ClusterConfig, mirror_disks},
+    group::changes::ResourceChange,
+};
 use tasuki_rpc::client::Client;
 use tasuki_storage::json::Json;
+use tasuki_volume::device::probe;
 
 use self::push::Stops;
 pub(super) use self::push::load_for_node;
@@ -167,6 +171,8 @@ async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), A
         warnings.extend(frozen.iter().chain(&unlimited).map(|one| rendered_problem(context, one)));
     }
     let config = &loaded.config;
+    let chooses_backend = mirror_disks(&config.groups).any(|(.., disk)| disk.backend.is_none());
+    let backend = (chooses_backend && !no_scripts).then(|| probe::describe_choice(&probe::probe()));
     let value = json!({
         "cluster": config.settings.name,
         "servers": config.servers.keys().collect::<Vec<_>>(),
@@ -175,6 +181,9 @@ async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), A
     });
     context.out.show(&value, |_| {
         let mut text = problems_text(&warnings);
+        text.extend(
+            backend.map(|backend| format!("device backend of mirrored disks on this machine: {backend}\n")),
+        );
         text.push_str(&format!(
             "{}: no errors; cluster {} with {} servers and {} groups",
             file.display(),

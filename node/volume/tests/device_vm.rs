@@ -195,3 +195,12 @@ fn r34_a_mirrored_device_of_the_user_space_block_driver_waits_for_the_next_proce
     let Some(console) = ublk else { return };
     mirrored(&console, "/dev/ublkb");
 }
+
+#[test]
+fn r34_a_ublk_device_reads_beside_a_flush_and_fails_a_full_queue_when_its_server_dies() {
+    let ublk = run("device_stalled.sh", "pair", "ublk", "bookworm-backports", "ublk_drv");
+    let Some(console) = ublk else { return };
+    for what in ["without the driver", "FUA is 1", "read beside a flush", "140 writes have failed"] {
+        assert!(console.contains(&format!("MARK {what}")), "{what} is missing in\n{console}");
+    }
+}

@@ -137,8 +137,11 @@ pub(super) async fn run_device(
         folder: PathBuf::from(device::DEVICE_DIRECTORY),
         run: plan.run.clone(),
     };
-    let attached =
-        if plan.is_read_only { Device::attach_read_only(spec).await } else { Device::attach(spec).await };
+    let attached = if plan.is_read_only {
+        Device::attach_read_only(spec).await
+    } else {
+        Device::attach_without_recovery(spec).await
+    };
     let mut device = match attached {
         Ok(device) => device,
         Err(error) => {
@@ -146,7 +149,7 @@ pub(super) async fn run_device(
             return;
         }
     };
-    tracing::info!(volume = %plan.name, device = %device.path().display(), "the device is up");
+    tracing::info!(volume = %plan.name, device = %device.path().display(), backend = ?device.backend(), "the device is up");
     let (requests, mut asked) = mpsc::channel(4);
     let held = DeviceHandle { device: device.path().to_owned(), socket, backend: device.backend(), requests };
     if ready.send(Ok(held)).is_err() {

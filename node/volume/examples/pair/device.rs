@@ -14,7 +14,7 @@ use crate::{
 
 pub fn run(backend_name: &str, (meta, data): (&Path, &Path), epoch: u64) {
     let backend = match backend_name {
-        "ublk" => DeviceBackend::Ublk,
+        "ublk" | "ublk-without-recovery" => DeviceBackend::Ublk,
         "nbd" => DeviceBackend::Nbd,
         other => panic!("{other} is not a device backend"),
     };
@@ -42,7 +42,10 @@ pub fn run(backend_name: &str, (meta, data): (&Path, &Path), epoch: u64) {
             folder: "/dev/tasuki".into(),
             run: "/run/tasuki".into(),
         };
-        let mut device = Device::attach(spec).await.unwrap();
+        let mut device = match backend_name {
+            "ublk-without-recovery" => Device::attach_without_recovery(spec).await.unwrap(),
+            _ => Device::attach(spec).await.unwrap(),
+        };
         println!("MARK {} is {}", device.path().display(), device.node().display());
         let (tx, mut commands) = mpsc::unbounded_channel();
         thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));

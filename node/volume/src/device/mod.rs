@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`fuse`] | a loop device over a FUSE file: on every kernel since 5.8 |
 //! | `nbd_kernel` | the kernel's NBD client: the device survives a restart of this process |
-//! | `ublk` | the kernel's user-space block driver: the device survives a restart of this process |
+//! | `ublk` | the kernel's user-space block driver: the device can survive a restart of this process |
 //! | `loop_device` | allocating and releasing loop devices |
 //! | `links` | a device's symbolic links |
 //! | `record` | the record that is written before a device is created |
@@ -38,7 +38,7 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use tasuki_core::config::DeviceBackend;
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::timeout};
 
 pub use error::DeviceError;
 pub use flusher::mark_process_as_io_flusher;
@@ -57,6 +57,7 @@ pub const DEVICE_DIRECTORY: &str = "/dev/tasuki";
 const OPEN_GRACE: Duration = Duration::from_secs(2);
 /// Interval of checks for users.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MODPROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The device to attach.
 #[derive(Clone, Debug)]
@@ -89,13 +90,29 @@ enum BackendDevice {
     Ublk(UblkDevice),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Recoverable,
+    Unrecoverable,
+    ReadOnly,
+}
+
 impl Device {
     /// Creates a device. Call it on the volume's I/O thread, so that requests never change threads.
     ///
     /// # Errors
     /// If the kernel has no backend, a name is taken, or a system call fails. Nothing is left behind.
     pub async fn attach(spec: DeviceSpec) -> Result<Self, DeviceError> {
-        Self::attach_as(spec, false).await
+        Self::attach_as(spec, Mode::Recoverable).await
+    }
+
+    /// The same, but a ublk device fails its I/O when this process dies. The users of one that waited for a successor
+    /// could not be killed meanwhile (R10).
+    ///
+    /// # Errors
+    /// As [`Self::attach`].
+    pub async fn attach_without_recovery(spec: DeviceSpec) -> Result<Self, DeviceError> {
+        Self::attach_as(spec, Mode::Unrecoverable).await
     }
 
     /// Creates a loop device that the kernel knows to be read-only.
@@ -103,11 +120,15 @@ impl Device {
     /// # Errors
     /// As [`Self::attach`].
     pub async fn attach_read_only(spec: DeviceSpec) -> Result<Self, DeviceError> {
-        Self::attach_as(DeviceSpec { backend: Some(DeviceBackend::Loop), ..spec }, true).await
+        Self::attach_as(DeviceSpec { backend: Some(DeviceBackend::Loop), ..spec }, Mode::ReadOnly).await
     }
 
-    fn attach_as(spec: DeviceSpec, is_read_only: bool) -> BoxFuture<'static, Result<Self, DeviceError>> {
+    fn attach_as(spec: DeviceSpec, mode: Mode) -> BoxFuture<'static, Result<Self, DeviceError>> {
         Box::pin(async move {
+            if spec.backend == Some(DeviceBackend::Ublk) {
+                let _the_probe_shows_the_result =
+                    timeout(MODPROBE_TIMEOUT, spawn_blocking(probe::load_ublk_driver)).await;
+            }
             let backends = choose_backends(spec.backend)?;
             let links = Links { own: spec.folder.join(&spec.name), configured: spec.link.clone() };
             links.check()?;
@@ -115,8 +136,7 @@ impl Device {
                 let (spec, links) = (spec.clone(), links.clone());
                 async move {
                     let record = Record { name: spec.name, backend, node: PathBuf::new(), links };
-                    let device =
-                        Self::create(record.clone(), spec.door, spec.run.clone(), is_read_only).await;
+                    let device = Self::create(record.clone(), spec.door, spec.run.clone(), mode).await;
                     if device.is_err() {
                         record.remove(&spec.run);
                     }
@@ -132,7 +152,7 @@ impl Device {
         record: Record,
         handle: VolumeHandle,
         run: PathBuf,
-        is_read_only: bool,
+        mode: Mode,
     ) -> Result<Self, DeviceError> {
         let failed = |why| DeviceError::Failed {
             what: format!("create the {} device", backend_name(record.backend)),
@@ -144,13 +164,16 @@ impl Device {
         let left = Record::read(&run, &record.name).map(|record| record.node);
         let made = match record.backend {
             DeviceBackend::Loop => BackendDevice::File(
-                FileDevice::attach(handle, &record.name, is_read_only, write).await.map_err(failed)?,
+                FileDevice::attach(handle, &record.name, mode == Mode::ReadOnly, write)
+                    .await
+                    .map_err(failed)?,
             ),
             DeviceBackend::Nbd => {
                 BackendDevice::Nbd(NbdDevice::attach(handle, &record.name, write).await.map_err(failed)?)
             }
             DeviceBackend::Ublk => {
-                let device = UblkDevice::attach(handle, &record.name, left, write).await;
+                let device =
+                    UblkDevice::attach(handle, &record.name, left, mode == Mode::Recoverable, write).await;
                 BackendDevice::Ublk(device.map_err(failed)?)
             }
         };

@@ -1,10 +1,16 @@
 //! Detects which block device backends this kernel has.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs, io,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use tasuki_core::config::DeviceBackend;
 
-use super::{fuse::open_dev_fuse, ublk};
+use super::{fuse::open_dev_fuse, record::backend_name, ublk};
+
+const UBLK_CONTROL: &str = "/dev/ublk-control";
 
 /// A backend, and whether it is available.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,21 +42,57 @@ pub fn outlives_process(backend: DeviceBackend) -> bool {
     }
 }
 
+/// Says which backend a disk gets by default, and why not a better one.
+#[must_use]
+pub fn describe_choice(backends: &[Support]) -> String {
+    let chosen =
+        backends.iter().find(|it| it.missing.is_none()).map_or("none", |it| backend_name(it.backend));
+    let reason =
+        |it: &Support| Some(format!("not {}, because {}", backend_name(it.backend), it.missing.as_ref()?));
+    [chosen.to_owned()].into_iter().chain(backends.iter().map_while(reason)).collect::<Vec<_>>().join("; ")
+}
+
+/// Loads the ublk driver where it could be used, unless the administrator has blacklisted it. Unlike the loop and FUSE
+/// drivers, it is not loaded on demand. Blocks.
+pub(super) fn load_ublk_driver() {
+    if Path::new(UBLK_CONTROL).exists() || check_host_for_ublk().is_err() {
+        return;
+    }
+    let output = Command::new("modprobe").args(["-b", "ublk_drv"]).stdin(Stdio::null()).output();
+    let error = match output {
+        Ok(output) if output.status.success() => return,
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => format!("modprobe: {error}"),
+    };
+    tracing::warn!(error, "cannot load the module ublk_drv");
+}
+
 fn check_ublk() -> Result<(), String> {
-    require_path("/dev/ublk-control", "`modprobe ublk_drv` (Linux 6.5 and later)")?;
+    check_host_for_ublk()?;
+    let is_loaded = Path::new(UBLK_CONTROL).exists();
+    is_loaded.then_some(()).ok_or_else(|| "the module `ublk_drv` is not loaded".to_owned())
+}
+
+fn check_host_for_ublk() -> Result<(), String> {
     // Older drivers cannot copy data by reads and writes, and do not say so.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").map_err(|error| error.to_string())?;
     if version(&release).is_none_or(|version| version < (6, 5)) {
-        return Err(format!(
-            "its driver is from Linux {}, but Linux 6.5 or later is required",
-            release.trim()
-        ));
+        return Err(format!("it needs Linux 6.5 or later, and this is {}", release.trim()));
+    }
+    if fs::read_to_string("/proc/self/mounts").is_ok_and(|mounts| !has_devtmpfs(&mounts)) {
+        return Err("its devices would not appear in this /dev, which is no devtmpfs".to_owned());
     }
     ublk::check_io_uring().map_err(|error| {
         format!(
             "it needs io_uring, which is not permitted here ({error}): see `sysctl kernel.io_uring_disabled`"
         )
     })
+}
+
+/// A container usually has a copy of the nodes that existed at its start.
+fn has_devtmpfs(mounts: &str) -> bool {
+    let topmost = mounts.lines().rfind(|line| line.split(' ').nth(1) == Some("/dev"));
+    topmost.is_some_and(|line| line.split(' ').nth(2) == Some("devtmpfs"))
 }
 
 /// The first two numbers of a kernel's release.
@@ -88,6 +130,25 @@ fn require_path(path: &str, remedy: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_choice_names_only_the_better_backends_that_are_missing() {
+        let describe = |missing: [Option<&str>; 3]| {
+            let support =
+                |(it, missing): (_, Option<&str>)| Support { missing: missing.map(str::to_owned), ..it };
+            describe_choice(&probe().into_iter().zip(missing).map(support).collect::<Vec<_>>())
+        };
+        assert_eq!(describe([None, Some("b"), None]), "ublk");
+        assert_eq!(describe([Some("a"), None, Some("c")]), "loop; not ublk, because a");
+        assert!(describe([Some("a"); 3]).starts_with("none; not ublk, because a; not loop"));
+    }
+
+    #[test]
+    fn only_the_topmost_mount_on_dev_counts() {
+        let host = "udev /dev devtmpfs rw 0 0\ntmpfs /dev/shm tmpfs rw 0 0\n";
+        assert!(has_devtmpfs(host));
+        assert!(!has_devtmpfs(&format!("{host}tmpfs /dev tmpfs rw 0 0\n")));
+    }
 
     #[test]
     fn a_release_has_two_numbers_that_count() {

@@ -41,8 +41,12 @@ pub(super) const FETCH: u32 = encoded(IOC_READ | IOC_WRITE, 16, 0x20);
 /// Completes a request and fetches the next.
 pub(super) const COMMIT_AND_FETCH: u32 = encoded(IOC_READ | IOC_WRITE, 16, 0x21);
 
-/// User recovery, reissue of requests in flight, ioctl-encoded commands, and user copy.
-const FEATURE_FLAGS: u64 = 8 | 16 | 64 | 128;
+/// The features that are required: ioctl-encoded commands, and user copy.
+const FEATURE_FLAGS: u64 = 64 | 128;
+/// User recovery, with reissue of the requests in flight.
+const RECOVERY_FLAGS: u64 = 8 | 16;
+/// A driver that cannot resize a device clears it.
+const UPDATE_SIZE_FLAG: u64 = 1 << 10;
 
 /// `struct ublksrv_ctrl_cmd`.
 #[derive(Clone, Copy, Default)]
@@ -76,8 +80,9 @@ pub(super) struct Info {
     pub(super) device: u32,
     /// It is quiesced, waiting for a new server.
     pub(super) quiesced: bool,
-    /// The driver supports all of our flags.
+    /// The driver supports the required features.
     pub(super) supports_flags: bool,
+    pub(super) can_grow: bool,
     /// Our mark, which identifies the device.
     pub(super) mark: u64,
 }
@@ -87,13 +92,14 @@ pub(super) const INFO_LEN: usize = 64;
 
 impl Info {
     /// The request for a new device with any free id.
-    pub(super) fn new_device_request(mark: u64) -> [u8; INFO_LEN] {
+    pub(super) fn new_device_request(mark: u64, outlives_process: bool) -> [u8; INFO_LEN] {
+        let flags = FEATURE_FLAGS | UPDATE_SIZE_FLAG | if outlives_process { RECOVERY_FLAGS } else { 0 };
         let mut bytes = [0; INFO_LEN];
         bytes[0..2].copy_from_slice(&1_u16.to_ne_bytes());
         bytes[2..4].copy_from_slice(&QUEUE_DEPTH.to_ne_bytes());
         bytes[8..12].copy_from_slice(&MAX_IO_BYTES.to_ne_bytes());
         bytes[12..16].copy_from_slice(&u32::MAX.to_ne_bytes());
-        bytes[24..32].copy_from_slice(&FEATURE_FLAGS.to_ne_bytes());
+        bytes[24..32].copy_from_slice(&flags.to_ne_bytes());
         bytes[32..40].copy_from_slice(&mark.to_ne_bytes());
         bytes
     }
@@ -106,6 +112,7 @@ impl Info {
             device: u32::from_ne_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]),
             quiesced: u16::from_ne_bytes([bytes[4], bytes[5]]) == 2,
             supports_flags: u64::from_ne_bytes(flags) & FEATURE_FLAGS == FEATURE_FLAGS,
+            can_grow: u64::from_ne_bytes(flags) & UPDATE_SIZE_FLAG != 0,
             mark: u64::from_ne_bytes(mark),
         }
     }
@@ -193,8 +200,14 @@ mod tests {
 
     #[test]
     fn a_device_request_is_read_back_and_does_not_wait() {
-        let mut wished = Info::new_device_request(0x1234_5678_9abc);
-        let info = Info { device: u32::MAX, quiesced: false, supports_flags: true, mark: 0x1234_5678_9abc };
+        let mut wished = Info::new_device_request(0x1234_5678_9abc, false);
+        let info = Info {
+            device: u32::MAX,
+            quiesced: false,
+            supports_flags: true,
+            can_grow: true,
+            mark: 0x1234_5678_9abc,
+        };
         assert_eq!(Info::read(&wished), info);
         // A driver that cannot copy data by reads and writes clears that flag.
         wished[24] &= !128;

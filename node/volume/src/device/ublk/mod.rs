@@ -1,14 +1,14 @@
 //! The `ublk` backend: the kernel's user-space block driver (Linux 6.5 and later).
 //!
-//! If this process dies, the device waits for the next one, and reissues the requests that were in flight
-//! (R34). It is identified by a mark derived from its volume's name.
+//! If this process dies, the device either fails, or waits for the next one and reissues the requests that were in
+//! flight (R34). It is identified by a mark derived from its volume's name.
 
 mod abi;
 mod queue;
 mod ring;
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{self, File, OpenOptions},
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -22,7 +22,7 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::abi::{Control, INFO_LEN, Info, control, parameters};
+use self::abi::{Control, INFO_LEN, Info, QUEUE_DEPTH, control, parameters};
 use super::isolated::run_isolated;
 use crate::block::VolumeHandle;
 
@@ -30,6 +30,8 @@ use crate::block::VolumeHandle;
 const KERNEL_SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Retry interval during that time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The kernel's internal code, with which older drivers answer an unknown command.
+const ENOTSUPP: i32 = 524;
 
 /// A ublk device.
 #[derive(Debug)]
@@ -46,11 +48,13 @@ impl UblkDevice {
         handle: VolumeHandle,
         name: &str,
         left: Option<PathBuf>,
+        outlives_process: bool,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let mark = mark_of(name);
         let (size, block) = (handle.size.get(), handle.block.clamp(512, 4096).next_power_of_two());
-        let prepared = spawn_blocking(move || prepare(mark, left.as_deref(), size, block, record));
+        let prepared =
+            spawn_blocking(move || prepare(mark, left.as_deref(), outlives_process, size, block, record));
         let PreparedDevice { number, recovers, node, device } =
             prepared.await.map_err(io::Error::other)??;
         let (ready_tx, mut ready) = watch::channel(false);
@@ -67,7 +71,11 @@ impl UblkDevice {
             send_control_isolated(
                 command,
                 Control { data: u64::from(std::process::id()), ..Control::for_device(number) },
-            )
+            )?;
+            if !recovers && let Err(error) = keep_one_tag_free(number) {
+                tracing::warn!(number, %error, "cannot limit the queue of a ublk device");
+            }
+            Ok(())
         });
         match begun.await.map_err(io::Error::other).and_then(|begun| begun) {
             Ok(()) => Ok(device),
@@ -93,13 +101,20 @@ impl UblkDevice {
 
     /// Needs Linux 6.16.
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
-        let ctrl_cmd = Control { data: size >> 9, ..Control::for_device(self.number) };
-        let done = spawn_blocking(move || send_control(control::UPDATE_SIZE, ctrl_cmd, &mut []));
-        done.await.map_err(io::Error::other)?.map_err(|error| {
-            let remedy =
-                "before Linux 6.16, a ublk device gets its new size when its group is moved or restarted";
-            io::Error::new(error.kind(), format!("{error}; {remedy}"))
-        })
+        let number = self.number;
+        let resize = move || match info(number)? {
+            Some(Info { can_grow: false, .. }) => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "the replicas have their new size, but before Linux 6.16 a ublk device gets its new size when its \
+                 group is moved or restarted; grow the file system after that",
+            )),
+            _ => send_control(
+                control::UPDATE_SIZE,
+                Control { data: size >> 9, ..Control::for_device(number) },
+                &mut [],
+            ),
+        };
+        spawn_blocking(resize).await.map_err(io::Error::other)?
     }
 
     /// Syncs, stops and deletes the device.
@@ -130,6 +145,15 @@ impl Drop for UblkDevice {
     fn drop(&mut self) {
         self.server.abort();
     }
+}
+
+/// Before Linux 6.15, the driver notices a dead server by the cancellation of an idle tag, or else only when a request
+/// times out. The kernel drains the queue for these settings.
+fn keep_one_tag_free(number: u32) -> io::Result<()> {
+    run_isolated(&[], move || {
+        let set = |name, value: &str| fs::write(format!("/sys/block/ublkb{number}/queue/{name}"), value);
+        set("scheduler", "none").and_then(|()| set("nr_requests", &(QUEUE_DEPTH - 1).to_string()))
+    })?
 }
 
 /// Checks that io_uring, the driver's only interface, is permitted.
@@ -170,12 +194,13 @@ struct PreparedDevice {
 fn prepare(
     mark: u64,
     left: Option<&Path>,
+    outlives_process: bool,
     size: u64,
     block: u32,
     record: impl Fn(&Path) -> io::Result<()>,
 ) -> io::Result<PreparedDevice> {
     let left = left.and_then(number_of);
-    let recovers = left.is_some_and(|number| match recover(number, mark) {
+    let recovers = left.filter(|_| outlives_process).is_some_and(|number| match recover(number, mark) {
         Ok(recovers) => recovers,
         Err(error) => {
             tracing::warn!(number, %error, "cannot recover a leftover ublk device; creating a new one");
@@ -188,7 +213,7 @@ fn prepare(
             if let Some(number) = left {
                 remove_leftover(number, mark)?;
             }
-            let mut info = Info::new_device_request(mark);
+            let mut info = Info::new_device_request(mark, outlives_process);
             send_control(control::ADD_DEVICE, Control::for_device(u32::MAX), &mut info)?;
             let Info { device, supports_flags: able, .. } = Info::read(&info);
             if !able {
@@ -241,7 +266,9 @@ fn info(number: u32) -> io::Result<Option<Info>> {
 fn delete(number: u32) -> io::Result<()> {
     match send_control(control::DELETE_DEVICE_LATER, Control::for_device(number), &mut []) {
         // Drivers before Linux 6.9 have only a blocking delete, so use a thread.
-        Err(error) if matches!(error.raw_os_error(), Some(nix::libc::EOPNOTSUPP | nix::libc::EINVAL)) => {
+        Err(error)
+            if matches!(error.raw_os_error(), Some(nix::libc::EOPNOTSUPP | nix::libc::EINVAL | ENOTSUPP)) =>
+        {
             thread::spawn(move || {
                 if let Err(error) = send_control(control::DELETE_DEVICE, Control::for_device(number), &mut [])
                 {
