@@ -1,7 +1,7 @@
-//! Planned work on a mirrored disk raises no error: its creation, a change of the resync limit, moves, and a
+//! Planned work on a mirrored disk raises no error: its creation, changed settings, moves, and a
 //! requested or paused resync.
 
-use std::{io, time::Duration};
+use std::{fs, io, process::Command, time::Duration};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -45,7 +45,7 @@ fn a_new_mirror_a_changed_resync_limit_moves_and_a_rebuild_raise_no_error() {
     let disk = RawDisk::new(&cluster, "planned", cluster.lab().folder());
     // A resync skips holes and equal blocks.
     for (server, byte) in [(0, 1), (1, 2)] {
-        std::fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
+        fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
     }
 
     done(disk.push(&keys(CRAWL)));
@@ -94,7 +94,7 @@ fn a_pause_outlasts_the_node_and_can_be_ended_while_the_peer_is_away() {
     done(cluster.await_newest_level());
     let disk = RawDisk::new(&cluster, "paused", cluster.lab().folder());
     for (server, byte) in [(0, 1), (1, 2)] {
-        std::fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
+        fs::write(disk.data_area(server), vec![byte; 64 << 20]).unwrap();
     }
     done(disk.push(&keys(CRAWL)));
     let link = |status: &Value| status["copies"][1]["link"].clone();
@@ -114,4 +114,38 @@ fn a_pause_outlasts_the_node_and_can_be_ended_while_the_peer_is_away() {
     done(disk.command("resume", &[]));
     done(cluster.power_on(1));
     assert_eq!(link(&resyncing()), "sync_target");
+}
+
+#[test]
+fn r33_acknowledge_flush_does_not_wait_for_the_secondary_and_is_changed_without_a_resync() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let cluster = done(Cluster::start(ClusterOptions::with_detect(DETECT).unwrap()));
+    done(cluster.await_newest_level());
+    let disk = RawDisk::new(&cluster, "cached", cluster.lab().folder());
+    let keys = "size = \"4 MiB\"\nknown_equal = true";
+    done(disk.push(&format!("{keys}\nacknowledge = \"flush\"")));
+    let primary = done(disk.await_in_sync());
+    let (before, device) = (done(disk.status()), format!("of={}", done(disk.device(primary)).display()));
+    let write = |option: &str| {
+        let options = ["if=/dev/urandom", &device, "bs=4k", "count=1", "oflag=direct", option];
+        done(succeeded(&Command::new("dd").args(options).output().unwrap()));
+    };
+    let are_equal = || fs::read(disk.data_area(0)).unwrap() == fs::read(disk.data_area(1)).unwrap();
+    write("conv=fsync");
+
+    let secondary = done(cluster.mirror_process(1 - primary));
+    done(secondary.signal(Signal::SIGSTOP));
+    write("seek=5");
+    done(secondary.signal(Signal::SIGCONT));
+    write("conv=fsync");
+    assert!(are_equal());
+
+    done(disk.push(keys));
+    write("conv=fsync");
+    done(disk.await_in_sync());
+    // A write that had waited for the stopped secondary would have outdated it.
+    let after = done(disk.status());
+    assert_eq!([&after["epoch"], &after["generation"]], [&before["epoch"], &before["generation"]]);
 }

@@ -184,6 +184,16 @@ fn r29_r32_what_was_flushed_survives_torn_and_reordered_writes_and_what_differs_
     assert!(met(&verdict, "log blocks") > 64, "the log did not go round its ring: {verdict}");
 }
 
+#[test]
+fn r33_with_acknowledge_flush_both_replicas_keep_what_was_flushed_at_every_power_loss() {
+    let Some(verdict) = replay("all flush", 600) else { return };
+    let verdict = verdict.unwrap();
+    println!("{verdict}");
+    for what in ["with the second copy out", "blocks differed", "resyncs"] {
+        assert!(met(&verdict, what) > 0, "{what}: {verdict}");
+    }
+}
+
 /// Asserts that the check above detects an injected bug.
 fn is_noticed(rule: &str) {
     match replay(rule, 300) {

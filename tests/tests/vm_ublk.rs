@@ -76,6 +76,7 @@ type = "mirror_disk"
 metadata = "/dev/vdc"
 data = "/dev/vdd"
 mount = "/srv"
+acknowledge = "flush"
 
 [[group.resource]]
 name = "address"

@@ -119,7 +119,7 @@ pub trait VolumePath: Send + Sync + 'static {
     fn repair(&self, peer: &ServerName, source: &ServerName) {
         self.verify(peer, source != peer);
     }
-    /// Applies the settings that need no reopening: the resync rate, the disk's timeout and those of snapshots.
+    /// Applies the settings that need no reopening: the resync rate, `disk_timeout`, `acknowledge` and those of snapshots.
     fn set_limits(&self, _config: &MirrorDiskConfig) {}
     /// Sets the servers with the other replicas, and the group whose volumes stay at one moment (R51). It has an effect
     /// only where there is a [`Self::report`].

@@ -8,11 +8,13 @@ mod path_common;
 
 mod nbd_clients;
 mod nbd_garbage;
+mod path_acknowledge;
 mod path_beside;
 mod path_bound;
 mod path_drives;
 mod path_full;
 mod path_integrity;
+mod path_large;
 mod path_log_full;
 mod path_pair;
 mod path_resize;

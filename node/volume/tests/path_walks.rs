@@ -9,6 +9,7 @@ use proptest::{
     strategy::ValueTree,
     test_runner::{Config, TestRunner},
 };
+use tasuki_core::config::Acknowledge;
 use tasuki_volume::path::Planted;
 
 use crate::path_common::{
@@ -45,6 +46,15 @@ proptest! {
         steps in prop::collection::vec(step(), 1..40),
     ) {
         walk(&steps, None);
+    }
+
+    #[test]
+    fn r33_with_acknowledge_flush_nothing_flushed_is_lost_and_a_move_loses_nothing(
+        steps in prop::collection::vec(step(), 1..40),
+    ) {
+        let mut pair = Pair::new(None);
+        pair.acknowledge = Acknowledge::Flush;
+        walk::walk(|| pair, &BLOCKS, &steps);
     }
 }
 

@@ -83,6 +83,37 @@ pub struct MirrorDiskConfig {
     /// Any but the default needs feature level 17.
     #[serde(default, skip_serializing_if = "SnapshotConfig::is_default")]
     pub snapshots: SnapshotConfig,
+    /// Any but the default needs feature level 28.
+    #[serde(default, skip_serializing_if = "Acknowledge::is_default")]
+    pub acknowledge: Acknowledge,
+}
+
+/// The requests that wait for the secondary (R33).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Acknowledge {
+    /// Every write.
+    #[default]
+    Write,
+    /// Flushes and FUA writes, as with a drive that has a write cache.
+    Flush,
+}
+
+impl Acknowledge {
+    /// The most writes that are acknowledged and still on their way to the secondary. A longer queue would make a slow
+    /// but healthy drive there exceed `peer_timeout`.
+    #[must_use]
+    pub fn max_writes_ahead(self) -> usize {
+        match self {
+            Self::Write => 0,
+            Self::Flush => 16,
+        }
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// How a mirrored disk's snapshots are taken and stored.
@@ -243,6 +274,7 @@ impl MirrorDiskConfig {
             disk_timeout: DISK_TIMEOUT,
             sector_size: SECTOR_SIZE,
             snapshots: SnapshotConfig::default(),
+            acknowledge: Acknowledge::Write,
         }
     }
 

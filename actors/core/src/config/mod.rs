@@ -49,8 +49,8 @@ pub use fence_agent::{AgentDevice, FenceFinding, FenceSeverity, RESERVED_FENCE_P
 pub use fencing::{FenceConfig, FenceKind, HIDDEN, is_secret};
 pub use group::{Automatic, Exclusive, GroupConfig, Placement, Startup};
 pub use mirror::{
-    Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorAreas, MirrorDiskConfig, MountUsers,
-    OnDiskFailure, SnapshotConfig, mirror_disks, mirror_monitors,
+    Acknowledge, Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorAreas, MirrorDiskConfig,
+    MountUsers, OnDiskFailure, SnapshotConfig, mirror_disks, mirror_monitors,
 };
 pub use monitor::{MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget};
 pub use mount_points::NestedMount;

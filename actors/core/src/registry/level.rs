@@ -93,11 +93,13 @@ impl Level {
     /// The replica of a stopped group's only complete server can be outdated, so that it is rebuilt. A push keeps the
     /// areas through which a diskless primary serves.
     pub const OFFLINE_REBUILD: Self = Self(27);
+    /// The key `acknowledge` of a mirrored disk.
+    pub const WRITE_CACHE: Self = Self(28);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::OFFLINE_REBUILD;
+pub const KNOWN: Level = Level::WRITE_CACHE;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

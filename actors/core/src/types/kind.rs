@@ -224,6 +224,7 @@ impl ResourceKind {
             Self::Exec(exec) if !exec.limits.is_none() || exec.recover.is_some() => Level::SET_ASIDE,
             Self::Exec(exec) if exec.only_configures => Level::PATIENCE,
             Self::FloatingIp(address) if !address.extras.is_none() || address.is_labelled() => Level::ROLES,
+            Self::MirrorDisk(disk) if !disk.acknowledge.is_default() => Level::WRITE_CACHE,
             Self::MirrorDisk(disk) if !disk.snapshots.is_default() => Level::REPLICAS,
             Self::MirrorDisk(disk) if disk.has_small_sectors() => Level::RECIPES,
             Self::MirrorDisk(disk) if disk.has_integrity_keys() => Level::INTEGRITY,

@@ -78,6 +78,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
         )
         .default(Preset::Text("diskless")),
         attribute(
+            "acknowledge",
+            AttributeKind::Word(&["write", "flush"]),
+            "The requests that wait for the secondary: every write, or only flushes and FUA writes.",
+        )
+        .default(Preset::Text("write")),
+        attribute(
             "peer_timeout",
             DURATION,
             "A peer that does not acknowledge a write in this time is dropped; 0 waits as long as it is \

@@ -34,6 +34,7 @@ impl ReplicaConfig {
             metadata: other.disk.metadata.clone(),
             per_server: other.disk.per_server.clone(),
             snapshots: other.disk.snapshots.clone(),
+            acknowledge: other.disk.acknowledge,
             ..self.disk.clone()
         };
         has_same_areas && self.rules == other.rules && disk == other.disk

@@ -18,6 +18,7 @@
 //! | `automatic` | Whether a returning replica is resynced automatically | `true` |
 //! | `resync` | The minimum and maximum resync rate per second: `{ floor, ceiling }` | 10 MiB, no limit |
 //! | `on_disk_failure` | If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group | `diskless` |
+//! | `acknowledge` | The requests that wait for the secondary: every `write`, or only a [`flush`](mirror.md#acknowledge-at-the-flush) or FUA write. Needs feature level 28 | `write` |
 //! | `peer_timeout` | A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up | `10s` |
 //! | `disk_timeout` | A disk that takes longer for a request [hangs](mirror-drives.md#slow-and-hung-drives), and is not used if the other replica is in sync. `0s` waits for ever. Needs feature level 13 | `30s` |
 //! | `verify_every` | The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`. Needs feature level 13 | never |
@@ -36,8 +37,8 @@ use std::{path::PathBuf, time::Duration};
 
 use tasuki_core::{
     config::{
-        Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorDiskConfig, MountUsers, OnDiskFailure,
-        SnapshotConfig,
+        Acknowledge, Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorDiskConfig, MountUsers,
+        OnDiskFailure, SnapshotConfig,
     },
     types,
 };
@@ -67,6 +68,12 @@ pub(crate) const ON_DISK_FAILURE: [(&str, OnDiskFailure); 2] =
 pub(crate) const MOUNT_USERS: [(&str, MountUsers); 2] =
     [("end", MountUsers::End), ("wait", MountUsers::Wait)];
 
+pub(crate) const ACKNOWLEDGE: [(&str, Acknowledge); 2] =
+    [("write", Acknowledge::Write), ("flush", Acknowledge::Flush)];
+
+/// The mount options with which a file system sends no flushes.
+const WITHOUT_BARRIERS: [&str; 3] = ["nobarrier", "barrier=0", "barrier=none"];
+
 const FILESYSTEMS: [(&str, ()); 6] =
     [("ext4", ()), ("ext3", ()), ("ext2", ()), ("xfs", ()), ("btrfs", ()), ("reiserfs", ())];
 
@@ -91,7 +98,7 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
     let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
     let flag = |key, default| section.boolean(key).map_or(default, Spanned::into_inner);
     let (floor, ceiling) = resync(section);
-    let config = MirrorDiskConfig {
+    let mut config = MirrorDiskConfig {
         filesystem: filesystem(section).unwrap_or_else(|| default.filesystem.clone()),
         mount_options: keys::mount_options(section),
         check: flag("fsck", default.check),
@@ -118,6 +125,7 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
             .map_or(default.mount_users, Spanned::into_inner),
         ..default
     };
+    config.acknowledge = acknowledge(section, &config.mount_options).unwrap_or_default();
     MirrorDraft {
         config,
         data: keys::path(section, "data"),
@@ -131,6 +139,28 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
         export_port: tcp_port(section, "export_port"),
         span: section.span.clone(),
     }
+}
+
+fn acknowledge(section: &Section<'_>, mount_options: &[String]) -> Option<Acknowledge> {
+    let acknowledge = section.choice("acknowledge", &ACKNOWLEDGE)?;
+    let mut options = mount_options.iter().flat_map(|options| options.split(','));
+    let conflict = match options.find(|option| WITHOUT_BARRIERS.contains(&option.trim())) {
+        Some(option) => Some((format!("the mount option `{option}`"), "a file system that sends flushes")),
+        // A client that reconnects to the next primary does not repeat its acknowledged writes.
+        None => (section.has_key("export_port") && !section.has_key("mount"))
+            .then(|| ("a writable `export_port`".to_owned(), "writers that end with their server")),
+    };
+    if let Some((found, expected)) = conflict.filter(|_| *acknowledge.get_ref() == Acknowledge::Flush) {
+        let message = format!("{} would lose committed data at a failover", section.what);
+        let problem = section
+            .reading
+            .problem(Code::BadValue, &acknowledge.span(), message)
+            .found(format!("`acknowledge = \"flush\"` with {found}"))
+            .expected(expected)
+            .remedy("remove one of the two");
+        section.reading.add(problem);
+    }
+    Some(acknowledge.into_inner())
 }
 
 fn snapshots(section: &Section<'_>) -> SnapshotConfig {

@@ -9,7 +9,9 @@ use super::{
     text::{inline, keyword_for, quoted, quoted_key, string_list, time},
 };
 use crate::{
-    section::mirror_disk::{BACKENDS, COMPRESSION, FORCE, MOUNT_USERS, ON_DISK_FAILURE, defaults},
+    section::mirror_disk::{
+        ACKNOWLEDGE, BACKENDS, COMPRESSION, FORCE, MOUNT_USERS, ON_DISK_FAILURE, defaults,
+    },
     units::format_size,
 };
 
@@ -61,6 +63,12 @@ pub(super) fn write(section: &mut TomlSection, disk: &MirrorDiskConfig) {
         &failure(default.on_disk_failure),
         "on_disk_failure",
         failure(disk.on_disk_failure),
+    );
+    let acknowledge = |acknowledge| quoted(keyword_for(&ACKNOWLEDGE, acknowledge));
+    section.pair_unless_default(
+        &acknowledge(default.acknowledge),
+        "acknowledge",
+        acknowledge(disk.acknowledge),
     );
     section.time_unless_default(default.peer_timeout, "peer_timeout", disk.peer_timeout);
     section.time_unless_default(default.disk_timeout, "disk_timeout", disk.disk_timeout);

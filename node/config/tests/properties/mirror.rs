@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use proptest::{collection, option, prelude::*};
 use tasuki_core::config::{
-    ClusterConfig, Compression, DeviceBackend, InitialCopy, MirrorAreas, MirrorDiskConfig, MountUsers,
-    OnDiskFailure, ResourceConfig, ResourceKind, mirror_monitors,
+    Acknowledge, ClusterConfig, Compression, DeviceBackend, InitialCopy, MirrorAreas, MirrorDiskConfig,
+    MountUsers, OnDiskFailure, ResourceConfig, ResourceKind, mirror_monitors,
 };
 
 use super::{duration, final_action};
@@ -84,6 +84,11 @@ pub(super) fn put_on(mut config: ClusterConfig, disks: Vec<Disk>) -> ClusterConf
         (snapshots.limit, snapshots.before_resync) = (size.map(|mebibytes| mebibytes << 20), tcp);
         let value = MirrorDiskConfig {
             snapshots,
+            acknowledge: if mounted && mount_options.is_empty() {
+                Acknowledge::Flush
+            } else {
+                Acknowledge::Write
+            },
             size: size.map(|mebibytes| mebibytes << 20),
             per_server: if single {
                 BTreeMap::from([(group.servers[0].clone(), areas)])

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent, VolumePath, VolumeView};
 use tasuki_core::{
-    config::MirrorDiskConfig,
+    config::{Acknowledge, MirrorDiskConfig},
     ids::{Epoch, Generation, GroupName, ServerName},
     mirror::{
         handshake::LocalCopy,
@@ -51,6 +51,8 @@ pub(super) struct SystemPath {
     withdrawn: AtomicBool,
     /// Serialises attach, detach and resize.
     changing: tokio::sync::Mutex<()>,
+    /// For the next device. The file system on the current one may be mounted without barriers.
+    acknowledge: Mutex<Acknowledge>,
     groups: Groups,
     snapshots: SnapshotExports,
     close: Close,
@@ -78,10 +80,15 @@ impl SystemPath {
             held: Mutex::default(),
             withdrawn: AtomicBool::default(),
             changing: tokio::sync::Mutex::default(),
+            acknowledge: Mutex::default(),
             groups,
             snapshots,
             close,
         }
+    }
+
+    fn lock_acknowledge(&self) -> MutexGuard<'_, Acknowledge> {
+        self.acknowledge.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock_held(&self) -> MutexGuard<'_, Option<DeviceHandle>> {
@@ -138,6 +145,10 @@ impl VolumePath for SystemPath {
     fn set_limits(&self, config: &MirrorDiskConfig) {
         let MirrorDiskConfig { resync_floor, resync_ceiling, disk_timeout, .. } = *config;
         self.volume.set_limits(Limits { resync_floor, resync_ceiling, disk_timeout });
+        *self.lock_acknowledge() = config.acknowledge;
+        if config.acknowledge == Acknowledge::Write {
+            self.volume.set_acknowledge(Acknowledge::Write);
+        }
         self.snapshots.configure(&self.volume, config.snapshots.clone());
     }
 
@@ -166,6 +177,7 @@ impl VolumePath for SystemPath {
         if let Some(held) = &*self.lock_held() {
             return Ok(held.device.clone());
         }
+        self.volume.set_acknowledge(*self.lock_acknowledge());
         let (handle, plan, events) = (self.volume.door(), self.plan.clone(), self.events.clone());
         let (ready, up) = oneshot::channel();
         self.volume.spawn(move || device::run_device(plan, handle, events, ready).boxed_local());

@@ -4,6 +4,7 @@
 //! ```text
 //!  pair write DIR SEED WRITES RULE    writes through the data path to DIR/{meta1,data1,meta2,data2}, and records
 //!                                     flushes in DIR/ledger; RULE is `all`, or a safety rule to disable
+//!  pair write … RULE flush            the same with `acknowledge = "flush"`
 //!  pair check IMAGE SEED FLUSHED      checks a disk after a power loss
 //!  pair replay LOG SEED               simulates a power loss at each flush that dm-log-writes recorded
 //!  pair table                         prints the five areas of the disk, for dmsetup
@@ -31,6 +32,7 @@ mod write;
 use std::path::Path;
 
 use apart::ReplicaPaths;
+use tasuki_core::config::Acknowledge;
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -38,7 +40,22 @@ fn main() {
     let number = |arg: &str| arg.parse::<u64>().unwrap();
     match args.as_slice() {
         ["write", dir, seed, writes, rule] => {
-            write::run(Path::new(dir), number(seed), number(writes), write::without(rule));
+            write::run(
+                Path::new(dir),
+                number(seed),
+                number(writes),
+                write::without(rule),
+                Acknowledge::Write,
+            );
+        }
+        ["write", dir, seed, writes, rule, "flush"] => {
+            write::run(
+                Path::new(dir),
+                number(seed),
+                number(writes),
+                write::without(rule),
+                Acknowledge::Flush,
+            );
         }
         ["check", image, seed, flushed] => check::image(Path::new(image), number(seed), number(flushed)),
         ["replay", log, seed] => check::replay(Path::new(log), number(seed)),

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, io::Write as _, net::SocketAddr, path::Path, sy
 use async_trait::async_trait;
 use bytes::Bytes;
 use tasuki_core::{
+    config::Acknowledge,
     ids::{Epoch, Generation, ServerName, VolumeName},
     mirror::state::PeerMode,
 };
@@ -91,7 +92,7 @@ pub fn without(rule: &str) -> Option<Planted> {
     planted
 }
 
-pub fn run(dir: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
+pub fn run(dir: &Path, seed: u64, writes: u64, planted: Option<Planted>, acknowledge: Acknowledge) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let area = |name: &str| -> Arc<dyn Area> { Arc::new(FileArea::data(&dir.join(name), None).unwrap()) };
@@ -103,6 +104,7 @@ pub fn run(dir: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
         let mut first = open((meta, area("data1")), ("kiki", "lala"), &reception, options.clone());
         let second = open((area("meta2"), area("data2")), ("lala", "kiki"), &reception, options);
         reception.add("data".into(), &second.volume);
+        first.volume.set_acknowledge(acknowledge);
         begin(&mut first, 1).await;
         let in_step = first.volume.set_peer(&"lala".into(), PeerMode::Required).await;
         assert!(in_step, "two blank copies are equal");

@@ -8,6 +8,7 @@ use std::{
 
 use futures::FutureExt;
 use tasuki_core::{
+    config::Acknowledge,
     ids::{Epoch, Generation, ServerName},
     mirror::{
         DiskState, LinkState, Role,
@@ -18,8 +19,8 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{Area, Management};
 use tokio::{
+    runtime::{Builder, LocalOptions, LocalRuntime},
     sync::{mpsc, oneshot},
-    task::LocalSet,
 };
 
 use super::{
@@ -102,13 +103,19 @@ impl Volume {
         let shared = Arc::new(Shared::new(options, events_tx));
         shared.status().disk_failed = copy.failed();
         let (calls, incoming) = mpsc::unbounded_channel();
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(DiskError::from)?;
+        let (started, has_started) = std::sync::mpsc::channel();
         let (of_engine, engine_shared) = (copy.clone(), shared.clone());
-        thread::Builder::new()
-            .name(format!("vol-{}", copy.volume))
-            .spawn(move || run(runtime, of_engine, engine_shared, dialer, incoming))
-            .map_err(DiskError::from)?;
+        // With a `LocalSet`, each handover between its tasks and the runtime's would cost a poll of the kernel.
+        let serve =
+            move || match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
+                Ok(runtime) => {
+                    let _the_opener_waits = started.send(Ok(()));
+                    run(runtime, of_engine, engine_shared, dialer, incoming);
+                }
+                Err(error) => drop(started.send(Err(DiskError::from(error)))),
+            };
+        thread::Builder::new().name(format!("vol-{}", copy.volume)).spawn(serve).map_err(DiskError::from)?;
+        has_started.recv().map_err(|_| PathError::Ended)??;
         let gate = Arc::new(ReplicaGate::new(copy.clone(), shared.clone()));
         Ok((Arc::new(Self { copy, shared, gate, calls }), events))
     }
@@ -264,6 +271,11 @@ impl Volume {
     pub fn set_limits(&self, limits: Limits) {
         *self.shared.limits() = limits;
         self.run_on_engine(|engine| engine.publish());
+    }
+
+    /// Sets the requests that wait for the peers (R33). Applies at once.
+    pub fn set_acknowledge(&self, acknowledge: Acknowledge) {
+        self.run_on_engine(move |engine| engine.acknowledge.set(acknowledge));
     }
 
     /// Sets the servers that have the other replicas, and the volumes with which this one stays at one moment (R51).
@@ -451,14 +463,13 @@ impl Volume {
 }
 
 fn run(
-    runtime: tokio::runtime::Runtime,
+    runtime: LocalRuntime,
     copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
     dialer: Arc<dyn Dialer>,
     mut calls: mpsc::UnboundedReceiver<EngineCall>,
 ) {
-    let tasks = LocalSet::new();
-    tasks.block_on(&runtime, async move {
+    runtime.block_on(async move {
         work::work(copy.clone().keep_samples_current());
         let engine = Engine::new(copy, shared.clone(), dialer);
         work::work(engine.clone().keep_probing());
@@ -476,7 +487,6 @@ fn run(
             }
         }
     });
-    drop(tasks);
     // A disk that hangs must not keep the thread.
     runtime.shutdown_background();
 }

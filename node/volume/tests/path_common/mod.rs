@@ -18,6 +18,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use tasuki_core::{
+    config::Acknowledge,
     ids::{Epoch, Generation, Lineage, ServerName, VolumeName},
     mirror::{
         DiskState,
@@ -251,6 +252,8 @@ pub struct Pair {
     dir: Arc<tempfile::TempDir>,
     /// Takes effect at the next boot.
     pub peer_timeout: Duration,
+    /// Takes effect at the next promotion.
+    pub acknowledge: Acknowledge,
     /// Each server's protocol versions, from its next boot.
     pub wires: [WireVersions; 2],
     volume: VolumeName,
@@ -290,6 +293,7 @@ impl Pair {
             planted,
             slots,
             peer_timeout: Duration::from_secs(60),
+            acknowledge: Acknowledge::Write,
             wires: [WireVersions::OURS; 2],
             volume: volume.clone(),
             dir: Arc::new(tempfile::tempdir().unwrap()),
@@ -386,6 +390,7 @@ impl Pair {
         };
         let peer = name(1 - number);
         let up = self.up(number);
+        up.volume.set_acknowledge(self.acknowledge);
         up.volume.store_epoch(epoch).await.unwrap();
         if up.volume.copy().history.0.is_empty() {
             up.volume.store_step(Generation(1), &name(number)).await.unwrap();

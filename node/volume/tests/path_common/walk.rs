@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tasuki_core::config::Acknowledge;
 use tasuki_volume::block::{BlockError, VolumeHandle};
 use tokio::sync::oneshot;
 
@@ -164,7 +165,7 @@ impl Walk {
                 let good = self.pair.facts.lock().unwrap().good.contains(&other);
                 if good && self.pair.hosts[other].up.is_some() {
                     self.boot(self.primary);
-                    self.open(other, false).await;
+                    self.open(other, self.pair.acknowledge == Acknowledge::Flush).await;
                 } else {
                     self.boot(self.primary);
                     self.open(self.primary, false).await;

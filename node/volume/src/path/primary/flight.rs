@@ -1,4 +1,6 @@
-//! Writes in flight, and when they may be acknowledged (R26, R27, R32).
+//! Writes in flight, and when they may be acknowledged (R26, R27, R32, R33).
+
+use std::{cell::RefCell, rc::Rc};
 
 use tasuki_core::mirror::state::PeerMode;
 use tokio::sync::oneshot;
@@ -28,7 +30,11 @@ pub enum PeerLeg {
     Recorded,
 }
 
-/// A write in flight.
+/// A client's reply channel. It is empty once the client has its reply.
+pub type Client = Rc<RefCell<Option<oneshot::Sender<Result<(), BlockError>>>>>;
+
+/// A write in flight. It keeps its range, its regions and its memory until every leg has ended, even if it is
+/// acknowledged earlier.
 #[derive(Debug)]
 pub struct Flight {
     pub own: OwnLeg,
@@ -36,6 +42,9 @@ pub struct Flight {
     /// The regions of the activity log that it uses, if it entered any.
     pub regions: Option<(u32, u32)>,
     pub answer: oneshot::Sender<Result<(), BlockError>>,
+    /// Of a plain write, which may be acknowledged ahead of the peers.
+    pub client: Option<Client>,
+    pub is_ahead: bool,
 }
 
 impl Engine {
@@ -110,10 +119,27 @@ impl Engine {
         let ready = self.flights.borrow().get(&number).is_some_and(|flight| self.is_done(flight));
         if ready && let Some(flight) = self.flights.borrow_mut().remove(&number) {
             self.finish_write(flight, Ok(()));
+        } else if self.writes_ahead.get() < self.acknowledge.get().max_writes_ahead() {
+            self.ack_if_local_and_sent(number);
+        }
+    }
+
+    /// Every later flush follows this write on the stream, and so covers it (R32).
+    fn ack_if_local_and_sent(&self, number: u64) {
+        if let Some(flight) = self.flights.borrow_mut().get_mut(&number)
+            && flight.own == OwnLeg::Done
+            && self.has_own_disk()
+            && self.can_serve()
+            && let Some(client) = flight.client.as_ref().and_then(|client| client.take())
+        {
+            flight.is_ahead = true;
+            self.writes_ahead.set(self.writes_ahead.get() + 1);
+            let _the_client_is_gone = client.send(Ok(()));
         }
     }
 
     fn finish_write(&self, flight: Flight, result: Result<(), BlockError>) {
+        self.writes_ahead.set(self.writes_ahead.get() - usize::from(flight.is_ahead));
         if let Some((first, end)) = flight.regions {
             self.copy.journal().activity.leave(first, end);
         }

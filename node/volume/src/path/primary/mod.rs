@@ -35,6 +35,7 @@ use std::{
 };
 
 use tasuki_core::{
+    config::Acknowledge,
     ids::{Epoch, ServerName},
     mirror::{LinkState, geometry::Geometry, history::History, state::PeerMode},
 };
@@ -81,6 +82,9 @@ pub struct Engine {
     pub peers: RefCell<Vec<Peer>>,
     group: RefCell<Arc<VolumeGroup>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
+    pub acknowledge: Cell<Acknowledge>,
+    /// The flights that are acknowledged already.
+    writes_ahead: Cell<usize>,
     route: Cell<IoRoute>,
     /// The data's history, when the local disk cannot store it.
     diskless_history: RefCell<Option<History>>,
@@ -119,6 +123,8 @@ impl Engine {
             peers: RefCell::new(peers),
             group: RefCell::default(),
             flights: RefCell::default(),
+            acknowledge: Cell::default(),
+            writes_ahead: Cell::new(0),
             route: Cell::new(IoRoute::Own),
             diskless_history: RefCell::default(),
             failing: Cell::new(false),

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     BYTES_PER_PERMIT, Engine, FRAME_PERMITS, IoRoute,
-    flight::{Flight, OwnLeg, PeerLeg},
+    flight::{Client, Flight, OwnLeg, PeerLeg},
 };
 use crate::path::work::work;
 use crate::{
@@ -84,11 +84,12 @@ impl Engine {
                 let length = data.len() as u64;
                 counters.in_flight.fetch_add(length, Ordering::Relaxed);
                 let barrier = if durable { Barrier::Awaited } else { self.predict_barrier() };
-                let result = self.write(offset, data, barrier).await;
+                let client = Client::new(Some(answer).into());
+                let result = self.write(offset, data, barrier, (!durable).then(|| client.clone())).await;
                 counters.in_flight.fetch_sub(length, Ordering::Relaxed);
                 Counters::add(&counters.writes, 1);
                 Counters::add(&counters.written_bytes, length);
-                let _who_asked_is_gone = answer.send(result);
+                let _who_asked_is_gone = client.take().map(|answer| answer.send(result));
             }
             Request::Flush { answer } => {
                 self.flush_predictor.set(self.flush_predictor.get().flushed());
@@ -180,19 +181,20 @@ impl Engine {
         offset: u64,
         mut data: Bytes,
         barrier: Barrier,
+        client: Option<Client>,
     ) -> Result<(), BlockError> {
         if !self.in_bounds(offset, data.len() as u64) {
             return Err(BlockError::Invalid);
         }
         if data.len() <= FRAME_LIMIT {
-            return self.change(offset, Change::Bytes(data), barrier).await;
+            return self.change(offset, Change::Bytes(data), barrier, client).await;
         }
         let mut pieces = Vec::new();
         let mut at = offset;
         while !data.is_empty() {
             let piece = data.split_to(data.len().min(FRAME_LIMIT));
             let length = piece.len() as u64;
-            pieces.push(self.change(at, Change::Bytes(piece), Barrier::None));
+            pieces.push(self.change(at, Change::Bytes(piece), Barrier::None, None));
             at += length;
         }
         let written = futures::future::try_join_all(pieces).await.map(drop);
@@ -218,7 +220,7 @@ impl Engine {
                 _ => self.hole_at(offset + done).await?,
             };
             if hole < part {
-                self.change(offset + done, change(part), Barrier::None).await?;
+                self.change(offset + done, change(part), Barrier::None, None).await?;
             }
             done += part.max(hole);
         }
@@ -240,13 +242,14 @@ impl Engine {
         offset: u64,
         change: Change,
         barrier: Barrier,
+        client: Option<Client>,
     ) -> Result<(), BlockError> {
         let length = change.length();
         if length == 0 {
             return self.wait_until_serving().await;
         }
         let _nobody_else_there = self.ranges.hold(offset, offset + length).await;
-        self.change_locked(offset, change, barrier).await
+        self.change_locked(offset, change, barrier, client).await
     }
 
     /// The same for a caller that holds the range until this returns.
@@ -255,6 +258,7 @@ impl Engine {
         offset: u64,
         change: Change,
         barrier: Barrier,
+        client: Option<Client>,
     ) -> Result<(), BlockError> {
         let length = change.length();
         let geometry = self.geometry.get();
@@ -278,7 +282,10 @@ impl Engine {
         }
         let (answer, answered) = oneshot::channel();
         let own = if entered { OwnLeg::Waiting } else { OwnLeg::Failed };
-        self.fly(number, Flight { own, peers, regions: entered.then_some(regions), answer });
+        self.fly(
+            number,
+            Flight { own, peers, regions: entered.then_some(regions), answer, client, is_ahead: false },
+        );
         if through == IoRoute::Own && entered {
             self.write_locally(number, offset, change, barrier);
         } else {

@@ -83,7 +83,7 @@ impl Repair {
         work(async move {
             let writes = right
                 .into_iter()
-                .map(|(at, bytes)| engine.change_locked(at, Change::Bytes(bytes), Barrier::None));
+                .map(|(at, bytes)| engine.change_locked(at, Change::Bytes(bytes), Barrier::None, None));
             let written = futures::future::join_all(writes).await.into_iter().collect::<Result<(), _>>();
             drop(held);
             let _it_was_cancelled = done.send(written.and(engine.flush().await));

@@ -1,7 +1,7 @@
 //! Snapshots of a group's replicas on this server (R53).
 //!
-//! A write is acknowledged only when every replica in sync has it. So stopping the writes to this server's replicas
-//! gives a crash-consistent moment of the whole group, without any help from the primary.
+//! A write, or at least its flush, is acknowledged only when every replica in sync has it (R33). So stopping the writes
+//! to this server's replicas gives a crash-consistent moment of the whole group, without help from the primary.
 
 mod command;
 mod store;
