@@ -20,6 +20,10 @@ pub const ACTIONS: &[Action] = &[
     Action::new("mirror-snapshot", Operation, snapshot).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-move", Operation, move_replica).variants(&["kiki", "lala"]).only(has_spare_server),
     Action::new("mirror-create", Operation, create).only(has_mirror),
+    Action::new("mirror-acknowledge", Operation, acknowledge)
+        .variants(&["write", "flush"])
+        .at_once()
+        .only(has_mirror),
 ];
 
 fn has_mirror(layout: &Layout, _: &Service) -> bool {
@@ -56,6 +60,12 @@ fn move_replica(step: &Context<'_>) {
     ));
     step.hold();
     step.insist(&replace(spare, step.how));
+}
+
+/// The setting stays for the rest of the run. A cluster below feature level 28 refuses it.
+fn acknowledge(step: &Context<'_>) {
+    let set = format!(r#"-e '/^acknowledge/d' -e '/^type *= "mirror_disk"/a acknowledge = "{}"'"#, step.how);
+    step.admin(&(push_through(&format!("sed {set}")) + " --no-stop"));
 }
 
 fn verify(step: &Context<'_>) {

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page, THREE_SERVERS};
 
-use super::{Features, PAIR, Workload, append, form_cluster};
+use super::{ACKNOWLEDGE_FLUSH, Features, PAIR, Workload, append, form_cluster};
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, Service},
@@ -16,7 +16,7 @@ pub const WORKLOAD: Workload = Workload {
     hosts: &PAIR_AND_WITNESS,
     programs: &["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
     copied: &["/etc/mysql"],
-    features: &[SECOND_DISK],
+    features: &[SECOND_DISK, ACKNOWLEDGE_FLUSH],
     second_instance: "rm -rf /var/lib/second/*; chown mysql .; register instance
         exec mariadbd --no-defaults --user=mysql --datadir=$PWD --socket=$PWD/socket --skip-networking \
         --skip-grant-tables --skip-innodb --default-storage-engine=MyISAM --key-buffer-size=1M \

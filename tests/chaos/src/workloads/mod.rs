@@ -35,6 +35,8 @@ pub static ALL: [Workload; 8] = [
 pub const MIXED_VERSIONS: &str = "mixed-versions";
 /// The webhook's secret URL is in the configuration instead of a file.
 const INLINE_URL: &str = "inline-url";
+/// The mirrored disks have `acknowledge = "flush"`. It has no effect with [`MIXED_VERSIONS`].
+const ACKNOWLEDGE_FLUSH: &str = "acknowledge-flush";
 const WEBHOOK_TOKEN: &str = "quince-webhook-4711";
 const CONFIG: &str = "/etc/tasuki/cluster.toml";
 /// The virtual IP of the tutorials.
@@ -133,6 +135,11 @@ fn start_cluster(cluster: &Cluster, features: &Features<'_>, page: &Page) -> Res
             &format!("\n\n[[notify.receiver]]\nname = \"pager\"\ntype = \"alertmanager\"\nurl = \"{url}\"");
     }
     cluster.prepare(cluster.machine("kiki"), &append(CONFIG, &sections))?;
+    if features.has(ACKNOWLEDGE_FLUSH) && !features.has(MIXED_VERSIONS) {
+        let add = r#"sed -i '/^type *= "mirror_disk"/a acknowledge = "flush"'"#;
+        cluster
+            .prepare(cluster.machine("kiki"), &format!("{add} {CONFIG} && grep -q ^acknowledge {CONFIG}"))?;
+    }
     cluster.type_section(page, "## 3. ")
 }
 

@@ -3,7 +3,8 @@
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 
 use super::{
-    ADDRESS, CONFIG, Features, PAIR, SECOND_POSTGRES, Workload, create_postgres_ledger, start_cluster,
+    ACKNOWLEDGE_FLUSH, ADDRESS, CONFIG, Features, PAIR, SECOND_POSTGRES, Workload, create_postgres_ledger,
+    start_cluster,
 };
 use crate::{
     cluster::Cluster,
@@ -17,7 +18,7 @@ pub const WORKLOAD: Workload = Workload {
     hosts: &PAIR_AND_WITNESS,
     programs: &["/usr/lib/postgresql/15/bin/initdb"],
     copied: &["/etc/postgresql-common"],
-    features: &[],
+    features: &[ACKNOWLEDGE_FLUSH],
     second_instance: SECOND_POSTGRES,
     describe,
     install,
