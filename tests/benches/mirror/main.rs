@@ -11,7 +11,7 @@
 //! - `MIRROR_BENCH_FLOOR`: the C source of a minimal mirror, which `device` compares with.
 //! - `MIRROR_BENCH_RESYNC_GIB=20`: the size of a sparse volume that gets a 1% resync and then a full one.
 //!
-//! The part `device` runs real servers, and needs root, fio, 9 GiB and about 13 minutes. `TASUKI_PROGRAM` names
+//! The part `device` runs real servers, and needs root, fio, strace, 14 GiB and about 18 minutes. `TASUKI_PROGRAM` names
 //! its binary. In the other parts, both servers are threads of this process. They use gRPC with mutual TLS over
 //! loopback, as a cluster does; a separate line shows plain TCP.
 #![allow(clippy::unwrap_used)]

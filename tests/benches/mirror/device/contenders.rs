@@ -16,8 +16,8 @@ use super::{
 use crate::{Bench, has, names, table::forget};
 
 pub const HEADER: &str =
-    "| requests per second | raw file | loop device | Tasuki | Tasuki / raw | floor | Tasuki / floor |
-|---|--:|--:|--:|--:|--:|--:|";
+    "| requests per second | raw file | loop device | Tasuki | Tasuki / raw | floor | Tasuki / floor | `flush` / Tasuki | `threads` / Tasuki |
+|---|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 /// Their content is overwritten.
 pub struct Contenders<'a> {
@@ -28,6 +28,10 @@ pub struct Contenders<'a> {
     pub plain: &'a Path,
     pub mirrored: &'a Path,
     pub floor: Option<&'a Floor>,
+    /// A mirrored disk with `acknowledge = "flush"`.
+    pub flush: Option<&'a Path>,
+    /// One without io_uring.
+    pub threads: Option<&'a Path>,
 }
 
 impl Contenders<'_> {
@@ -35,17 +39,25 @@ impl Contenders<'_> {
         for workload in workloads.iter().filter(|it| names(&self.bench.lines, it.title)) {
             let all = [self.raw, self.plain, self.mirrored]
                 .into_iter()
-                .chain(self.floor.map(|it| &*it.device.path));
+                .chain(self.floor.map(|it| &*it.device.path))
+                .chain(self.flush)
+                .chain(self.threads);
             let targets: Vec<_> = all.map(|path| self.target(workload, path)).collect::<io::Result<_>>()?;
             let rates = interleaved(&targets, |(target, _)| {
                 forget(self.dir);
                 Ok(Report::of(&mut workload.command(target, time))?.per_second)
             })?;
             let (raw, plain, ours) = (&rates[0], &rates[1], &rates[2]);
-            let floor =
-                rates.get(3).map_or("|".to_owned(), |it| format!("{it} | {:.2}", ours.median / it.median));
+            let mut others = rates[3..].iter();
+            let floor = self.floor.and_then(|_| others.next());
+            let floor = floor.map_or("|".to_owned(), |it| format!("{it} | {:.2}", ours.median / it.median));
+            let [flush, threads] = [self.flush, self.threads].map(|variant| {
+                variant
+                    .and_then(|_| others.next())
+                    .map_or(String::new(), |it| format!("{:.2}", it.median / ours.median))
+            });
             println!(
-                "| {} | {raw} | {plain} | {ours} | {:.2} | {floor} |",
+                "| {} | {raw} | {plain} | {ours} | {:.2} | {floor} | {flush} | {threads} |",
                 workload.title,
                 ours.median / raw.median
             );

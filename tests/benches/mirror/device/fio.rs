@@ -51,12 +51,21 @@ pub const DENSE: [Workload; 8] = [
     },
 ];
 
-/// Shows misses of the activity log. Every round writes the same blocks, so only the first one allocates them,
-/// and the four files that it writes to take at most 768 MiB.
-pub const SPARSE: Workload = Workload {
-    title: "4 KiB write, depth 32, over 16 GiB of a sparse 100 GiB",
-    options: "--runtime=0 --size=16g --io_size=192m --randrepeat=1 --rw=randwrite --ioengine=libaio --iodepth=32",
-};
+/// They show misses of the activity log. Every round writes the same blocks, so only the first one allocates them.
+pub const SPARSE: [Workload; 3] = [
+    Workload {
+        title: "4 KiB write, depth 32, over 2 GiB of a sparse 2 TiB",
+        options: "--runtime=0 --size=2g --io_size=96m --randrepeat=1 --rw=randwrite --ioengine=libaio --iodepth=32",
+    },
+    Workload {
+        title: "4 KiB write, depth 32, over 100 GiB of a sparse 2 TiB",
+        options: "--runtime=0 --size=100g --io_size=96m --randrepeat=1 --rw=randwrite --ioengine=libaio --iodepth=32",
+    },
+    Workload {
+        title: "4 KiB write, depth 32, over all of a sparse 2 TiB",
+        options: "--runtime=0 --size=2t --io_size=96m --randrepeat=1 --rw=randwrite --ioengine=libaio --iodepth=32",
+    },
+];
 
 impl Workload {
     pub fn command(&self, target: &Path, time: Duration) -> Command {
@@ -91,6 +100,11 @@ impl Report {
 pub fn fill(target: &Path) -> io::Result<()> {
     let options = ["--name=fill", "--rw=write", "--bs=1m", "--refill_buffers"];
     run(fio(target).arg(format!("--size={SIZE}")).args(options)).map(drop)
+}
+
+/// Writes the first block.
+pub fn touch(target: &Path) -> io::Result<()> {
+    run(fio(target).args(["--name=touch", "--rw=write", "--size=4k"])).map(drop)
 }
 
 fn fio(target: &Path) -> Command {

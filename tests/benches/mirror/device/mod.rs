@@ -10,6 +10,7 @@ mod latency;
 mod loop_device;
 mod pgbench;
 mod rounds;
+mod threads;
 
 use std::{
     fs::{self, File},
@@ -34,12 +35,13 @@ use crate::{Bench, SIZE, has, names, table::forget};
 
 /// Long enough that a saturated host loses no lease.
 const DETECT: Duration = Duration::from_secs(5);
-const SPARSE_SIZE: u64 = 100 << 30;
+const SPARSE_SIZE: u64 = 2 << 40;
 
 impl Bench {
     pub fn device(&self) -> io::Result<()> {
-        let no_fio = || (!has("fio")).then(|| "fio is not installed".to_owned());
-        if let Some(why) = MirroredCluster::impossible().or_else(no_fio) {
+        let missing =
+            || ["fio", "strace"].into_iter().find(|it| !has(it)).map(|it| format!("{it} is not installed"));
+        if let Some(why) = MirroredCluster::impossible().or_else(missing) {
             println!("through the block device: skipped, because {why}\n");
             return Ok(());
         }
@@ -52,7 +54,12 @@ impl Bench {
             sparse_file(&sparse.data_area(server))?;
         }
         let dense_keys = format!("known_equal = true\nsize = \"{} MiB\"", SIZE >> 20);
-        let groups = dense.section(&dense_keys) + &sparse.section("known_equal = true");
+        let (flush, threaded) =
+            (RawDisk::new(&cluster, "flush", dir), RawDisk::new(&cluster, "threads", dir));
+        let groups = dense.section(&dense_keys)
+            + &sparse.section("known_equal = true")
+            + &flush.section(&format!("{dense_keys}\nacknowledge = \"flush\""));
+        cluster.await_newest_level()?;
         cluster.push(0, &(cluster.config() + &groups))?;
         let primary = dense.await_in_sync()?;
         let (device, sparse_device) = (dense.device(primary)?, sparse.device(sparse.await_in_sync()?)?);
@@ -61,6 +68,19 @@ impl Bench {
 
         let [raw, backing, standby] = ["raw", "loop", "standby"].map(|name| dir.join(name));
         [&raw, &backing, &standby, &device].into_iter().try_for_each(|target| fio::fill(target))?;
+        let filled = |disk: &RawDisk<'_>| {
+            let device = disk.device(disk.await_in_sync()?)?;
+            fio::fill(&device).map(|()| device)
+        };
+        let flush_device = filled(&flush)?;
+        // So that it has its rings before they are denied.
+        fio::touch(&sparse_device)?;
+        let pids = [cluster.mirror_process(primary)?.pid, cluster.mirror_process(1 - primary)?.pid];
+        threads::without_io_uring(pids, || {
+            cluster.push(0, &(cluster.config() + &groups + &threaded.section(&dense_keys)))?;
+            fio::touch(&threaded.device(threaded.await_in_sync()?)?)
+        })?;
+        let threaded_device = filled(&threaded)?;
         let (plain, floor) = (LoopDevice::attach(&backing)?, Floor::start(lab, primary, dir)?);
         let contenders = Contenders {
             bench: self,
@@ -69,6 +89,8 @@ impl Bench {
             plain: &plain.path,
             mirrored: &device,
             floor: floor.as_ref(),
+            flush: Some(&flush_device),
+            threads: Some(&threaded_device),
         };
         let print_heading = || -> io::Result<()> {
             let micros = latency::round_trip(lab, primary, 1 - primary)?.as_micros();
@@ -96,21 +118,18 @@ impl Bench {
             }
         };
 
-        while_in_sync(&[&dense, &sparse], || {
+        while_in_sync(&[&dense, &sparse, &flush, &threaded], || {
             print_heading()?;
             contenders.print_rates(&fio::DENSE, self.time / 3)?;
             self.print_sparse(dir, &sparse_device)?;
-            contenders.print_costs([
-                cluster.mirror_process(primary)?.pid,
-                cluster.mirror_process(1 - primary)?.pid,
-            ])?;
+            contenders.print_costs(pids)?;
             print_pgbench()
         })?;
         if names(&self.lines, "resync") {
             print_resync(&cluster, &dense, primary, dir)?;
         }
         let _delay = latency::add(lab, primary)?;
-        while_in_sync(&[&dense], || {
+        while_in_sync(&[&dense, &flush, &threaded], || {
             print_heading()?;
             contenders.print_rates(&[fio::COMMIT, fio::APPEND, fio::READ_BESIDE_COMMITS], self.time / 3)?;
             print_pgbench()
@@ -124,8 +143,17 @@ impl Bench {
         sparse_file(&raw)?;
         sparse_file(&backing)?;
         let plain = LoopDevice::attach(&backing)?;
-        Contenders { bench: self, dir, raw: &raw, plain: &plain.path, mirrored, floor: None }
-            .print_rates(&[fio::SPARSE], self.time)
+        Contenders {
+            bench: self,
+            dir,
+            raw: &raw,
+            plain: &plain.path,
+            mirrored,
+            floor: None,
+            flush: None,
+            threads: None,
+        }
+        .print_rates(&fio::SPARSE, self.time)
     }
 }
 
