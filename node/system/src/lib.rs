@@ -41,6 +41,7 @@ pub mod job;
 pub mod layout;
 pub mod log;
 pub mod process;
+mod procfs;
 pub mod readable;
 pub mod records;
 pub mod running_timeout;

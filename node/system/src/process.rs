@@ -14,7 +14,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::Timestamp;
 
-use crate::clock;
+use crate::{clock, procfs};
 
 /// A process that may not be signalled could fork for ever.
 const MAX_TREE_SEARCHES: usize = 16;
@@ -87,7 +87,7 @@ impl ProcessId {
 /// Reads one process's stat. `None` when it is gone.
 #[must_use]
 pub fn stat(pid: i32) -> Option<Stat> {
-    parse_stat(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    parse_stat(pid, &procfs::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(pid: i32, text: &str) -> Option<Stat> {

@@ -57,6 +57,7 @@ pub fn occupants(path: &Path) -> Vec<Occupant> {
     let fstab = read_or_empty("/etc/fstab");
     if !found.file_type().is_block_device() {
         let file = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        let file = PathBuf::from(&*file.to_string_lossy()); // as the lists are read
         let mut occupants = Vec::new();
         occupants.extend(loop_device_of(&file).map(Occupant::Loop));
         occupants.extend(in_fstab(&fstab, |device| Path::new(device) == file));
@@ -169,7 +170,7 @@ fn resolve_fstab_device(name: &str) -> Option<PathBuf> {
 
 fn loop_device_of(file: &Path) -> Option<PathBuf> {
     fs::read_dir("/sys/block").ok()?.flatten().find_map(|device| {
-        let backing = fs::read_to_string(device.path().join("loop/backing_file")).ok()?;
+        let backing = read_or_empty(device.path().join("loop/backing_file"));
         (Path::new(backing.trim_end()) == file).then(|| Path::new("/dev").join(device.file_name()))
     })
 }
@@ -194,8 +195,9 @@ fn unescaped(text: &str) -> String {
     out
 }
 
-fn read_or_empty(path: &str) -> String {
-    fs::read_to_string(path).unwrap_or_default()
+/// A path that is not UTF-8 must not hide the other lines.
+fn read_or_empty(path: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 #[cfg(test)]

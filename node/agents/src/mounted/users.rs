@@ -105,7 +105,8 @@ pub(super) fn find(file_system: &FileSystem, mounts: &[u32], with_device: bool) 
             .find(is_on_it);
         let is_user = file.is_some() || with_device && entries(&thread.join("fd")).any(is_device);
         (is_user && !is_mirror_process(&directory)).then(|| {
-            let name = fs::read_to_string(directory.join("comm")).unwrap_or_default();
+            let name = fs::read(directory.join("comm")).unwrap_or_default();
+            let name = String::from_utf8_lossy(&name);
             User { process, name: name.trim().to_owned(), file }
         })
     };

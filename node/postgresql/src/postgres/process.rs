@@ -34,8 +34,8 @@ const SKIPPED: &str = "# Skipped by Tasuki, because another promotion may have u
 
 impl Postgres<'_> {
     pub fn postmaster(&self) -> Option<Pid> {
-        let text = fs::read_to_string(self.parameters.data.join("postmaster.pid")).ok()?;
-        self.own_process(text.lines().next()?)
+        let text = fs::read(self.parameters.data.join("postmaster.pid")).ok()?;
+        self.own_process(String::from_utf8_lossy(&text).lines().next()?)
     }
 
     /// Backends can outlive their postmaster.

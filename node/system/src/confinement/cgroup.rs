@@ -15,7 +15,10 @@ use rustix::process::Signal;
 use tasuki_core::{config::ProgramLimits, time::Timestamp};
 
 use super::millis_left;
-use crate::process::{self, ProcessId};
+use crate::{
+    process::{self, ProcessId},
+    procfs,
+};
 
 /// This server's cgroup, with a child for each resource.
 ///
@@ -41,7 +44,7 @@ impl Root {
     /// delegated cgroup, under the hierarchy's root, under this process's own cgroup.
     pub(super) fn find(instance: &str, last: Option<PathBuf>) -> Option<Self> {
         let mount = mounted()?;
-        let own = own_group(&fs::read_to_string("/proc/self/cgroup").ok()?).map(|own| mount.join(own));
+        let own = own_group(&procfs::read("/proc/self/cgroup").ok()?).map(|own| mount.join(own));
         let delegated = own.as_deref().and_then(delegated).map(Path::to_owned);
         let parents = delegated.into_iter().chain([mount]).chain(own);
         let found = last.filter(|last| is_populated(last)).or_else(|| {
@@ -153,7 +156,7 @@ fn remove_empty(path: &Path) {
 
 /// The mount point of the cgroup v2 hierarchy, if any.
 pub(super) fn mounted() -> Option<PathBuf> {
-    mount_point(&fs::read_to_string("/proc/self/mountinfo").ok()?)
+    mount_point(&procfs::read("/proc/self/mountinfo").ok()?)
 }
 
 fn mount_point(mountinfo: &str) -> Option<PathBuf> {
@@ -185,7 +188,7 @@ pub(super) fn members(path: &Path) -> io::Result<Vec<ProcessId>> {
 
 /// Recursive, because a program may create cgroups below its resource's.
 fn collect(path: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
-    let Some(own) = if_exists(fs::read_to_string(path.join("cgroup.procs")))? else { return Ok(()) };
+    let Some(own) = if_exists(procfs::read(path.join("cgroup.procs")))? else { return Ok(()) };
     pids.extend(own.lines().filter_map(|line| line.parse::<i32>().ok()));
     let Some(entries) = if_exists(fs::read_dir(path))? else { return Ok(()) };
     for entry in entries {
@@ -222,15 +225,14 @@ pub(super) fn can_freeze(path: &Path) -> bool {
 /// The same before this server has a cgroup. Checks any cgroup but the root, which cannot be frozen.
 pub(super) fn machine_can_freeze() -> bool {
     let groups = mounted().and_then(|mount| fs::read_dir(mount).ok()).into_iter().flatten().flatten();
-    let own =
-        fs::read_to_string("/proc/self/mountinfo").ok().zip(fs::read_to_string("/proc/self/cgroup").ok());
+    let own = procfs::read("/proc/self/mountinfo").ok().zip(procfs::read("/proc/self/cgroup").ok());
     let own = own.and_then(|(mounts, groups)| Some(mount_point(&mounts)?.join(own_group(&groups)?)));
     own.into_iter().chain(groups.map(|entry| entry.path())).any(|path| can_freeze(&path))
 }
 
 /// Those of `controllers` that this machine's hierarchy lacks.
 pub(super) fn missing_controllers(controllers: &[&'static str]) -> Vec<&'static str> {
-    let mount = fs::read_to_string("/proc/self/mountinfo").ok().and_then(|text| mount_point(&text));
+    let mount = procfs::read("/proc/self/mountinfo").ok().and_then(|text| mount_point(&text));
     let has = mount.and_then(|mount| fs::read_to_string(mount.join("cgroup.controllers")).ok());
     let has = has.unwrap_or_default();
     controllers.iter().copied().filter(|one| !has.split_whitespace().any(|known| known == *one)).collect()

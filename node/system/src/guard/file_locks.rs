@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, fs};
 
-use crate::process::ProcessId;
+use crate::{process::ProcessId, procfs};
 
 /// The file systems whose locks other machines see, besides `fuse.*`.
 const SHARED: [&str; 13] = [
@@ -15,7 +15,7 @@ const SHARED: [&str; 13] = [
 pub(super) type LockedFile = String;
 
 pub(super) fn on_shared_storage() -> BTreeSet<LockedFile> {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let read = |path| procfs::read(path).unwrap_or_default();
     let locks = read("/proc/locks");
     if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo")) }
 }

@@ -13,6 +13,7 @@ use crate::{
     confinement::{Cell, Confinement, ConfinementError, Part},
     layout::Layout,
     process::{self, ProcessId},
+    procfs,
     records::Records,
 };
 
@@ -108,7 +109,7 @@ impl JobTable {
 
 /// The number that a process has in its own pid namespace.
 fn namespace_pid(pid: i32) -> Option<u32> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let status = procfs::read(format!("/proc/{pid}/status")).ok()?;
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
     // A kernel without pid namespaces has no such line.
     numbers.map_or(u32::try_from(pid).ok(), |numbers| numbers.split_whitespace().last()?.parse().ok())

@@ -5,6 +5,7 @@ use std::{fs, os::unix::fs::MetadataExt as _};
 use tasuki_core::group::succession::ProcessDescription;
 
 use super::{ProcessId, stat, tree::tree};
+use crate::procfs;
 
 impl ProcessId {
     pub(crate) fn is_alive(&self) -> bool {
@@ -47,7 +48,6 @@ impl ProcessId {
     }
 
     fn read(&self, file: &str) -> String {
-        String::from_utf8_lossy(&fs::read(format!("/proc/{}/{file}", self.pid)).unwrap_or_default())
-            .into_owned()
+        procfs::read(format!("/proc/{}/{file}", self.pid)).unwrap_or_default()
     }
 }

@@ -3,6 +3,7 @@
 use std::{fs, io};
 
 use super::{ProcessId, Stat, all, descendants, stat};
+use crate::procfs;
 
 /// `root` and its descendants that have not ended.
 pub(super) fn tree(root: i32) -> io::Result<Vec<ProcessId>> {
@@ -23,7 +24,7 @@ fn walk(root: i32) -> Option<Vec<Stat>> {
     while let Some(parent) = found.get(next).map(|stat| stat.id.pid) {
         next += 1;
         for thread in fs::read_dir(format!("/proc/{parent}/task")).ok()? {
-            let children = fs::read_to_string(thread.ok()?.path().join("children")).ok()?;
+            let children = procfs::read(thread.ok()?.path().join("children")).ok()?;
             for child in children.split_ascii_whitespace() {
                 found.push(stat(child.parse().ok()?)?);
             }

@@ -227,7 +227,9 @@ pub(super) fn detach_leftover(node: &Path, volume: &str) -> io::Result<bool> {
 /// Our backing file is the root of a mount that is attached nowhere, so its path is `/`.
 fn has_backing_path(node: &Path) -> bool {
     let file = Path::new("/sys/block").join(node.file_name().unwrap_or_default()).join("loop/backing_file");
-    fs::read_to_string(file).is_ok_and(|path| path.split_whitespace().next().is_some_and(|path| path != "/"))
+    fs::read(file).is_ok_and(|path| {
+        String::from_utf8_lossy(&path).split_whitespace().next().is_some_and(|path| path != "/")
+    })
 }
 
 /// Detaches a device only if it has this name: it may have been detached and reused.

@@ -79,7 +79,7 @@ fn check_host_for_ublk() -> Result<(), String> {
     if version(&release).is_none_or(|version| version < (6, 5)) {
         return Err(format!("it needs Linux 6.5 or later, and this is {}", release.trim()));
     }
-    if fs::read_to_string("/proc/self/mounts").is_ok_and(|mounts| !has_devtmpfs(&mounts)) {
+    if fs::read("/proc/self/mounts").is_ok_and(|mounts| !has_devtmpfs(&String::from_utf8_lossy(&mounts))) {
         return Err("its devices would not appear in this /dev, which is no devtmpfs".to_owned());
     }
     ublk::check_io_uring().map_err(|error| {

@@ -73,7 +73,7 @@ pub(super) fn find_users(node: &Path) -> io::Result<Vec<DeviceUser>> {
             }
         }
         if id != own && has_open(&process.path(), meta.rdev()) {
-            let name = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
+            let name = read_or_empty(process.path().join("comm"));
             users.push(DeviceUser::Process { name: name.trim().to_owned(), pid: id });
         }
     }
@@ -81,7 +81,7 @@ pub(super) fn find_users(node: &Path) -> io::Result<Vec<DeviceUser>> {
     for holder in fs::read_dir(holders).into_iter().flatten().flatten() {
         users.push(DeviceUser::Holder(holder.file_name().to_string_lossy().into_owned()));
     }
-    let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
+    let swaps = read_or_empty("/proc/swaps");
     if swaps.lines().any(|line| line.split_whitespace().next().is_some_and(|path| Path::new(path) == node)) {
         users.push(DeviceUser::Swap);
     }
@@ -91,10 +91,15 @@ pub(super) fn find_users(node: &Path) -> io::Result<Vec<DeviceUser>> {
     Ok(users)
 }
 
+/// A name that is not UTF-8 must not hide the other lines.
+fn read_or_empty(path: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
 fn mounts(process: &Path, major: u32, minor: u32, node: &Path) -> Vec<String> {
     let number = format!("{major}:{minor}");
     let source = node.to_string_lossy();
-    let table = fs::read_to_string(process.join("mountinfo")).unwrap_or_default();
+    let table = read_or_empty(process.join("mountinfo"));
     let here = |line: &str| {
         let fields: Vec<&str> = line.split(' ').collect();
         // Some file systems have their own device number, so also compare the source, after the dash.

@@ -24,6 +24,7 @@ use crate::{
     confinement::{Cell, Part, UnitGroup},
     guard::file_locks::{self, LockedFile},
     isolation::HadProcesses,
+    procfs,
     records::{Phase, Record, Records},
 };
 
@@ -312,6 +313,5 @@ fn named<T: serde::Serialize + serde::de::DeserializeOwned>(
 
 /// Reads only `/proc`, so a file server that does not answer cannot block it.
 fn is_mounted(path: &str) -> bool {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    mounts.lines().any(|mount| mount.split(' ').nth(4) == Some(path))
+    procfs::lists_mount(&procfs::read("/proc/self/mountinfo").unwrap_or_default(), path)
 }
