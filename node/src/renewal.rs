@@ -65,6 +65,7 @@ impl Renewal {
                             } else {
                                 Instant::now() + CHECK_INTERVAL
                             };
+                            drop(state); // while it is held, applying a change must clone the registry
                             if let Ok(Err(_)) = timeout_at(next, registry.changed()).await {
                                 return;
                             }

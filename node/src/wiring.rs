@@ -110,6 +110,10 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
     }
     // The synchronisation service shares this process, and must not wait for paging.
     let locked = scheduling::keep_touched_memory();
+    scheduling::return_large_blocks();
+    if let Err(why) = tasuki_system::exec::use_small_trampoline() {
+        tracing::info!("programs and checks start more slowly: {why}");
+    }
     // This thread does the same work as the registry's threads, so it gets their priority.
     scheduling::thread_in_time();
     let runtimes = match Runtimes::start() {
@@ -426,13 +430,15 @@ impl TimeoutUsers {
 async fn follow_config(
     data: PathBuf,
     mut bootstrap: Bootstrap,
-    mut present: ClusterConfig,
+    at_start: ClusterConfig,
     node: NodeHandle,
     links: Arc<HeartbeatPaths>,
     timed: TimeoutUsers,
 ) {
     let mut registry = node.watch();
     let (mut seen, mut times) = (None, None);
+    // The configuration in effect, while it is not the saved one.
+    let mut adopted = Some(at_start).filter(|config| config != bootstrap.config());
     while registry.changed().await.is_ok() {
         let now = registry.borrow_and_update().clone();
         let settings = now.settings.as_ref().zip(now.timing());
@@ -452,8 +458,9 @@ async fn follow_config(
         if node.context().newer_profile(&now).is_some() {
             continue;
         }
-        let Some(config) = now.config().filter(|config| *config != present) else { continue };
-        present = config.clone();
+        let present = adopted.as_ref().unwrap_or(bootstrap.config());
+        let Some(config) = now.config().filter(|config| config != present) else { continue };
+        adopted = None;
         links.configure(&config);
         match &mut bootstrap {
             Bootstrap::Found { config: old, text } => (*old, *text) = (config, None),

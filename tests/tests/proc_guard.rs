@@ -1,8 +1,11 @@
 //! `tasuki guard` executes a minimal separate binary, because all of the guard is locked in memory.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
-use nix::unistd::Pid;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use tasuki_tests::{
     hosts::{await_some, await_true, program},
     process::{Server, Trio, succeeded},
@@ -51,17 +54,79 @@ fn await_up(server: &Server) -> Pid {
     server.guard().unwrap()
 }
 
-#[test]
-fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
-    let mut trio = Trio::new().unwrap();
+/// Configures the first server as a single one.
+fn single<'a>(trio: &'a mut Trio, groups: &str) -> &'a mut Server {
     let port = trio.subnet.localhost_port().unwrap();
     let config = format!(
-        "[cluster]\nname = \"shop\"\nport = {port}\nheartbeat_port = {}\ndetect = \"3s\"\n",
+        "[cluster]\nname = \"shop\"\nport = {port}\nheartbeat_port = {}\ndetect = \"3s\"\n{groups}",
         port + 1
     );
     let file = trio.file("services.toml", &config).unwrap();
     let server = &mut trio.servers[0];
     succeeded(&server.tasuki(&["single", "init", &file, "--server", "kiki"]).unwrap()).unwrap();
+    server
+}
+
+#[test]
+fn programs_start_through_the_small_executable_only_if_the_guard_runs_that_file() {
+    // Both paths lead to the trampoline's executable. Health ports need the first to be `tasuki`.
+    let groups = [("own", "self"), ("other", "thread-self"), ("later", "thread-self")].map(|(name, process)| {
+        format!(
+            "[[group]]\nname = '{name}'\nstartup = 'manual'\n\
+             [[group.resource]]\nname = '{name}-version'\ntype = 'exec'\nstart = '/proc/{process}/exe --version'\nstop = 'true'\n"
+        )
+    });
+    let (mut trio, program) = (Trio::new().unwrap(), program().unwrap());
+    let server = single(&mut trio, &groups.concat());
+    let installed = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
+    let files = ["tasuki", "tasuki-guard"].map(|name| installed.path().join(name));
+    for file in &files {
+        fs::hard_link(program.with_file_name(file.file_name().unwrap()), file).unwrap();
+    }
+    server.start_by(&files[0]).unwrap();
+    await_up(server);
+    let tasuki = |args: &[&str]| succeeded(&server.tasuki(args)?);
+    let executable_of = |group: &str| {
+        await_true("the start", || Ok(tasuki(&["group", "start", group]).is_ok())).unwrap();
+        let printed = || {
+            let log = tasuki(&["resource", "log", &format!("{group}-version")])?;
+            Ok(log.split_whitespace().find(|word| word.starts_with("tasuki")).map(str::to_owned))
+        };
+        await_some("its output", printed).unwrap()
+    };
+
+    // An upgrade replaces the file, and then restarts only the node.
+    fs::remove_file(&files[1]).unwrap();
+    assert_eq!(["own", "other"].map(executable_of), ["tasuki", "tasuki-guard"]);
+    fs::copy(program.with_file_name("tasuki-guard"), &files[1]).unwrap();
+    kill(server.node().unwrap(), Signal::SIGKILL).unwrap();
+    assert_eq!(executable_of("later"), "tasuki");
+}
+
+#[test]
+fn a_program_whose_name_the_kernel_cuts_within_a_character_is_started_and_adopted() {
+    let mut trio = Trio::new().unwrap();
+    let script =
+        trio.file("在庫管理-サービス", "#!/bin/sh\necho started >> \"$0.log\"\nsleep 3600\nexit\n").unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    let group = format!(
+        "[[group]]\nname = 'app'\n[[group.resource]]\nname = 'stock'\ntype = 'exec'\nwait = false\nstart = ['{script}']\n"
+    );
+    let server = single(&mut trio, &group);
+    server.start().unwrap();
+    let await_log = |text| {
+        await_true(text, || Ok(server.log().contains(text))).unwrap_or_else(|_| panic!("{}", server.log()));
+    };
+    await_log("app is online");
+    kill(server.node().unwrap(), Signal::SIGKILL).unwrap();
+    await_log("found running: stock");
+    assert_eq!(fs::read_to_string(script + ".log").unwrap(), "started\n");
+}
+
+#[test]
+fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
+    let mut trio = Trio::new().unwrap();
+    let server = single(&mut trio, "");
     server.start().unwrap();
     let guard = await_up(server);
     assert_eq!(runs(guard), "tasuki-guard", "{}", server.log());

@@ -22,7 +22,7 @@ use tasuki_core::{
 pub enum Bootstrap {
     /// Creates the registry with this initial content.
     Found {
-        #[serde(with = "tasuki_storage::json")]
+        #[serde(deserialize_with = "tasuki_storage::json::deserialize")]
         config: ClusterConfig,
         /// The configuration file as the operator wrote it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,7 +32,7 @@ pub enum Bootstrap {
     Join {
         raft_id: RaftId,
         /// The configuration at that time.
-        #[serde(with = "tasuki_storage::json")]
+        #[serde(deserialize_with = "tasuki_storage::json::deserialize")]
         config: ClusterConfig,
         /// The members at that time, itself included.
         members: Vec<Member>,

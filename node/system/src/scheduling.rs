@@ -78,6 +78,13 @@ pub fn keep_touched_memory() -> bool {
     may_lock() && mlockall(flags).is_ok()
 }
 
+/// Makes the allocator return each large block to the kernel. By default glibc stops that after the first one, and each
+/// thread that has written a snapshot keeps its buffers, locked, for ever.
+pub fn return_large_blocks() {
+    #[cfg(target_env = "gnu")]
+    kernel::fix_mmap_threshold();
+}
+
 /// Raises this thread's CPU share, if permitted. New threads and children do not inherit it. The thread runs
 /// first when it wakes, without starving those that it waits for.
 pub fn thread_in_time() -> bool {
@@ -182,6 +189,13 @@ mod kernel {
         }
         // SAFETY: the handler makes one system call and one atomic store, and restores errno.
         unsafe { signal(Signal::SIGXCPU, SigHandler::Handler(demote)) }.map(drop)
+    }
+
+    /// Setting the threshold, even to its initial value, ends its automatic adjustment (mallopt(3)).
+    #[cfg(target_env = "gnu")]
+    pub(super) fn fix_mmap_threshold() {
+        // SAFETY: the call takes no pointer, and existing blocks stay valid.
+        unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10) };
     }
 
     /// Sets this thread's policy. Its children inherit neither that nor a negative nice value.

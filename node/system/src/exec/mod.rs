@@ -40,7 +40,7 @@ pub use self::{
     error::ExecError,
     escapes::Findings,
     output_log::Line,
-    spawn::add_machine_variables,
+    spawn::{add_machine_variables, use_small_trampoline},
     trampoline::{TRAMPOLINE_COMMAND, trampoline},
 };
 use self::{

@@ -5,7 +5,10 @@ use std::{
     fs, io,
     os::{
         fd::OwnedFd,
-        unix::{fs::PermissionsExt, process::ExitStatusExt},
+        unix::{
+            fs::{MetadataExt, PermissionsExt},
+            process::ExitStatusExt,
+        },
     },
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
@@ -23,12 +26,42 @@ use tokio::{
 use super::{ExecError, TRAMPOLINE_COMMAND, subreaper::EXECUTED};
 use crate::{
     confinement::{Cell, Part},
-    guard::subreaper_executable,
+    guard::{
+        guard_pid,
+        program::{open_executable, path_of},
+        subreaper_executable,
+    },
     process::ProcessId,
 };
 
 /// The search path if `PATH` is not set.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// This process's own executable, even while an upgrade replaces the file.
+const OWN_EXECUTABLE: &str = "/proc/self/exe";
+
+static SMALL_EXECUTABLE: OnceLock<fs::File> = OnceLock::new();
+
+/// Makes `tasuki-guard` the trampoline of later commands. It starts in a third of the time that `tasuki` needs.
+///
+/// # Errors
+/// If it is missing, of another build, or not the file that the guard runs. This executable then remains the trampoline.
+pub fn use_small_trampoline() -> Result<(), String> {
+    let (_, file) = open_executable(&std::env::current_exe().map_err(|error| error.to_string())?)?;
+    // Only the guard keeps the file in memory while its disk hangs, and makes the kernel refuse to overwrite it.
+    let inode = |file: io::Result<fs::Metadata>| file.ok().map(|file| (file.dev(), file.ino()));
+    let running = guard_pid().and_then(|pid| inode(fs::metadata(format!("/proc/{pid}/exe"))));
+    if running.is_none() || running != inode(file.metadata()) {
+        return Err("the guard does not run the installed tasuki-guard".to_owned());
+    }
+    SMALL_EXECUTABLE.get_or_init(|| file);
+    Ok(())
+}
+
+fn trampoline_for(program: &Path) -> String {
+    // The trampoline resolves the program's path, so `/proc/self/exe` is its own executable.
+    let small = SMALL_EXECUTABLE.get().filter(|_| program != OWN_EXECUTABLE);
+    small.map_or_else(|| OWN_EXECUTABLE.to_owned(), path_of)
+}
 
 /// One command, ready to run.
 #[derive(Debug)]
@@ -88,8 +121,7 @@ impl Run<'_> {
         }
         let (report, report_writer) = io::pipe().map_err(failed)?;
 
-        // This process's own executable, even while an upgrade replaces the file.
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::new(trampoline_for(program));
         command.arg0("tasuki").arg(TRAMPOLINE_COMMAND);
         command.arg("--parent").arg(std::process::id().to_string());
         match self.scope {

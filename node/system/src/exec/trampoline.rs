@@ -1,4 +1,4 @@
-//! The trampoline between the node and a program: this executable, run again, enters the resource's cgroup,
+//! The trampoline between the node and a program: a new process of this build enters the resource's cgroup,
 //! switches user and executes the program. So the node runs no code between fork and exec.
 
 use std::{

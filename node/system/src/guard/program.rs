@@ -47,7 +47,7 @@ pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
     run_guard(options)
 }
 
-/// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed, or a resource's subreaper.
+/// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed, a trampoline or a subreaper.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut args = std::env::args_os();
@@ -83,14 +83,13 @@ fn build_version() -> String {
     format!("{EXECUTABLE_NAME} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
 }
 
-/// Executes `tasuki-guard`. Returns only on failure.
-fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
+/// Opens the `tasuki-guard` of this build, and also returns where it is installed.
+pub(crate) fn open_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
     let (path, file) = find_executable(tasuki)?;
     let failed = |error: io::Error| format!("{}: {error}", path.display());
-    // Through the descriptor, so that the file that is checked is the one that runs, even during an upgrade.
-    let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // Also detects an executable that cannot run, while the fallback is still possible.
-    let output = Command::new(&program).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
+    let output =
+        Command::new(path_of(&file)).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
     let output = String::from_utf8_lossy(&output.stdout);
     let output = output.lines().next().unwrap_or_default();
     if output != build_version() {
@@ -100,9 +99,21 @@ fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, Strin
             build_version()
         ));
     }
+    Ok((path, file))
+}
+
+/// The file that was checked is then the one that runs, even during an upgrade.
+pub(crate) fn path_of(executable: &File) -> String {
+    format!("/proc/self/fd/{}", executable.as_raw_fd())
+}
+
+/// Executes `tasuki-guard`. Returns only on failure.
+fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
+    let (path, file) = open_executable(tasuki)?;
+    let failed = |error: io::Error| format!("{}: {error}", path.display());
     let args: Result<Vec<CString>, _> = std::env::args_os().map(|arg| CString::new(arg.into_vec())).collect();
     let (args, program) =
-        (args.map_err(|e| e.to_string())?, CString::new(program).map_err(|e| e.to_string())?);
+        (args.map_err(|e| e.to_string())?, CString::new(path_of(&file)).map_err(|e| e.to_string())?);
     let before = io::stdin().as_fd().try_clone_to_owned().map_err(failed)?;
     dup2_stdin(write_options(options).map_err(failed)?).map_err(|error| failed(error.into()))?;
     let Err(error) = execv(&program, &args);
