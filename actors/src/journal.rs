@@ -79,7 +79,7 @@ impl Journal {
                         Some(journal) => journal,
                         None => Decisions::open(&dir, MIN_RECORDS_KEPT)?.at_most(MAX_FILE_BYTES),
                     };
-                    journal.append(record(round)?)?;
+                    append(&mut journal, round)?;
                     Ok::<_, StoreError>(journal)
                 });
                 let written = written.await;
@@ -129,27 +129,21 @@ impl Journal {
     }
 }
 
-fn record(round: Round) -> Result<journal::Decision, StoreError> {
+fn append(journal: &mut Decisions, round: Round) -> Result<u64, StoreError> {
     let Round { at, input, damped, decisions } = round;
     let decisions: Vec<RecordedDecision> = decisions.into_iter().map(RecordedDecision::from).collect();
-    let json = |made: Result<serde_json::Value, serde_json::Error>| {
-        made.map_err(|error| StoreError::Io {
-            what: "write",
-            path: "the decision journal".into(),
-            source: error.into(),
-        })
-    };
-    let input = input.map(|(state, fit, since_start, _permit)| {
-        serde_json::to_value(RecordedInput { damped, ..RecordedInput::of(&state, &fit, since_start) })
+    let outcome = decisions.to_json_value().map_err(|error| StoreError::Io {
+        what: "write",
+        path: "the decision journal".into(),
+        source: error.into(),
+    })?;
+    let input = input.map(|(state, fit, since_start, _permit)| RecordedInput {
+        damped,
+        ..RecordedInput::of(&state, &fit, since_start)
     });
-    Ok(journal::Decision {
-        id: 0,
-        at,
-        kind: PLACEMENT_KIND.to_owned(),
-        about: subject(&decisions),
-        input: input.map_or(Ok(serde_json::Value::Null), json)?,
-        outcome: json(serde_json::to_value(&decisions))?,
-    })
+    let (kind, about) = (PLACEMENT_KIND.to_owned(), subject(&decisions));
+    let decision = journal::Decision { id: 0, at, kind, about, input: serde_json::Value::Null, outcome };
+    journal.append_placement(&decision, input.as_ref())
 }
 
 /// The subject of a round: its groups, or their number if there are many.

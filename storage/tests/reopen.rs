@@ -294,3 +294,24 @@ async fn entries_that_a_snapshot_from_the_leader_replaced_do_not_come_back() {
     let why = refusal(dir.path(), &OpenOptions::default());
     assert!(why.to_string().contains("no readable snapshot reaches entry 7"), "{why}");
 }
+
+#[tokio::test]
+async fn a_purge_of_several_batches_removes_exactly_what_the_older_snapshot_covers() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = reopen(dir.path()).unwrap();
+    append(&mut store.log, 0..170).await.unwrap();
+    for covered in [0..150, 150..160] {
+        apply(&mut store.machine, covered).await;
+        snapshot(&mut store.machine).await;
+    }
+    store.log.purge(log_id(159)).await.unwrap();
+    let closing = store.closing();
+    drop(store);
+    closing.await;
+
+    let log = sled_of(dir.path()).open_tree("log").unwrap();
+    let index = |key: sled::IVec| u64::from_be_bytes(key[..8].try_into().unwrap());
+    let mut left: Vec<u64> = log.iter().keys().map(|key| index(key.unwrap())).collect();
+    left.dedup();
+    assert_eq!(left, Vec::from_iter(150..170));
+}

@@ -17,6 +17,7 @@ use std::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned, de::IgnoredAny};
 use tasuki_core::{
     format::{Format, Marked},
+    placement::record::RecordedInput,
     time::WallTime,
 };
 
@@ -51,6 +52,17 @@ pub struct Summary {
     pub outcome: serde_json::Value,
     /// Its input was kept, so it can be replayed.
     pub has_input: bool,
+}
+
+/// A [`Decision`] with any type of input.
+#[derive(Serialize)]
+struct NewRecord<'a, Input> {
+    id: u64,
+    at: WallTime,
+    kind: &'a str,
+    about: &'a str,
+    input: Option<&'a Input>,
+    outcome: &'a serde_json::Value,
 }
 
 /// A stored record, with the input skipped.
@@ -123,14 +135,35 @@ impl Decisions {
     ///
     /// # Errors
     /// [`StoreError::Io`] or [`StoreError::DiskFull`]; the record is then not kept.
-    pub fn append(&mut self, mut decision: Decision) -> Result<u64, StoreError> {
+    pub fn append(&mut self, decision: Decision) -> Result<u64, StoreError> {
+        self.append_with(&decision, Some(&decision.input))
+    }
+
+    /// Stores `input` in place of the decision's own. As a `Value`, it would take several times the memory of its text.
+    ///
+    /// # Errors
+    /// Those of [`Self::append`].
+    pub fn append_placement(
+        &mut self,
+        decision: &Decision,
+        input: Option<&RecordedInput>,
+    ) -> Result<u64, StoreError> {
+        self.append_with(decision, input)
+    }
+
+    fn append_with(
+        &mut self,
+        decision: &Decision,
+        input: Option<&impl Serialize>,
+    ) -> Result<u64, StoreError> {
         let path = self.dir.join(CURRENT_FILE);
         let failed = |e: io::Error| StoreError::io("write", &path, e);
-        decision.id = self.next_id;
-        let mut line = encode_line(&decision).map_err(failed)?;
+        let Decision { id: _, at, kind, about, input: _, outcome } = decision;
+        let mut record = NewRecord { id: self.next_id, at: *at, kind, about, input, outcome };
+        let mut line = encode_line(&record).map_err(failed)?;
         if line_len(&line) > self.max_bytes {
-            decision.input = serde_json::Value::Null;
-            line = encode_line(&decision).map_err(failed)?;
+            record.input = None;
+            line = encode_line(&record).map_err(failed)?;
         }
         if self.current_lines >= self.keep
             || self.current_size.saturating_add(line_len(&line)) > self.max_bytes
@@ -143,7 +176,7 @@ impl Decisions {
         self.current_lines += 1;
         self.current_size += line_len(&line);
         self.next_id += 1;
-        Ok(decision.id)
+        Ok(record.id)
     }
 
     /// The last `limit` records, oldest first.
@@ -208,8 +241,8 @@ pub fn find(dir: &Path, id: u64) -> Result<Option<Decision>, StoreError> {
     Ok(None)
 }
 
-fn encode_line(decision: &Decision) -> io::Result<String> {
-    let json = serde_json::to_string(&Marked::new(decision))?;
+fn encode_line(record: &impl Serialize) -> io::Result<String> {
+    let json = serde_json::to_string(&Marked::new(record))?;
     // Starts with a newline, so that a record is never appended to a torn one.
     Ok(format!("\n{:08x} {json}\n", crc32fast::hash(json.as_bytes())))
 }

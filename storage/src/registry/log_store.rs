@@ -25,6 +25,9 @@ use crate::{
     raft_types::{Entry, LogId, Registry, Vote},
 };
 
+/// The entries that a purge removes at once.
+const PURGE_BATCH: u64 = 64;
+
 /// The Raft log in sled. Clones are the readers that replication uses.
 #[derive(Clone)]
 pub struct LogStore {
@@ -52,6 +55,17 @@ impl LogStore {
     fn log_id_at(&self, index: u64) -> io::Result<Option<LogId>> {
         let entry = entries(&self.engine, index..index + 1).next().transpose()?;
         entry.map(|entry| Ok(entry.decode()?.log_id)).transpose()
+    }
+
+    /// Not atomic. sled copies a page for each key, and frees none of the copies during a batch. A crash leaves
+    /// whole entries without a hole, which the next purge removes.
+    fn remove_before(&self, end: u64) -> io::Result<()> {
+        while let Some((key, _)) = self.engine.log.first().map_err(|e| self.engine.sled_error("read", e))?
+            && let Some((first, _)) = keys::parse_key(&key).filter(|(first, _)| *first < end)
+        {
+            self.remove(first..end.min(first + PURGE_BATCH))?;
+        }
+        Ok(())
     }
 
     fn remove(&self, indexes: Range<u64>) -> io::Result<()> {
@@ -152,7 +166,7 @@ impl RaftLogStorage<Registry> for LogStore {
             true => self.snapshots.older_covered_entries()?.min(upto.index + 1),
             false => upto.index + 1,
         };
-        self.remove(0..removable)
+        self.remove_before(removable)
     }
 }
 
