@@ -58,18 +58,19 @@ pub fn propose(
         drop(state); // while it is held, applying a change must clone the registry
         let at = context.ports.clock.wall();
         let proposal = Proposal { id: None, author, at, lineage, read, reason, command };
+        // Boxed, because thousands of proposals may be waiting for their turn.
         let answer = match term {
             Some(term) => {
                 let raft = context.raft.borrow().clone();
                 let raft = raft.ok_or_else(|| RegistryError::NoQuorum("the registry is starting".into()))?;
-                raft.propose_in_term(term, proposal, LIMIT).await
+                Box::pin(raft.propose_in_term(term, proposal, LIMIT)).await
             }
             None => {
                 // The request's id deduplicates on one leader, the proposal's id across leaders.
                 let id = rand::random();
                 let proposal = Proposal { id: Some(ProposalId(id)), ..proposal };
                 let request = ToLeader::Propose { id, proposal: Box::new(proposal) };
-                ask_leader(context, request).await?
+                Box::pin(ask_leader(context, request)).await?
             }
         };
         match answer {

@@ -16,7 +16,7 @@ use std::{
 
 use tasuki_proto::v1::RunState;
 use tasuki_tests::{
-    hosts::{Cluster, ClusterOptions, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, await_some, await_true, cost},
     network::Lab,
 };
 
@@ -191,4 +191,23 @@ fn thousands_of_groups_that_are_pushed_at_once_end_no_lease() {
     assert!(pushed.status.success(), "{stderr}\n{}", cluster.last_words(40));
     assert_eq!(cluster.status().unwrap().groups.len() as u64, count + 1);
     running.was_left_alone();
+}
+
+#[test]
+fn a_burst_of_changes_costs_the_leader_little_memory() {
+    const CHANGES: usize = 1500;
+    // The log and the history keep each change, and the leader keeps its reply for half a minute.
+    const KIB_PER_CHANGE: u64 = 12;
+    if !possible() {
+        return;
+    }
+    let Running { cluster, .. } = Running::start();
+    let (_, leader) = cluster.active_and_leader().unwrap();
+    let resident_after = |changes| {
+        cost::writes(&cluster, leader, changes).unwrap();
+        cost::resident(cluster.node(leader).unwrap().pid).unwrap()
+    };
+    let (before, after) = (resident_after(200), resident_after(CHANGES));
+    println!("from {before} to {after} KiB");
+    assert!(after <= before + KIB_PER_CHANGE * CHANGES as u64);
 }

@@ -120,6 +120,7 @@ pub trait VolumePath: Send + Sync + 'static {
         self.verify(peer, source != peer);
     }
     /// Applies the settings that need no reopening: the resync rate, `disk_timeout`, `acknowledge` and those of snapshots.
+    /// `acknowledge = "flush"` waits for the next [`Self::attach`], because the present mount may send no flushes.
     fn set_limits(&self, _config: &MirrorDiskConfig) {}
     /// Sets the servers with the other replicas, and the group whose volumes stay at one moment (R51). It has an effect
     /// only where there is a [`Self::report`].

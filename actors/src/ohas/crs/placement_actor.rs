@@ -11,12 +11,13 @@ use std::{
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
+    ids::Revision,
     placement::{
         final_action::WithheldFinalAction,
         plan::{Decision, Input, decide_damped},
         rules, standby, suspension,
     },
-    registry::{Author, Command, State as Registry},
+    registry::{Author, Command},
     time::Timestamp,
 };
 
@@ -93,19 +94,19 @@ impl Actor for PlacementActor {
                 return Ok(());
             }
             // A change since the last round brings its own `Look`, which serves all answers until then.
-            let registry = state.context.state();
-            if state.last_input.as_ref().is_some_and(|seen| !Arc::ptr_eq(&seen.registry, &registry)) {
+            let revision = state.context.state().revision;
+            if state.last_input.as_ref().is_some_and(|seen| seen.revision != revision) {
                 return Ok(());
             }
             state.last_input = None;
         }
         let Some(leading) = state.context.leading.borrow().clone() else { return Ok(()) };
         let (registry, now) = (state.context.state(), state.context.ports.clock.now());
-        if state.last_input.as_ref().is_some_and(|seen| seen.is_current(&registry, &leading, now)) {
+        if state.last_input.as_ref().is_some_and(|seen| seen.is_current(registry.revision, &leading, now)) {
             return Ok(());
         }
         let until = now + state.context.timing().detect / 2;
-        state.last_input = Some(LastInput { registry: registry.clone(), leading: leading.clone(), until });
+        state.last_input = Some(LastInput { revision: registry.revision, leading: leading.clone(), until });
         let since_start = now.since(leading.since);
         let Leadership { fit, resting, .. } = &leading;
         let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
@@ -136,15 +137,15 @@ impl Actor for PlacementActor {
 
 /// The input of a placement round.
 struct LastInput {
-    registry: Arc<Registry>,
+    revision: Revision,
     leading: Leadership,
     /// Some decisions wait for time to pass.
     until: Timestamp,
 }
 
 impl LastInput {
-    fn is_current(&self, registry: &Arc<Registry>, leading: &Leadership, now: Timestamp) -> bool {
-        Arc::ptr_eq(&self.registry, registry) && self.leading == *leading && now < self.until
+    fn is_current(&self, revision: Revision, leading: &Leadership, now: Timestamp) -> bool {
+        self.revision == revision && self.leading == *leading && now < self.until
     }
 }
 

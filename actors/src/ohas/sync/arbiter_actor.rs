@@ -95,7 +95,7 @@ impl Actor for ArbiterActor {
 
 /// Reports that heartbeats are blocked while RPCs still renew the lease, and the end of that.
 fn report_heartbeats_blocked(context: &Context, blocked: bool) {
-    let (me, port) = (context.me(), context.config().settings.heartbeat_port);
+    let (me, port) = (context.me(), context.settings_and_servers().settings.heartbeat_port);
     let (kind, text) = if blocked {
         let text = format!(
             "TSK-1791: {me} receives RPCs but no heartbeats: check whether a firewall blocks UDP port {port} here or on all other servers. The lease is renewed by RPC"

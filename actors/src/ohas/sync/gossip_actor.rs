@@ -75,7 +75,7 @@ impl Actor for GossipActor {
         // times.
         let life = context.options.incarnation.0 * 1000;
         let identity = Gossiper { name: context.me().clone(), life };
-        let servers = u32::try_from(context.config().servers.len()).unwrap_or(u32::MAX);
+        let servers = u32::try_from(context.settings_and_servers().servers.len()).unwrap_or(u32::MAX);
         let mut config = Config::new_lan(NonZeroU32::new(servers).unwrap_or(NonZeroU32::MIN));
         config.probe_period = timing.detect.max(Duration::from_millis(200));
         config.probe_rtt = config.probe_period / 3;

@@ -278,7 +278,7 @@ impl State {
         let (server, path) = &self.key;
         let (kind, text) = match (before, one_way) {
             (false, true) => {
-                let port = self.context.config().settings.heartbeat_port;
+                let port = self.context.settings_and_servers().settings.heartbeat_port;
                 ("path-one-way", one_way_sentence(server, path, port))
             }
             (true, false) => ("path-both-ways", format!("{server} hears this server on {path} again")),

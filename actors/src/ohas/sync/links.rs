@@ -356,7 +356,7 @@ pub fn send_over(context: &Context, to: &ServerName, path: &NetworkName, message
 
 /// All configured paths to other servers. A voting witness has only network paths.
 pub fn configured(context: &Context) -> BTreeSet<PathKey> {
-    let config = context.config();
+    let config = context.settings_and_servers();
     let Some(me) = config.servers.get(context.me()) else { return BTreeSet::new() };
     let mut keys = BTreeSet::new();
     for (server, other) in config.servers.iter().filter(|(server, _)| *server != context.me()) {

@@ -132,7 +132,9 @@ fn reconcile_links(context: &Arc<Context>, links: &Arc<Links>) {
         links.supervisor.cast(SupervisorMsg::Add(link_child(context, links, key.clone())));
     }
     let mut peers: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for (name, server) in context.config().servers.into_iter().filter(|(name, _)| name != context.me()) {
+    for (name, server) in
+        context.settings_and_servers().servers.into_iter().filter(|(name, _)| name != context.me())
+    {
         peers.insert(name, server.addresses);
     }
     context.ports.links.set_peers(peers);

@@ -91,15 +91,18 @@ async fn also_runs_here(
 async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Result<(), AgentError> {
     let ResourceRequest { group, resource, kind, .. } = request;
     let (registry, server) = (context.state(), context.me());
-    let group = registry.current_name(group);
+    let group = &registry.current_name(group).clone();
     let config = registry.groups.get(group).and_then(|entry| entry.config.as_ref());
     let is_program = config.and_then(|config| config.value.resources.get(resource)).is_some_and(is_probed)
         && !kind.has_agent()
         && kind.programs(resource, Call::Probe).is_some();
-    if !is_program
-        || !runs_here(context, request).await
-        || runs_in_other_group(&registry, group, resource, server)
-    {
+    if !is_program || runs_in_other_group(&registry, group, resource, server) {
+        return Ok(());
+    }
+    // Only the key promises that the check tests the local instance.
+    let is_local_check = on_stray(&registry, group, resource).is_some();
+    drop(registry); // each start would keep another copy of it
+    if !runs_here(context, request).await {
         return Ok(());
     }
     context.until_resumed().await;
@@ -112,8 +115,7 @@ async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Re
     }
     let why = stopped.err().map_or(String::new(), |error| format!(" ({error})"));
     let text = format!("TSK-1522: the check of {resource} succeeds before its start, and after a stop{why}");
-    // Only the key promises that the check tests the local instance.
-    if on_stray(&registry, group, resource).is_some() {
+    if is_local_check {
         return Err(AgentError::Failed(format!("{text}; stop it by hand")));
     }
     context.tell("resource-warning", object, text);

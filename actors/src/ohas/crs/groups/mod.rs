@@ -1,6 +1,6 @@
 //! Runs one actor for each group that the registry assigns to this server.
 //!
-//! Groups are known here by their [original names](Registry::original_name), so a rename replaces no actor.
+//! Groups are known here by their [original names](tasuki_core::registry::State::original_name), so a rename replaces no actor.
 
 mod applied;
 mod availability;
@@ -19,9 +19,8 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     group::isolation::IsolationPolicy,
-    ids::{Epoch, GroupName},
+    ids::{Epoch, GroupName, Revision},
     planted::{self, Planted},
-    registry::State as Registry,
     time::Timestamp,
 };
 use tokio::sync::watch;
@@ -153,8 +152,8 @@ pub struct State {
     /// Resources left at lease expiry and not yet handled.
     survivors: Vec<(ResourceKey, Epoch)>,
     availability: AvailabilityChecks,
-    /// The registry and lease state at the last pass, and until when that pass is valid.
-    last_pass: Option<(Arc<Registry>, bool, Timestamp)>,
+    /// The registry's revision and the lease state at the last pass, and until when that pass is valid.
+    last_pass: Option<(Revision, bool, Timestamp)>,
     _follow: [TaskGuard; 5],
 }
 
@@ -225,14 +224,14 @@ impl Actor for GroupsActor {
 impl State {
     /// Coalesces bursts of changes, and ignores lease renewals unless one may end an isolation.
     fn is_up_to_date(&mut self) -> bool {
-        let (registry, now) = (self.context.state(), self.context.ports.clock.now());
+        let (revision, now) = (self.context.state().revision, self.context.ports.clock.now());
         let holds = self.context.holds_lease();
-        let same = |(seen, held, until): &(Arc<Registry>, bool, Timestamp)| {
-            Arc::ptr_eq(seen, &registry) && *held == holds && now < *until
+        let same = |(seen, held, until): &(Revision, bool, Timestamp)| {
+            *seen == revision && *held == holds && now < *until
         };
         let has = self.last_pass.as_ref().is_some_and(same) && !self.context.is_isolated();
         if !has {
-            self.last_pass = Some((registry, holds, now + RECONCILE_INTERVAL / 2));
+            self.last_pass = Some((revision, holds, now + RECONCILE_INTERVAL / 2));
         }
         has
     }
@@ -361,7 +360,7 @@ mod tests {
         group::isolation::GroupPolicy,
         ids::Incarnation,
         registry::{
-            Command,
+            Command, State as Registry,
             level::{KNOWN, SupportedVersion},
             state::{GroupState, StartEvent},
         },

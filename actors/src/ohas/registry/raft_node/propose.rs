@@ -103,7 +103,7 @@ impl RaftNode {
     pub async fn serve(&self, request: ToLeader, limit: Duration) -> FromLeader {
         let limit = limit.max(request.patience());
         match request {
-            ToLeader::Propose { id, proposal } => self.propose_once(id, *proposal, limit).await,
+            ToLeader::Propose { id, proposal } => self.propose_once(id, proposal, limit).await,
             ToLeader::ReadIndex => {
                 let read = self.raft.get_read_log_id(self.read_index());
                 match tokio::time::timeout(limit, read).await {
@@ -124,7 +124,7 @@ impl RaftNode {
 
     /// A duplicate waits for the result of the first proposal. That one continues if its caller goes away,
     /// because it may be in the log already.
-    async fn propose_once(&self, id: u128, proposal: Proposal, limit: Duration) -> FromLeader {
+    async fn propose_once(&self, id: u128, proposal: Box<Proposal>, limit: Duration) -> FromLeader {
         let mut answer = {
             let mut proposals = self.proposals.lock().unwrap_or_else(PoisonError::into_inner);
             match proposals.get(&id) {
@@ -134,7 +134,9 @@ impl RaftNode {
                     proposals.insert(id, answer.clone());
                     let raft = self.clone();
                     task::spawn(async move {
-                        let result = raft.propose(proposal, limit).await;
+                        // This future has many kilobytes, and the task outlives it by the lifetime of the id.
+                        let proposing = Box::pin(raft.propose(*proposal, limit));
+                        let result = proposing.await;
                         // A definite failure may be retried, since this server may lead by then. So may a
                         // truncated entry, since the registry deduplicates it.
                         let repeatable = matches!(
