@@ -118,7 +118,7 @@ pub(crate) fn read_type<'a>(
         return None;
     }
     section.defaults.clone_from(&known.defaults);
-    for (key, fault) in &known.foreign {
+    for (key, fault) in known.foreign.iter().filter(|(key, _)| section.has_key(key)) {
         let message = format!("{}: {fault}", section.what);
         section.refuse(key, message, &fault.expected(), &fault.remedy());
     }

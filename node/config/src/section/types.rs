@@ -1,6 +1,10 @@
 //! The type tree during parsing: the valid keys and the defaults of each resource type.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use tasuki_core::{
     config::{
@@ -27,9 +31,12 @@ pub(crate) struct Types<'a> {
     names: Vec<String>,
     invalid_types: Vec<TypeName>,
     defaults: &'a Defaults<'a>,
+    /// Resolving a type takes far longer than reading a resource.
+    resolved: RefCell<BTreeMap<String, Option<ResolvedType<'a>>>>,
 }
 
 /// One type with all that it inherits.
+#[derive(Clone)]
 pub(crate) struct ResolvedType<'a> {
     pub(crate) name: Name,
     /// The nearest built-in type in its chain of bases.
@@ -41,7 +48,7 @@ pub(crate) struct ResolvedType<'a> {
     /// The defaults of absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
     /// Keys that other types have.
-    pub(crate) foreign: Vec<(&'static str, AttributeFault)>,
+    pub(crate) foreign: Rc<[(&'static str, AttributeFault)]>,
     /// The set of valid keys is unknown, because a type failed to parse.
     pub(crate) keys_unknown: bool,
 }
@@ -54,6 +61,7 @@ impl ResolvedType<'_> {
 }
 
 /// An attribute that a user type adds.
+#[derive(Clone)]
 pub(crate) struct AddedAttribute {
     pub(crate) name: String,
     pub(crate) kind: ValueKind,
@@ -90,7 +98,7 @@ impl<'a> Types<'a> {
         let invalid_types = drafts.iter().filter(|draft| draft.has_invalid_attributes);
         let invalid_types =
             invalid_types.filter_map(|draft| Some(draft.name.as_ref()?.get_ref().as_str().into()));
-        Self { tree, names, invalid_types: invalid_types.collect(), defaults }
+        Self { tree, names, invalid_types: invalid_types.collect(), defaults, resolved: RefCell::default() }
     }
 
     pub(crate) fn names(&self) -> &[String] {
@@ -99,6 +107,12 @@ impl<'a> Types<'a> {
 
     /// `None` if the type is undefined or invalid, which is reported elsewhere.
     pub(crate) fn find(&self, name: &Name) -> Option<ResolvedType<'a>> {
+        let mut resolved = self.resolved.borrow_mut();
+        let known = resolved.entry(name.get_ref().clone()).or_insert_with(|| self.resolve(name)).clone()?;
+        Some(ResolvedType { name: name.clone(), ..known }) // with the span of this use
+    }
+
+    fn resolve(&self, name: &Name) -> Option<ResolvedType<'a>> {
         let of = TypeName::from(name.get_ref().as_str());
         let local = self.tree.scope(&of)? == Scope::Local;
         let root = self.tree.root_of(&of)?;
