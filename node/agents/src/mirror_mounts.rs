@@ -233,7 +233,12 @@ impl MirrorDisks {
         } else if config.check {
             filesystem::check(&config.filesystem, device).await.map_err(|why| failed("TSK-1812", why))?;
         }
-        let (disk, options) = (ResourceName::new(volume.as_str()), config.mount_options.clone());
+        let (disk, mut options) = (ResourceName::new(volume.as_str()), config.mount_options.clone());
+        // The superblock can turn off the flushes that `acknowledge = "flush"` needs, and a push may have set that key
+        // since `config` was read. A later `nobarrier` still wins.
+        if matches!(config.filesystem.as_str(), "ext3" | "ext4") {
+            options.insert(0, "barrier=1".to_owned());
+        }
         self.mounts.mount(&disk, device, mount, &config.filesystem, options).await
     }
 

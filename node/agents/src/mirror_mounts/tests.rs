@@ -422,3 +422,23 @@ async fn a_file_system_that_is_read_only_or_unmounted_has_failed_and_a_start_rep
     }
     bench.disks.stop(&request, config).await.1.unwrap();
 }
+
+#[tokio::test]
+async fn only_the_mount_options_can_turn_off_flushes() {
+    for features in ["has_journal", "^has_journal"] {
+        let Some(bench) = bench() else { return };
+        let data = bench.config.data.to_str().unwrap();
+        run("mkfs.ext4", &["-q", "-F", "-b", "4096", "-O", features, data]);
+        run("tune2fs", &["-o", "nobarrier", data]);
+        *bench.mirror.0.formed.lock().unwrap() = true;
+        for (option, expected) in [("noatime", "barrier"), ("nobarrier", "nobarrier")] {
+            let config = MirrorDiskConfig { mount_options: vec![option.to_owned()], ..bench.config.clone() };
+            let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
+            let (_, device) = bench.mirror.device(&"md".into()).unwrap();
+            let options = Path::new("/proc/fs/ext4").join(device.file_name().unwrap()).join("options");
+            let options = fs::read_to_string(options).unwrap();
+            assert_eq!(options.lines().find(|option| option.ends_with("barrier")), Some(expected));
+            bench.disks.stop(&make_request(&config), &config).await.1.unwrap();
+        }
+    }
+}
