@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde_json::Value;
+use tasuki_proto::v1::MirrorOrderRequest;
 use tasuki_tests::{
     hosts::{
         NAMES, await_true,
@@ -193,6 +194,10 @@ impl Fixture<'_> {
     fn repair_needs_a_source(&self, corrupt: usize, file: &str) {
         let (ok, text) = done(self.stage.said(0, &["mirror", "verify", DISK, "--repair"]));
         assert!(!ok && text.contains("--from"), "{text}");
+        let (cluster, volume, order) = (&self.stage.cluster, DISK.to_owned(), "verify".to_owned());
+        let request = MirrorOrderRequest { volume, order, repair: true, ..Default::default() };
+        let error = cluster.calls().mirror_order(&cluster.data(0), request).unwrap_err().to_string();
+        assert!(error.contains("does not name the replica"), "{error}");
         for rebuild in [&["mirror", "rebuild", DISK][..], &["mirror", "rebuild", DISK, "--full"]] {
             let (ok, text) = done(self.stage.said(0, rebuild));
             assert!(!ok && text.contains("TSK-1911") && text.contains("--from"), "{text}");

@@ -13,7 +13,8 @@ use std::{
 use hyper_util::rt::TokioIo;
 use tasuki_proto::v1::{
     self as wire, cluster_client::ClusterClient, event_client::EventClient, group_client::GroupClient,
-    incident_client::IncidentClient, registry_client::RegistryClient, server_client::ServerClient,
+    incident_client::IncidentClient, mirror_admin_client::MirrorAdminClient, registry_client::RegistryClient,
+    server_client::ServerClient,
 };
 use tokio::{net::UnixStream, runtime::Runtime};
 use tonic::{
@@ -76,6 +77,11 @@ impl Calls {
         let answer =
             self.call(async { ClusterClient::new(channel(data).await?).issue_token(request).await })?;
         Ok(answer.token)
+    }
+
+    /// Sends an order to a mirrored disk.
+    pub fn mirror_order(&self, data: &Path, request: wire::MirrorOrderRequest) -> io::Result<()> {
+        self.call(async { MirrorAdminClient::new(channel(data).await?).order(request).await }).map(drop)
     }
 
     /// Requests a move of a group to a server.

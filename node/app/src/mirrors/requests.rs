@@ -41,7 +41,7 @@ pub enum MirrorRequest {
     Verify {
         /// Only with this server's.
         server: Option<ServerName>,
-        /// Ignored: only [`Repair`](Self::Repair) names the replica that is right.
+        /// Refused: only [`Repair`](Self::Repair) names the replica that is right.
         repair: bool,
     },
     /// Compares the replicas, saves the blocks that differ, and overwrites them.
@@ -93,11 +93,14 @@ impl App {
         if request == MirrorRequest::Mend {
             return self.repair_local_replica(volume).await;
         }
-        // A primary of an earlier version would overwrite the secondary.
-        let request = match request {
-            MirrorRequest::Verify { server, .. } => MirrorRequest::Verify { server, repair: false },
-            other => other,
-        };
+        if let MirrorRequest::Verify { repair: true, .. } = request {
+            return Err(refusal(
+                format!("the repair of {volume} does not name the replica whose data is kept"),
+                &format!(
+                    "run `tasuki mirror verify {volume} --repair --from SERVER`, or send the order `repair` with a `source`"
+                ),
+            ));
+        }
         if let MirrorRequest::Rebuild { server, .. } = &request
             && let Some(target) = self.blocking_replica(by, &state, volume).await
             && server.as_ref().is_none_or(|server| *server == target)
