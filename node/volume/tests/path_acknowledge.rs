@@ -55,7 +55,7 @@ fn r33_a_flush_after_a_lost_write_waits_until_the_peer_is_outdated() {
         flush(&handle).await.unwrap();
         assert_eq!(pair.facts.lock().unwrap().good, [0].into());
         pair.cable.hold(false);
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         assert!(pair.equal());
     });
@@ -72,7 +72,7 @@ fn r33_a_failover_may_lose_an_unflushed_write_which_never_returns() {
         pair.cable.hold(false);
         let handle = pair.promote(1).await;
         pair.boot(0);
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         assert!(pair.equal() && read(&handle, 0, 4096).await.unwrap() == block(0));
     });
@@ -100,7 +100,7 @@ fn r27_r33_a_primary_does_not_go_on_through_a_peer_that_has_missed_a_write() {
         let mut flushed = begin_flush(&handle).await;
         assert_waits(&handle, &mut flushed).await;
         pair.cable.hold(false);
-        pair.cable.mend();
+        pair.cable.restore();
         assert!(pair.up(0).volume.go_diskless(&name(1)).await.is_err());
         pair.up(0).volume.fail_io();
         assert_eq!(flushed.await.unwrap(), Err(BlockError::Io));

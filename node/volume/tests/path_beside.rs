@@ -12,7 +12,7 @@ async fn misses_one(pair: &Pair, handle: &tasuki_volume::block::VolumeHandle, at
     pair.cable.cut();
     write(handle, at * EXTENT, block(value)).await.unwrap();
     pair.facts_are(|facts| facts.good.len() == 1).await;
-    pair.cable.mend();
+    pair.cable.restore();
     pair.both_good().await;
     flush(handle).await.unwrap();
 }
@@ -84,7 +84,7 @@ fn a_block_that_takes_long_does_not_delay_a_write() {
             }
             Ok(())
         });
-        pair.cable.mend();
+        pair.cable.restore();
         until(|| gate.0.lock().unwrap().0).await;
         write(&handle, 8 << 20, block(7)).await.unwrap();
         // A write to the same range waits for the block (R30).

@@ -170,7 +170,7 @@ fn a_flush_that_fails_after_its_stream_has_ended_fails_the_replica() {
             Err(std::io::Error::other("the cache was lost"))
         });
         flush(&handle).await.unwrap();
-        pair.cable.mend();
+        pair.cable.restore();
         tokio::select! {
             () = pair.both_good() => panic!("the error was lost"),
             () = until(|| pair.up(1).volume.view().failed.is_some()) => {}

@@ -46,7 +46,7 @@ fn a_server_without_its_peer_reports_the_error_and_continues() {
         assert_eq!(pair.up(0).volume.copy().disk, DiskState::Consistent);
         pair.hosts[0].data.unwatch();
         write(&handle, 2 << 20, block(4)).await.unwrap();
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         flush(&handle).await.unwrap();
         assert!(pair.equal(), "what failed is of one content on both");
@@ -152,7 +152,7 @@ fn r31_a_primary_that_was_overthrown_acknowledges_nothing() {
         let barrier = path_common::begin_flush(&old).await;
         pair.cable.cut();
         pair.cable.hold(false);
-        pair.cable.mend();
+        pair.cable.restore();
         let new = pair.promote(1).await;
         assert_eq!(waiting.await.unwrap_or(Err(BlockError::Closing)), Err(BlockError::Io));
         assert_eq!(barrier.await.unwrap_or(Err(BlockError::Closing)), Err(BlockError::Io));

@@ -107,7 +107,7 @@ fn a_lost_peer_is_put_out_and_only_what_it_missed_is_copied_when_it_returns() {
         assert_eq!(pair.facts.lock().unwrap().good.len(), 1, "answered only after it was put out");
         assert!(!pair.equal());
         assert_eq!(pair.up(0).volume.view().peers[0].dirty, 10 * EXTENT);
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         flush(&handle).await.unwrap();
         assert!(pair.equal());
@@ -131,7 +131,7 @@ fn trims_and_zeroes_are_on_both_and_so_is_a_resync_beside_running_writes() {
             handle.requests.send(zero).await.unwrap();
             answered.await.unwrap().unwrap();
         }
-        pair.cable.mend();
+        pair.cable.restore();
         let mut count = 0u8;
         let mut events = pair.up(0).said.subscribe();
         while !events.borrow_and_update().iter().any(|event| matches!(event, VolumeEvent::Synced { .. })) {
@@ -165,7 +165,7 @@ fn a_loser_saves_what_only_it_has_before_it_is_overwritten() {
         pair.still(1).await;
         let mut events = pair.up(1).said.subscribe();
         pair.boot(0);
-        pair.cable.mend();
+        pair.cable.restore();
         let met = |events: &Vec<VolumeEvent>| {
             events.iter().any(|event| matches!(event, VolumeEvent::PeerMet { .. }))
         };

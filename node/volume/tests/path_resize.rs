@@ -119,7 +119,7 @@ fn power_that_is_lost_while_it_grows_leaves_both_with_one_size_again_and_all_tha
                 drop(handle);
                 pair.power(0, |_| survives).await;
                 pair.cable.hold(false);
-                pair.cable.mend();
+                pair.cable.restore();
                 pair.boot(0);
                 let handle = pair.promote(1).await;
                 pair.both_good().await;

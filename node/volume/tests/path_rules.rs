@@ -47,7 +47,7 @@ async fn half_a_write(mut pair: Pair) -> bool {
     let handle = pair.promote(1).await;
     assert!(read(&handle, 5 * EXTENT, 4096).await.unwrap() == block(0));
     pair.boot(0);
-    pair.cable.mend();
+    pair.cable.restore();
     pair.both_good().await;
     flush(&handle).await.unwrap();
     pair.equal()
@@ -80,7 +80,7 @@ fn r29_unflushed_writes_of_a_lost_peer_join_its_dirty_map() {
         pair.power(1, |_| false).await;
         assert!(!holds(&pair.hosts[1].data, 3 * EXTENT, 2));
         pair.boot(1);
-        pair.cable.mend();
+        pair.cable.restore();
         pair.facts_are(|facts| facts.good.len() == 1).await;
         pair.both_good().await;
         flush(&handle).await.unwrap();
@@ -106,7 +106,7 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
             }
             Ok(())
         });
-        pair.cable.mend();
+        pair.cable.restore();
         until(|| gate.lock().unwrap().is_none()).await;
         let written = begin_write(&handle, 0, block(9)).await;
         // Blocks and writes travel on separate streams, so only the target's disk shows that the write is ahead.
@@ -293,7 +293,7 @@ fn r26_a_peer_whose_stream_ended_after_the_resync_is_not_taken_for_good() {
         pair.still(0).await;
         let mut events = pair.up(0).said.subscribe();
         let before = events.borrow().len();
-        pair.cable.mend();
+        pair.cable.restore();
         let met = |events: &Vec<VolumeEvent>| {
             events[before..].iter().any(|event| matches!(event, VolumeEvent::PeerMet { .. }))
         };

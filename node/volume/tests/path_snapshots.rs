@@ -62,7 +62,7 @@ fn r51_a_secondary_that_misses_a_write_on_one_volume_gets_none_on_the_other() {
         until(|| data.up(0).volume.report().waits_for == ["log".into()]).await;
         assert_eq!((on_secondary(&log), on_secondary(&data)), (1, 1));
         assert_eq!(data.up(1).volume.copy().disk, DiskState::Consistent);
-        log.cable.mend();
+        log.cable.restore();
         tokio::join!(log.both_good(), data.both_good());
         assert_eq!((on_secondary(&log), on_secondary(&data)), (3, 3));
     });
@@ -77,7 +77,7 @@ fn r51_no_resync_waits_for_a_diskless_volume() {
         data.cable.cut();
         write(&handles[1], 0, block(1)).await.unwrap();
         write(&handles[0], 0, block(2)).await.unwrap();
-        data.cable.mend();
+        data.cable.restore();
         data.both_good().await;
         assert_eq!((on_secondary(&log), on_secondary(&data)), (2, 1));
     });
@@ -269,7 +269,7 @@ fn the_target_of_a_resync_keeps_its_moment_until_it_is_consistent() {
             }
             Ok(())
         });
-        pair.cable.mend();
+        pair.cable.restore();
         until(|| on_secondary(&pair) == 2).await;
         let secondary = &pair.up(1).volume;
         let snapshot = secondary.snapshot_handle("before-resync").unwrap();
@@ -279,7 +279,7 @@ fn the_target_of_a_resync_keeps_its_moment_until_it_is_consistent() {
         pair.both_good().await;
         pair.cable.cut();
         write(&handle, 0, block(3)).await.unwrap();
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         until(|| secondary.report().snapshots.is_empty()).await;
     });

@@ -157,7 +157,7 @@ fn one_of_two_peers_is_lost_and_only_what_it_missed_is_copied_to_it() {
         assert_eq!(volume.lacks(three.name(2)), [(EXTENT, EXTENT)]);
         assert!(volume.lacks(three.name(1)).is_empty());
         let seen = three.seen(0);
-        three.cable(2).mend();
+        three.cable(2).restore();
         three.wait_for_event(0, seen, |event| matches!(event, VolumeEvent::PeerMet { .. })).await;
         volume.set_peer(three.name(2), PeerMode::Syncing).await;
         volume.start_resync(three.name(2), false, false);

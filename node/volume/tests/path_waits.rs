@@ -45,7 +45,7 @@ fn writes_waiting_for_a_slow_peer_are_reported_and_no_peer_is_evicted() {
         pair.facts_are(|facts| facts.good.len() == 1).await;
         events.wait_for(|events| count_waits(events) == (2, 2)).await.unwrap();
         pair.cable.hold(false);
-        pair.cable.mend();
+        pair.cable.restore();
         pair.both_good().await;
         flush(&handle).await.unwrap();
         assert!(pair.equal());

@@ -157,7 +157,7 @@ impl Walk {
                 Box::pin(self.step(Step::Write(at))).await;
             }
             Step::Cut => self.pair.cable.cut(),
-            Step::Mend => self.pair.cable.mend(),
+            Step::Mend => self.pair.cable.restore(),
             Step::KillPrimary => {
                 self.handle = None;
                 self.pair.kill(self.primary).await;
@@ -197,7 +197,7 @@ impl Walk {
                 self.boot(0);
                 self.boot(1);
                 if seed % 2 == 0 {
-                    self.pair.cable.mend();
+                    self.pair.cable.restore();
                 }
                 let good = self.pair.facts.lock().unwrap().good.clone();
                 let first = if good.contains(&usize::from(seed % 3 == 0)) {
@@ -217,7 +217,7 @@ impl Walk {
                 self.open(to, false).await;
             }
             Step::BothGood => {
-                self.pair.cable.mend();
+                self.pair.cable.restore();
                 self.pair.both_good().await;
             }
         }
