@@ -8,7 +8,7 @@
 //! - `TASUKI_FAULTS`: the faults, by fragments of their names.
 //! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default`, `tight` and `ride-through`, and the
 //!   optional `least` (an automatic `detect` down to 200 ms), `balancer`, `proxy`, `postgres`,
-//!   `joins`, `sizes` and `groups`.
+//!   `joins`, `sizes`, `memory` and `groups`.
 //! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
 //! - `TASUKI_GROUPS`: the numbers of groups for `groups` (100,1000).
 //!
@@ -83,6 +83,7 @@ fn run() -> io::Result<()> {
             "proxy" => proxy::print(rounds)?,
             "balancer" => tasuki_tests::hosts::balancer::benchmark(rounds)?,
             "sizes" => by_size(rounds)?,
+            "memory" => memory()?,
             "groups" => groups::print()?,
             "postgres" => postgres::print_replicated(&selection, rounds)?,
             "joins" => joins(rounds)?,
@@ -150,6 +151,22 @@ fn costs() -> io::Result<()> {
         let who = if server == leader { "the leader" } else { "a follower" };
         println!("| through {who} | {} | {} |", cell(&registry, 0.5), cell(&registry, 0.99));
         println!("| append + fdatasync, right after | {} | {} |", cell(&append, 0.5), cell(&append, 0.99));
+    }
+    Ok(())
+}
+
+/// Follows the nodes' memory through several snapshots of the registry.
+fn memory() -> io::Result<()> {
+    const MOVES_PER_ROW: usize = 200;
+    let cluster = Cluster::start(ClusterOptions::automatic()?)?;
+    let (_, leader) = cluster.active_and_leader()?;
+    let mib = |server: usize| cost::resident(cluster.node(server % SERVERS.len())?.pid).map(|kib| kib / 1024);
+    println!("\n### Resident memory, MiB\n\n| revision | leader | follower |\n|---|---|---|");
+    for moves in 0..=MOVES_PER_ROW * 5 {
+        if moves % MOVES_PER_ROW == 0 {
+            println!("| {} | {} | {} |", cluster.status()?.revision, mib(leader)?, mib(leader + 1)?);
+        }
+        cluster.move_to((moves + 1) % SERVERS.len())?;
     }
     Ok(())
 }
