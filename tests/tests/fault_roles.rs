@@ -5,6 +5,8 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
+    thread,
+    time::Duration,
 };
 
 use tasuki_proto::v1 as wire;
@@ -165,6 +167,19 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     assert_eq!(promoted(Some(second)), first);
     assert_eq!(redis(first, &["set", "k", "three"]).as_deref(), Some("OK"));
     await_value(&[0, 1, 2], "three");
+
+    // The guard knows the role only by its record, which it copies twice a second.
+    thread::sleep(Duration::from_secs(2));
+    let run = cluster.lab().run_dir(first);
+    fs::rename(&run, run.with_extension("deleted")).unwrap();
+    thread::sleep(Duration::from_secs(2));
+    cluster.lab().black_hole(first, &Network::ALL).unwrap();
+    let takes_writes = |server| {
+        let done = cluster.lab().run(server, &["timeout", "2", "redis-cli", "set", "k", "four"]).unwrap();
+        done.stdout.starts_with(b"OK")
+    };
+    await_true("a new primary", || Ok((0..3).filter(|server| *server != first).any(takes_writes))).unwrap();
+    assert!(!takes_writes(first), "two primaries after the run directory was deleted");
 }
 
 const POSTGRES: &str = "/usr/lib/postgresql/15/bin";

@@ -1,16 +1,17 @@
 //! A copy in memory of the records that the guard needs at lease expiry.
 //!
 //! A cleanup job may delete the run directory. Processes can still be found by their cgroups then, but an address,
-//! an agent, a stop command, a shared disk or a systemd unit is known by its record alone.
+//! an agent, a promoted role, an escaped process, a stop command, a shared disk or a systemd unit is known by its
+//! record alone.
 
 use std::{collections::BTreeMap, fs, io, os::unix::fs::DirEntryExt as _, path::PathBuf, time::SystemTime};
 
-use tasuki_core::types::{DISK, OCF};
+use tasuki_core::types::{DISK, OCF, PROMOTED};
 
 use crate::layout::Layout;
 
 #[derive(Debug)]
-pub(super) struct RecordCache([Directory; 5]);
+pub(super) struct RecordCache([Directory; 7]);
 
 #[derive(Debug)]
 struct Directory {
@@ -32,8 +33,10 @@ impl RecordCache {
                 layout.address_records(),
                 layout.unit_records(),
                 layout.records_of(OCF),
+                layout.records_of(PROMOTED),
                 layout.records_of(DISK),
                 layout.stop_records(),
+                layout.escape_records(),
             ]
             .map(|path| Directory {
                 path,
@@ -80,5 +83,31 @@ impl Directory {
         }
         self.modified = [modified, self.modified[0]];
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn roles_and_escapes_are_restored_unless_they_have_ended() {
+        let root = tempfile::tempdir().unwrap();
+        let layout = Layout::open(&root.path().join("data"), &root.path().join("run")).unwrap();
+        for directory in [layout.records_of(PROMOTED), layout.escape_records()] {
+            let [current, ended] = ["current.json", "ended.json"].map(|name| directory.join(name));
+            fs::write(&current, "{}").and(fs::write(&ended, "{}")).unwrap();
+            let mut cache = RecordCache::new(&layout);
+            cache.refresh();
+            fs::remove_file(&ended).unwrap();
+            fs::File::open(&directory).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            cache.refresh();
+            cache.refresh();
+
+            fs::remove_file(&current).unwrap();
+            cache.restore().unwrap();
+            assert_eq!([current.exists(), ended.exists()], [true, false], "{}", directory.display());
+        }
     }
 }
