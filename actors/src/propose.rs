@@ -85,6 +85,21 @@ pub fn propose(
     })
 }
 
+/// Repeats an idempotent proposal while its outcome is unknown, as after a broken connection, for up to [`LIMIT`].
+pub async fn repeat_if_unclear<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, RegistryError>
+where
+    F: Future<Output = Result<T, RegistryError>>,
+{
+    let began = tokio::time::Instant::now();
+    loop {
+        match attempt().await {
+            Err(RegistryError::Unclear(_)) if began.elapsed() < LIMIT => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
 /// The term in which this server currently leads.
 fn leading_term(context: &Context) -> Result<Term, RegistryError> {
     let leading = context.leading.borrow();
@@ -245,6 +260,17 @@ fn leader(context: &Context, raft: &RaftNode) -> Option<RaftId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_unknown_outcome_is_repeated_and_not_for_ever() {
+        let succeeds_after = async |failures: usize, error: fn(String) -> RegistryError| {
+            let mut errors = (0..failures).map(|_| error("broken".into()));
+            repeat_if_unclear(|| std::future::ready(errors.next().map_or(Ok(()), Err))).await.is_ok()
+        };
+        assert!(succeeds_after(2, RegistryError::Unclear).await);
+        assert!(!succeeds_after(10_000, RegistryError::Unclear).await);
+        assert!(!succeeds_after(1, RegistryError::NoQuorum).await);
+    }
 
     #[test]
     fn an_unanswered_query_is_never_indeterminate() {

@@ -31,7 +31,7 @@ use crate::{
     context::Context,
     follow::TaskGuard,
     ohas::sync::{lease_actor::LeaseMsg, lease_call},
-    propose::propose,
+    propose::{propose, repeat_if_unclear},
     status::{RaftStatus, RegistryError},
     supervise::Slot,
     task,
@@ -435,8 +435,11 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
         tracing::error!(%error, "a shared disk is still held: this server reports no stop, and has to be fenced");
     } else if incarnation.0 > 0 && !last {
         let command = Command::ServerStopped { server: me.clone(), incarnation };
-        if let Err(error) = propose(context, Author::Server(me.clone()), command, None, Vec::new()).await {
-            tracing::warn!(%error, "cannot report the stop; the cluster will wait for lease expiry");
+        let report = || propose(context, Author::Server(me.clone()), command.clone(), None, Vec::new());
+        // A lost report gets this server fenced. When all leave, the leader may exit before its reply arrives.
+        let reported = if others.is_some() { report().await } else { repeat_if_unclear(report).await };
+        if let Err(error) = reported {
+            tracing::warn!(%error, "cannot report the stop; the cluster may wait for lease expiry");
         }
     }
     if let Some(mut others) = others.filter(|_| !last) {
