@@ -19,7 +19,7 @@
 //! | `story`, `stories/*.txt` | a scripted scenario for each rule and path, run with and without the rule |
 //! | `exhaustive` | every interleaving of a minimal model, to a fixed depth |
 //! | `placed` | placement after a power loss on all servers (R40) |
-//! | `states`, `table` | the table of transitions in `docs/mirror-states.md` |
+//! | `states`, `table` | the table of transitions in `docs/disks/mirror-states.md` |
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::disallowed_methods)]
 

@@ -19,7 +19,7 @@ pub(super) fn kind_and_message(note: &Note) -> (&'static str, String) {
         Note::Diverged(peer) => (
             "mirror-diverged",
             format!(
-                "TSK-1805: split brain: the replicas here and on {peer} have diverged; `tasuki mirror rebuild --discard {peer}` overwrites the changes on {peer}"
+                "TSK-1805: split brain: the replicas here and on {peer} have diverged; `tasuki mirror rebuild NAME --discard {peer}` overwrites the changes on {peer}"
             ),
         ),
         Note::Refused(peer, HandshakeRefusal::OtherWire(apart)) => {

@@ -33,7 +33,7 @@ pub(super) enum PathRequest {
     Detach,
     GoDiskless { through: ServerName },
     RememberFailure,
-    LetGo,
+    BecomeSecondary,
 }
 
 /// The queue and its task, which is aborted on drop.
@@ -118,7 +118,7 @@ async fn execute(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, reques
                 }
             });
         }
-        PathRequest::LetGo => {
+        PathRequest::BecomeSecondary => {
             let (path, actor) = (path.clone(), actor.clone());
             task::spawn(async move {
                 if !detach(&*path, &actor).await {

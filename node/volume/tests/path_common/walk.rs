@@ -20,7 +20,7 @@ pub enum Step {
     /// Enough write and flush pairs that the next flush is predicted, then one more write.
     Row(usize),
     Cut,
-    Mend,
+    RestoreLink,
     /// The primary's node is killed. The other server opens the volume if its replica is up to date;
     /// otherwise the same server reopens it.
     KillPrimary,
@@ -157,7 +157,7 @@ impl Walk {
                 Box::pin(self.step(Step::Write(at))).await;
             }
             Step::Cut => self.pair.cable.cut(),
-            Step::Mend => self.pair.cable.restore(),
+            Step::RestoreLink => self.pair.cable.restore(),
             Step::KillPrimary => {
                 self.handle = None;
                 self.pair.kill(self.primary).await;

@@ -27,7 +27,7 @@ pub enum PathCommand {
     Attach,
     Detach,
     GoDiskless(Side),
-    LetGo { released: bool },
+    BecomeSecondary { released: bool },
 }
 
 impl World {
@@ -85,7 +85,7 @@ impl World {
                 }
             }
             PathCommand::GoDiskless(peer) => self.go_diskless(side, peer),
-            PathCommand::LetGo { released } => {
+            PathCommand::BecomeSecondary { released } => {
                 self.let_go(side);
                 if let Some(process) = self.process(side) {
                     process.phase = Phase::Closed;

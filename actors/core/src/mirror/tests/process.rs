@@ -186,13 +186,13 @@ impl World {
                 process.trouble = true;
                 if process.phase != Phase::Closing {
                     process.phase = Phase::Closing;
-                    process.orders.push_back(PathCommand::LetGo { released: false });
+                    process.orders.push_back(PathCommand::BecomeSecondary { released: false });
                 }
                 if process.path.attached {
                     self.fail_io(side); // an adopted device
                 }
             }
-            Action::Demoted => enqueue(PathCommand::LetGo { released: true }),
+            Action::Demoted => enqueue(PathCommand::BecomeSecondary { released: true }),
             Action::Wake(wake) => drop(process.wakes.insert(wake)),
         }
     }

@@ -1,4 +1,4 @@
-//! Generates `docs/mirror-states.md`, the table of transitions seen in all scenarios and in walks. `UPDATE=1`
+//! Generates `docs/disks/mirror-states.md`, the table of transitions seen in all scenarios and in walks. `UPDATE=1`
 //! rewrites it; review the diff before committing.
 
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
@@ -70,7 +70,7 @@ fn the_table_of_situations_and_events_is_what_the_machine_does() {
         }
     }
     let drawn = drawn(&table);
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/mirror-states.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/disks/mirror-states.md");
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&file, &drawn).unwrap();
     }

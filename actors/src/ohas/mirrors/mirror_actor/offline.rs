@@ -54,7 +54,7 @@ impl State {
         if self.phase == Phase::Offline {
             tracing::warn!(volume = %self.volume, why, "cannot resync offline");
             self.set_phase(Phase::Closing);
-            self.send_request(PathRequest::LetGo);
+            self.send_request(PathRequest::BecomeSecondary);
         }
     }
 }

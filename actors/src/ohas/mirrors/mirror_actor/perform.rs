@@ -68,7 +68,7 @@ impl State {
                 self.schedule_reconcile();
             }
             Action::Promoted(promoted) => self.on_promoted(promoted),
-            Action::Demoted => self.send_request(PathRequest::LetGo),
+            Action::Demoted => self.send_request(PathRequest::BecomeSecondary),
             Action::Wake(wake) => self.set_timer(wake),
             Action::Tell(note) => {
                 let (kind, text) = event_text::kind_and_message(&note);
@@ -114,7 +114,7 @@ impl State {
                     path.fail_io();
                 }
                 self.set_phase(Phase::Closing);
-                self.send_request(PathRequest::LetGo);
+                self.send_request(PathRequest::BecomeSecondary);
             }
         }
     }
