@@ -75,7 +75,8 @@ fn until(server: &Server, wanted: &str) -> String {
 
 /// A node's helper for unprivileged probes.
 fn helper(node: Pid) -> Option<Pid> {
-    let is_probe_helper = |args: &[String]| args.ends_with(&["__look".to_owned(), "few".to_owned()]);
+    let is_probe_helper =
+        |args: &[String]| args.ends_with(&["__probe".to_owned(), "unprivileged".to_owned()]);
     children(node).into_iter().find(|(_, args)| is_probe_helper(args)).map(|(pid, _)| pid)
 }
 

@@ -42,7 +42,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         key("contains", TEXT, "An address that must be in its answer."),
     ],
     check: |given| Question::of(given).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, _places| Box::pin(run_probe(order)),
 };
 

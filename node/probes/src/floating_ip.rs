@@ -22,7 +22,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     check: |given| {
         if given.text("address").is_empty() { Ok(()) } else { configured_address(given).map(drop) }
     },
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 

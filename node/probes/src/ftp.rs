@@ -11,7 +11,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "an FTP server sends its greeting and answers `NOOP`, without a login",
     keys: &dialogue::keys("Its port; by default 21, or 990 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         // 530: the server requires a login first.
         let well = |line: &str| line.starts_with('2') || line.starts_with("530");

@@ -25,14 +25,14 @@ use crate::{
 };
 
 /// The hidden subcommand that calls [`run_helper`] with the remaining arguments.
-pub const HELPER_COMMAND: &str = "__look";
+pub const HELPER_COMMAND: &str = "__probe";
 
 /// Runs as a helper until the node exits. Standard input is a socket to the node. Must be called before a
 /// second thread exists.
 #[must_use]
 pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let few = arguments.next().is_none_or(|rights| rights != Rights::Node.as_argument());
-    match prepare_process(few).and_then(serve) {
+    let unprivileged = arguments.next().is_none_or(|rights| rights != Rights::Node.as_argument());
+    match prepare_process(unprivileged).and_then(serve) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the health check helper failed: {error}");
@@ -41,13 +41,13 @@ pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn prepare_process(few: bool) -> io::Result<StdStream> {
+fn prepare_process(unprivileged: bool) -> io::Result<StdStream> {
     tasuki_system::scheduling::expose_to_oom_killer(None);
     let node: OwnedFd = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)?;
     dup2_stdin(File::open("/dev/null")?)?;
     // On a busy machine, responses must be noticed in time, or healthy services would seem slow.
     scheduling::thread_ahead();
-    if few && let Err(why) = rights::drop_privileges() {
+    if unprivileged && let Err(why) = rights::drop_privileges() {
         // Probing with too many privileges is better than not probing.
         eprintln!("the health check helper cannot drop its privileges: {why}");
     }

@@ -53,7 +53,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         VERIFY,
     ],
     check: |given| Target::from_config(given).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 

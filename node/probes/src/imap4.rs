@@ -13,7 +13,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "an IMAP server sends its greeting and answers `NOOP`, without a login",
     keys: &dialogue::keys("Its port; by default 143, or 993 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
     },

@@ -16,7 +16,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "addresses answer an ICMP echo",
     keys: &[],
     check: |_| Ok(()),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, _places| Box::pin(run_probe(order)),
 };
 

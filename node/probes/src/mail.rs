@@ -50,7 +50,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "a mail server accepts a message",
     keys: &[],
     check: |_| Ok(()),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |request, slots| Box::pin(send(request, slots)),
 };
 

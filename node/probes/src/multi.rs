@@ -32,7 +32,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         },
     ],
     check: check_config,
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |_, _| Box::pin(ready(Err(ProbeError::Late("this monitor is evaluated by the node".to_owned())))),
 };
 

@@ -26,7 +26,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "MySQL or MariaDB answers a login and a query",
     keys: &database::keys("Its port; by default 3306."),
     check: |given| database::check(given, PORTS),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         Box::pin(async move { database::run_probe(&order, &places, PORTS, run_dialogue).await })
     },

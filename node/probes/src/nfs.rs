@@ -13,7 +13,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "an NFS server answers the RPC NULL call over TCP; nothing is mounted",
     keys: &[REMOTE_ADDRESS, port("Its port; by default 2049.")],
     check: |given| Server::remote(given, PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
     },

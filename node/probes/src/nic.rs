@@ -29,7 +29,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
             Ok(())
         }
     },
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 

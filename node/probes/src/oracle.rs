@@ -36,7 +36,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         key("query", TEXT, "A query that must complete without an error. Its result is not checked."),
     ],
     check: check_config,
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 

@@ -88,7 +88,7 @@ impl ProbePool {
     pub fn start(program: impl Fn(Rights) -> Command + Send + Sync + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let thread = runtime.handle().clone();
-        let (few, for_few) = mpsc::unbounded_channel();
+        let (unprivileged, for_unprivileged) = mpsc::unbounded_channel();
         let (node, for_node) = mpsc::unbounded_channel();
         // The parent-death signal follows the spawning thread, so only this one, which lives as long as the
         // node, spawns helpers.
@@ -97,12 +97,13 @@ impl ProbePool {
             let program = Arc::new(program);
             runtime.block_on(async {
                 // Spawned as tasks: each wake-up of the `block_on` future costs a system call.
-                let few = tokio::spawn(supervise_helper(Rights::Few, program.clone(), for_few));
+                let unprivileged =
+                    tokio::spawn(supervise_helper(Rights::UNPRIVILEGED, program.clone(), for_unprivileged));
                 let node = tokio::spawn(supervise_helper(Rights::Node, program, for_node));
-                let _until_the_node_ends = tokio::join!(few, node);
+                let _until_the_node_ends = tokio::join!(unprivileged, node);
             });
         })?;
-        Ok(Self { unprivileged_tx: few, privileged_tx: node, next_id: Arc::default(), thread })
+        Ok(Self { unprivileged_tx: unprivileged, privileged_tx: node, next_id: Arc::default(), thread })
     }
 
     /// The runtime of the forwarding thread. Frequent callers run on it, which saves a thread wake-up per
@@ -135,7 +136,7 @@ impl ProbePool {
             return Err(table::unknown_type_error(request));
         };
         let helper = match probe.rights {
-            Rights::Few => &self.unprivileged_tx,
+            Rights::UNPRIVILEGED => &self.unprivileged_tx,
             Rights::Node => &self.privileged_tx,
         };
         let number = self.next_id.fetch_add(1, Ordering::Relaxed);

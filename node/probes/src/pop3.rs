@@ -13,7 +13,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "a POP3 server sends its greeting and answers `QUIT`, without a login",
     keys: &dialogue::keys("Its port; by default 110, or 995 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
     },

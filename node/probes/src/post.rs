@@ -37,7 +37,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "a web server accepts a notification",
     keys: &[],
     check: |_| Ok(()),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |request, slots| Box::pin(send(request, slots)),
 };
 

@@ -25,7 +25,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "PostgreSQL answers a login and a query",
     keys: &database::keys("Its port; by default 5432."),
     check: |given| database::check(given, PORTS),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         Box::pin(async move { database::run_probe(&order, &places, PORTS, run_dialogue).await })
     },

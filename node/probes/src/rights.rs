@@ -20,11 +20,14 @@ pub enum Rights {
 }
 
 impl Rights {
+    /// The plain name of [`Self::Few`].
+    pub const UNPRIVILEGED: Self = Self::Few;
+
     /// The helper's command-line argument.
     pub(crate) fn as_argument(self) -> &'static str {
         match self {
-            Self::Few => "few",
-            Self::Node => "all",
+            Self::Few => "unprivileged",
+            Self::Node => "privileged",
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         PASSWORD_FILE,
     ],
     check: check_config,
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |probe_request, places| Box::pin(run_probe(probe_request, places)),
 };
 

@@ -11,7 +11,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     doc: "a mail server sends its greeting and answers `NOOP`; nothing is sent",
     keys: &dialogue::keys("Its port; by default 25, or 465 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| {
         let well = |line: &str| line.starts_with("250");
         Box::pin(

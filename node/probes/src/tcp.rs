@@ -24,7 +24,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         VERIFY,
     ],
     check: |given| Server::of(given, DEFAULT_PORTS).map(drop),
-    rights: Rights::Few,
+    rights: Rights::UNPRIVILEGED,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 

@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 #[ignore = "a role, for the tests beside it"]
 fn plays_a_helper() {
     if std::env::args().any(|arg| arg.starts_with("helper-of-")) {
-        let _said_by_itself = crate::run_helper(["few".into()].into_iter());
+        let _said_by_itself = crate::run_helper(["unprivileged".into()].into_iter());
         process::exit(0);
     }
 }
