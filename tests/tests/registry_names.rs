@@ -1,7 +1,7 @@
 //! Pins the serialized names of the registry's log entries and snapshots: every type, variant and field.
 //!
 //! A new name needs a new feature level, because a member with an older program would reject or drop it
-//! (`docs/upgrade.md`). Add it with `UPDATE=1 cargo test -p tasuki-tests --test structure registry_names`.
+//! (`docs/decisions/018-levels.md`). Add it with `UPDATE=1 cargo test -p tasuki-tests --test structure registry_names`.
 //! No name may ever disappear, and `UPDATE=1` does not accept that. A Rust name may change if
 //! `#[serde(rename = "…")]` keeps the serialized one.
 

@@ -56,7 +56,7 @@ enum Step {
     End(usize),
     /// A monitor on a server fails, or all of them recover.
     Find(usize, usize),
-    Mend,
+    Recover,
     /// An operator starts, stops or moves a group.
     Operate(usize, u8, usize),
 }
@@ -74,7 +74,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (0..3usize).prop_map(Step::Restart),
         1 => any::<usize>().prop_map(Step::End),
         2 => (0..3usize, 0..2usize).prop_map(|(server, monitor)| Step::Find(server, monitor)),
-        1 => Just(Step::Mend),
+        1 => Just(Step::Recover),
         2 => (0..2usize, 0..3u8, 0..3usize).prop_map(|(g, what, s)| Step::Operate(g, what, s)),
     ];
     prop::collection::vec(step, 1..250)
@@ -286,7 +286,7 @@ impl World {
             }
             Step::End(which) => self.end_by_itself(which),
             Step::Find(server, which) => self.find(server, &MONITORS[which].into()),
-            Step::Mend => self.recover_monitors(),
+            Step::Recover => self.recover_monitors(),
             Step::Operate(group, what, server) => {
                 let group = GroupName::from(GROUPS[group]);
                 let _ = match what {

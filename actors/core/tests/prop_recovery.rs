@@ -46,7 +46,7 @@ enum Step {
     Check(usize, u8),
     /// A monitor fails for some resources, or recovers.
     Find(usize, u8),
-    Mend(usize),
+    Recover(usize),
     Pass(u64),
     Reset,
     Release,
@@ -71,7 +71,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => any::<usize>().prop_map(Step::End),
         2 => (any::<usize>(), 0..4u8).prop_map(|(n, state)| Step::Check(n, state)),
         3 => (0..2usize, any::<u8>()).prop_map(|(monitor, which)| Step::Find(monitor, which)),
-        2 => (0..2usize).prop_map(Step::Mend),
+        2 => (0..2usize).prop_map(Step::Recover),
         3 => (1..60u64).prop_map(Step::Pass),
         1 => Just(Step::Reset),
     ];
@@ -193,7 +193,7 @@ impl World {
                 }
                 self.event(Event::Found { monitor, resources, why, restarts, stands: which == 1 });
             }
-            Step::Mend(which) => self.event(Event::Mended { monitor: monitor(which) }),
+            Step::Recover(which) => self.event(Event::Mended { monitor: monitor(which) }),
             Step::Pass(seconds) => {
                 self.now = self.now + Duration::from_secs(seconds);
                 self.event(Event::Tick);

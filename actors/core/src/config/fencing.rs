@@ -118,7 +118,13 @@ impl FenceKind {
     /// The feature level that the registry needs to store it.
     #[must_use]
     pub fn level(&self) -> Level {
-        if matches!(self, Self::Agent { fabric: true, .. }) { Level::MAINTENANCE } else { Level::BASE }
+        match self {
+            Self::Agent { fabric: true, .. } => Level::MAINTENANCE,
+            Self::Agent { program: _, parameters: _, fabric: false }
+            | Self::Script { program: _ }
+            | Self::Reservation { devices: _ }
+            | Self::Watchdog => Level::BASE,
+        }
     }
 }
 

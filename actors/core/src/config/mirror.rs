@@ -17,7 +17,7 @@ use crate::{
 pub const MIRROR_PORT: u16 = 29051;
 
 /// The default of [`MirrorDiskConfig::disk_timeout`].
-const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A block device replicated to every server of its group. The volume has the resource's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,7 +138,7 @@ impl SnapshotConfig {
 }
 
 /// The default of [`MirrorDiskConfig::sector_size`]. Smaller writes need a read of the surrounding block.
-const SECTOR_SIZE: u32 = 4096;
+pub(super) const SECTOR_SIZE: u32 = 4096;
 
 fn default_sector_size() -> u32 {
     SECTOR_SIZE
@@ -276,16 +276,6 @@ impl MirrorDiskConfig {
             snapshots: SnapshotConfig::default(),
             acknowledge: Acknowledge::Write,
         }
-    }
-
-    /// Whether it needs feature level 16.
-    pub(crate) fn has_small_sectors(&self) -> bool {
-        self.sector_size != SECTOR_SIZE
-    }
-
-    /// Whether it sets a key that needs feature level 13.
-    pub(crate) fn has_integrity_keys(&self) -> bool {
-        self.verify_every.is_some() || self.disk_timeout != DISK_TIMEOUT
     }
 
     /// The areas on one server.

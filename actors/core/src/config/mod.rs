@@ -21,6 +21,7 @@ mod fencing;
 pub mod graph;
 mod group;
 pub mod instances;
+mod level;
 mod mirror;
 mod monitor;
 mod mount_points;

@@ -97,7 +97,11 @@ impl MonitorKind {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
-            Self::Pid | Self::Ip { .. } | Self::Exec { .. } | Self::Mirror | Self::MirrorLink => Level::BASE,
+            Self::Pid
+            | Self::Ip { addresses: _ }
+            | Self::Exec { command: _, user: _, directory: _ }
+            | Self::Mirror
+            | Self::MirrorLink => Level::BASE,
             Self::IpAny { .. } => Level::PATIENCE,
             Self::Look(what) if self.fails_when_degraded() || what.values.contains_key("verify") => {
                 Level::MAINTENANCE

@@ -252,14 +252,11 @@ impl Notify {
     /// The feature level that it needs.
     #[must_use]
     pub fn level(&self) -> Level {
+        let Self { mail: _, webhook: _, programs: _, receivers, ping, remind, web_url } = self;
         let has_secret = |receiver: &Receiver| matches!(receiver, Receiver::Http(http) if http.template.is_some() && http.routing_key_file.is_some());
-        if self.receivers.values().any(has_secret) {
+        if receivers.values().any(has_secret) {
             Level::PAGING
-        } else if !self.receivers.is_empty()
-            || self.ping.is_some()
-            || self.remind.is_some()
-            || self.web_url.is_some()
-        {
+        } else if !receivers.is_empty() || ping.is_some() || remind.is_some() || web_url.is_some() {
             Level::INCIDENTS
         } else if self.is_empty() {
             Level::BASE

@@ -108,19 +108,6 @@ impl fmt::Display for Condition {
 }
 
 impl ClusterConfig {
-    /// Whether any server has attributes, or anything has rules.
-    pub(crate) fn uses_attributes(&self) -> bool {
-        self.servers.values().any(|server| !server.attributes.is_empty())
-            || self.groups.values().any(|group| !group.rules.is_empty())
-            || self.resources.values().any(|resource| !resource.rules.is_empty())
-    }
-
-    /// Whether a group follows monitors, or a systemd unit is outside a group.
-    pub(crate) fn uses_health_or_standalone_units(&self) -> bool {
-        self.groups.values().any(|group| !group.rules.healthy.is_empty())
-            || self.resources.values().any(|alone| alone.resource.kind.type_name() == crate::types::SYSTEMD)
-    }
-
     /// Whether a server meets the required conditions on configured attributes, which no agent can change.
     pub(super) fn may_meet(&self, rules: &PlacementRules, server: &ServerConfig) -> bool {
         rules.require.iter().all(|condition| {

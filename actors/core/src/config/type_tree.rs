@@ -20,17 +20,16 @@ use crate::{
 };
 
 mod fault;
+mod shadowing;
 
 pub use fault::{AttributeError, AttributeFault, TypeError, TypeFault, ValueFault};
-
-/// Built-in attributes that stored user types may predate. A user type's attribute of such a name replaces the
-/// built-in one instead of overriding its default.
-const SHADOWABLE: [&str; 3] = ["routed", "prefer_attributes", "require_attributes"];
 
 /// Every type, with its base.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeTree {
     types: BTreeMap<TypeName, Node>,
+    /// Whether resources hold an ambiguous attribute as the user's, by the type that first declares it.
+    known_as_users: BTreeMap<(TypeName, &'static str), bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +110,7 @@ impl TypeTree {
             let comment = of.doc.to_owned();
             (TypeName::from(of.name), Node { base, comment, built_in: true, own: BTreeMap::new() })
         };
-        Self { types: ALL_TYPES.iter().copied().map(node).collect() }
+        Self { types: ALL_TYPES.iter().copied().map(node).collect(), known_as_users: BTreeMap::new() }
     }
 
     /// The built-in types together with the user-defined ones.
@@ -177,10 +176,9 @@ impl TypeTree {
     }
 
     fn check_attributes(&self, name: &TypeName, config: &TypeConfig, errors: &mut Vec<TypeError>) {
-        let line = self.built_in_ancestors(&self.ancestry(name));
-        let inherited = config.base.clone();
+        let ancestry = self.ancestry(name);
         for (attribute, given) in &config.attributes {
-            let fault = self.attribute_fault(&inherited, &line, attribute, given);
+            let fault = self.attribute_fault(&config.base, &ancestry, attribute, given);
             errors.extend(fault.map(|fault| TypeError {
                 type_name: name.clone(),
                 attribute: Some(attribute.clone()),
@@ -192,7 +190,7 @@ impl TypeTree {
     fn attribute_fault(
         &self,
         base: &TypeName,
-        line: &[&'static ResourceType],
+        ancestry: &[&str],
         name: &str,
         given: &AttributeConfig,
     ) -> Option<TypeFault> {
@@ -207,37 +205,16 @@ impl TypeTree {
             return Some(TypeFault::Fixed(name.to_owned()));
         }
         // Some built-in names, such as `port`, `size` and `data`, are too common to reserve.
-        let mut taken = types::attributes().filter(|(of, one)| one.name == name && of.facts.keeps_its_words);
-        let shadows = SHADOWABLE.contains(&name);
-        if let Some((of, _)) = taken.next().filter(|_| !shadows && types::attribute_of(line, name).is_none())
-        {
+        let reserved = types::attributes().find(|(of, one)| {
+            one.name == name && of.facts.keeps_its_words && shadowing::is_original(of, one)
+        });
+        let overrides = self.built_in_attribute(ancestry, name).is_some();
+        if let Some((of, _)) = reserved.filter(|_| !overrides) {
             return Some(TypeFault::Elsewhere { name: name.to_owned(), on: of.home().into() });
         }
         let inherited =
-            self.attribute(base, name).filter(|one| !(shadows && self.is_built_in(&one.defined_by)));
-        let kind = inherited.as_ref().map_or(AttributeKind::Value(given.kind), |inherited| inherited.kind);
-        let number = matches!(kind, AttributeKind::NumberOr(_)) && given.kind == ValueKind::Integer;
-        if kind.as_value() != given.kind && !number {
-            let by =
-                inherited.as_ref().map_or_else(|| base.clone(), |inherited| inherited.defined_by.clone());
-            return Some(TypeFault::OtherKind {
-                name: name.to_owned(),
-                by,
-                inherited: kind,
-                kind: given.kind,
-            });
-        }
-        if let Some(range) = given.range {
-            if !matches!(given.kind, ValueKind::Integer | ValueKind::Duration) {
-                return Some(TypeFault::RangeOfKind);
-            }
-            if range.0 > range.1 {
-                return Some(TypeFault::EmptyRange { kind: given.kind, range });
-            }
-        }
-        let range = narrower(inherited.and_then(|inherited| inherited.range), given.range);
-        let default = given.default.as_ref()?;
-        value_fault(kind, range, default).map(TypeFault::Default)
+            self.attribute(base, name).filter(|one| overrides || !self.is_built_in(&one.defined_by));
+        override_fault(inherited, given)
     }
 
     /// Every type with its base, in the order of their names: the root has none.
@@ -349,10 +326,8 @@ impl TypeTree {
         ancestry: &[&str],
         name: &str,
     ) -> Option<(&'static ResourceType, &'static BuiltIn)> {
-        if SHADOWABLE.contains(&name) && self.own_names(ancestry).any(|own| own == name) {
-            return None;
-        }
         types::attribute_of(&self.built_in_ancestors(ancestry), name)
+            .filter(|(of, key)| !self.shadows(ancestry, of, key))
     }
 
     /// Resolves an attribute, applying the overrides from the root down.
@@ -485,6 +460,31 @@ impl Attribute {
         }
         self.changed_by = Some(by.clone());
     }
+}
+
+/// Validates the declaration of an attribute against the one that it inherits, if any.
+fn override_fault(inherited: Option<Attribute>, given: &AttributeConfig) -> Option<TypeFault> {
+    let kind = inherited.as_ref().map_or(AttributeKind::Value(given.kind), |inherited| inherited.kind);
+    let number = matches!(kind, AttributeKind::NumberOr(_)) && given.kind == ValueKind::Integer;
+    if let Some(inherited) = inherited.as_ref().filter(|_| kind.as_value() != given.kind && !number) {
+        return Some(TypeFault::OtherKind {
+            name: inherited.name.clone(),
+            by: inherited.defined_by.clone(),
+            inherited: kind,
+            kind: given.kind,
+        });
+    }
+    if let Some(range) = given.range {
+        if !matches!(given.kind, ValueKind::Integer | ValueKind::Duration) {
+            return Some(TypeFault::RangeOfKind);
+        }
+        if range.0 > range.1 {
+            return Some(TypeFault::EmptyRange { kind: given.kind, range });
+        }
+    }
+    let range = narrower(inherited.and_then(|inherited| inherited.range), given.range);
+    let default = given.default.as_ref()?;
+    value_fault(kind, range, default).map(TypeFault::Default)
 }
 
 /// The intersection of two ranges.

@@ -10,15 +10,14 @@
 //! failover. Expiries then raise the value only if they keep recurring and a nearby value prevents them. Where an expiry
 //! stops the resources, each one raises it by one step.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+pub use crate::registry::state::timing::{DetectSetting, LateRenewal};
 use crate::{
     config::{ClusterSettings, TieBreak},
     ids::ServerName,
     registry::{State, state::ServerEntry},
-    time::{Timestamp, millis},
+    time::Timestamp,
     timing::Timing,
 };
 
@@ -53,40 +52,11 @@ const FIRST_QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// The survivors of a leader have about a third of `detect` for the four syncs of an election.
 const SYNCS_PER_DETECT: u32 = 12;
 
-/// The current value, as stored in the registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Setting")]
-pub struct DetectSetting {
-    #[serde(with = "millis")]
-    pub detect: Duration,
-    /// The time without a late renewal before it is lowered.
-    #[serde(with = "millis")]
-    pub calm: Duration,
-    /// Why it was raised.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub late: Option<LateRenewal>,
-}
-
 impl DetectSetting {
     /// The initial setting, from the configured value.
     #[must_use]
     pub fn first(detect: Duration) -> Self {
         Self { detect, calm: INITIAL_QUIET_PERIOD, late: None }
-    }
-}
-
-/// A late lease renewal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Late")]
-pub struct LateRenewal {
-    pub server: ServerName,
-    #[serde(with = "millis")]
-    pub by: Duration,
-}
-
-impl fmt::Display for LateRenewal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} was {} ms late with its lease", self.server, self.by.as_millis())
     }
 }
 

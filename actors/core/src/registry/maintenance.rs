@@ -1,31 +1,14 @@
 //! Groups in maintenance, and restarts of single members that operators have requested. Both need level 14.
 
-use serde::{Deserialize, Serialize};
-
+pub use super::state::maintenance::{Maintenance, MemberRestart};
 use super::{
     Item, State,
     state::{ClusterMode, GroupEntry},
 };
 use crate::{
     config::{MonitorConfig, RecoveryTarget},
-    ids::{Epoch, GroupName, ResourceName, ServerName},
-    time::WallTime,
+    ids::{GroupName, ResourceName, ServerName},
 };
-
-/// A group is left alone: it is neither checked nor recovered, and is not started or moved. Its lease still applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Maintenance {
-    /// The end, by the leader's clock; `None` until an operator ends it.
-    pub until: Option<WallTime>,
-}
-
-/// The owner should restart one member of a group, with the members that depend on it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberRestart {
-    /// The request ends with this ownership.
-    pub epoch: Epoch,
-    pub resource: ResourceName,
-}
 
 impl State {
     /// Whether a group is in maintenance. A timed maintenance lasts until the leader has committed its end.

@@ -3,8 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
+pub use super::state::attributes::{AgentAttribute, ServerAttribute};
 use super::{
     Level, State,
     state::{GroupEntry, ResourceState},
@@ -15,38 +14,6 @@ use crate::{
     postgresql::promotion,
     types::with_agent,
 };
-
-/// The values of one attribute. Needs level 6.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Noted")]
-pub struct AgentAttribute {
-    /// The cluster-wide value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cluster: Option<String>,
-    /// The per-server values.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub servers: BTreeMap<ServerName, ServerAttribute>,
-}
-
-/// One server's value of an attribute.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "NotedOf")]
-pub struct ServerAttribute {
-    pub value: String,
-    /// It is deleted when the server reboots.
-    pub until_reboot: bool,
-    /// The value before, until this one is confirmed ([`super::attributes`]). Kept only for an attribute that
-    /// a placement rule requires. Needs level 14.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous: Option<String>,
-}
-
-impl AgentAttribute {
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.cluster.is_none() && self.servers.is_empty()
-    }
-}
 
 /// The variable that names the local instance's group, to which the processes that its agent starts belong.
 pub const INSTANCE: &str = "TASUKI_INSTANCE";

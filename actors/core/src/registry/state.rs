@@ -1,4 +1,5 @@
-//! The registry's content, typed. The submodules define the entries of each kind of object.
+//! The registry's content, typed. The submodules define the entries of each kind of object, and do not know
+//! [`State`]; the rules over them are in the sibling modules.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -7,23 +8,21 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use self::{
+    attributes::AgentAttribute,
+    drift::DriftReport,
+    drill::Drill,
+    level::Level,
+    maintenance::{Maintenance, MemberRestart},
+    timing::{DetectSetting, EarlierBound},
+    volumes::Volume,
+    waiting::{ExclusiveHoldings, PrerequisiteReport},
+};
 // For `Presence`, whose field type `super::leftovers::Leftovers` the `registry_names` test pins as text.
 use super::leftovers;
 use super::{
-    Author, Change, Item, Key,
-    access::Access,
-    alerts::Alerts,
-    claims::Claims,
-    drift::DriftReport,
-    fencing::TieBreakNote,
-    lease_bounds::EarlierBound,
-    level::Level,
-    maintenance::{Maintenance, MemberRestart},
-    mirror::Volume,
-    parts::Parts,
-    reply_cache::ReplyCache,
-    roles::AgentAttribute,
-    waiting::{ExclusiveHoldings, PrerequisiteReport},
+    Author, Change, Item, Key, access::Access, alerts::Alerts, claims::Claims, fencing::TieBreakNote,
+    parts::Parts, reply_cache::ReplyCache,
 };
 use crate::{
     config::{ClusterConfig, ClusterSettings, PoolConfig, ResourceDefinition, TypeConfig},
@@ -33,17 +32,24 @@ use crate::{
         ServerName, TypeName, VolumeName,
     },
     incidents::Incidents,
-    membership::adaptive_detect::DetectSetting,
     reason::Reason,
     time::WallTime,
 };
 
+pub(crate) mod attributes;
+pub(crate) mod drift;
+pub(crate) mod drill;
 mod failures;
 mod groups;
+pub(crate) mod level;
+pub(crate) mod maintenance;
 mod monitors;
 mod reports;
 mod servers;
+pub(crate) mod timing;
 mod tokens;
+pub(crate) mod volumes;
+pub(crate) mod waiting;
 
 pub use failures::{FAILURES_LIMIT, FailedResource, FailureCount, FailureKind, FailureRecord, Failures};
 pub use groups::{Facts, Fall, GroupAssignment, GroupEntry, Ownership, StartEvent, Target, Vacate};
@@ -148,7 +154,7 @@ pub struct State {
     pub renamed: BTreeMap<GroupName, GroupName>,
     /// The drill that was begun and not ended; see [`State::drill_at`]. Needs level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub drill: Option<crate::drill::record::Drill>,
+    pub drill: Option<Drill>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.

@@ -2,7 +2,6 @@
 //! another group still holds something that it needs.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fmt,
     net::IpAddr,
     path::{Path, PathBuf},
@@ -10,9 +9,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+pub use super::state::waiting::{ExclusiveHoldings, PrerequisiteReport};
 use crate::{
     config::GroupConfig,
-    ids::{Epoch, GroupName, ResourceName, ServerName, VolumeName},
+    ids::{GroupName, ServerName, VolumeName},
     registry::{
         State,
         former::{FormerResources, current_report, how_to_free, is_cut_off},
@@ -20,42 +20,6 @@ use crate::{
         state::Target,
     },
 };
-
-/// An external prerequisite of a group, such as a link or an interface, that is missing on its owner. The
-/// group stays there unless another server is known to have it. Other servers' reports are kept afterwards,
-/// so that the group does not return to one that lacks it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Lack")]
-pub struct PrerequisiteReport {
-    pub epoch: Epoch,
-    /// The resource that needs it.
-    pub resource: ResourceName,
-    /// What is missing on each server; `None` if nothing is. Servers that have not checked since the owner's
-    /// report are absent. After the epoch has ended, only servers with something missing remain.
-    pub servers: BTreeMap<ServerName, Option<String>>,
-}
-
-impl PrerequisiteReport {
-    /// Whether a server has reported it missing too.
-    #[must_use]
-    pub fn is_on(&self, server: &ServerName) -> bool {
-        matches!(self.servers.get(server), Some(Some(_)))
-    }
-}
-
-/// The exclusive addresses, mounts and volumes that a group holds under an earlier configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Held")]
-pub struct ExclusiveHoldings {
-    /// Where its mounts are.
-    pub server: ServerName,
-    /// Floating addresses.
-    pub addresses: BTreeSet<IpAddr>,
-    /// Mount points on its server.
-    pub mounts: BTreeSet<PathBuf>,
-    /// Mirrored volumes, and shared devices by path.
-    pub volumes: BTreeSet<VolumeName>,
-}
 
 impl ExclusiveHoldings {
     /// What a group with this configuration holds on a server.

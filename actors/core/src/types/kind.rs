@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     config::{
-        AddressExtras, FloatingIpConfig, HIDDEN, MountUsers, ResourceKind, StartDependency, StopDependency,
-        TypedConfig, Value, hide_passwords, is_secret,
+        AddressExtras, FloatingIpConfig, HIDDEN, ResourceKind, StartDependency, StopDependency, TypedConfig,
+        Value, hide_passwords, is_secret,
     },
     ids::{ServerName, VolumeName},
     registry::Level,
@@ -220,16 +220,10 @@ impl ResourceKind {
         match self {
             _ if self.typed(POSTGRESQL).is_some() => Level::POSTGRESQL,
             _ if self.is_health_port() || self.sets_moves_address() => Level::RECIPES,
-            Self::Exec(exec) if exec.environment_file.is_some() => Level::ACCESS,
-            Self::Exec(exec) if !exec.limits.is_none() || exec.recover.is_some() => Level::SET_ASIDE,
-            Self::Exec(exec) if exec.only_configures => Level::PATIENCE,
+            Self::Exec(exec) => exec.level(),
+            Self::MirrorDisk(disk) => disk.level(),
             Self::FloatingIp(address) if !address.extras.is_none() || address.is_labelled() => Level::ROLES,
-            Self::MirrorDisk(disk) if !disk.acknowledge.is_default() => Level::WRITE_CACHE,
-            Self::MirrorDisk(disk) if !disk.snapshots.is_default() => Level::REPLICAS,
-            Self::MirrorDisk(disk) if disk.has_small_sectors() => Level::RECIPES,
-            Self::MirrorDisk(disk) if disk.has_integrity_keys() => Level::INTEGRITY,
-            Self::MirrorDisk(disk) if disk.mount_users != MountUsers::default() => Level::PATIENCE,
-            Self::Exec(_) | Self::FloatingIp(_) | Self::MirrorDisk(_) => Level::BASE,
+            Self::FloatingIp(_) => Level::BASE,
             Self::Typed(typed) if super::init_script(typed.name.as_str()).is_some() => Level::MAINTENANCE,
             Self::Typed(_) if self.configured_isolation().is_some() => Level::ISOLATION,
             Self::Typed(_) if self.is_promotable() || self.promotes().is_some() => Level::ROLES,

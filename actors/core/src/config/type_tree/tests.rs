@@ -354,7 +354,7 @@ fn table_of_built_in_attributes_and_kinds() {
         for kind in kinds {
             let types = BTreeMap::from([with("t", base, &[(built_in.name, attribute(kind))])]);
             let number = matches!(built_in.kind, AttributeKind::NumberOr(_)) && kind == ValueKind::Integer;
-            let fits = built_in.kind.as_value() == kind || number || SHADOWABLE.contains(&built_in.name);
+            let fits = built_in.kind.as_value() == kind || number || !shadowing::is_original(of, built_in);
             assert_eq!(TypeTree::new(&types).is_ok(), fits, "{base} {} {kind}", built_in.name);
         }
     }

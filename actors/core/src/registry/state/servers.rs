@@ -4,11 +4,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use super::level::SupportedVersion;
 use crate::{
     config::ServerConfig,
     ids::{BootId, Incarnation, RaftId, Revision},
     reason::Reason,
-    registry::{Item, fencing::Fencing, level::SupportedVersion},
+    registry::{Item, fencing::Fencing},
     time::WallTime,
 };
 
