@@ -97,6 +97,10 @@ bench:
     cargo bench -p tasuki-sim --bench engine
     cargo bench -p tasuki-tests --bench mirror
 
+# The manual as a searchable site, in target/book; needs mdBook.
+book:
+    bash .ci/book
+
 # Regenerates the golden files; review the diff before you commit it.
 golden:
     UPDATE=1 cargo test -p tasuki-tests --test structure

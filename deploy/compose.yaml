@@ -1,7 +1,7 @@
 # A cluster to try: kiki and lala keep PostgreSQL running on a mirrored disk, with a floating address;
 # ruru is the witness; client uses the database and prints every outage as it happens, pgbench puts a
 # load on it; mimi is a third server that `deploy/lab.sh add` lets in while everything runs.
-# `deploy/lab.sh up` starts it, `docs/tour.md` leads through it.
+# `deploy/lab.sh up` starts it, `docs/tutorials/tour.md` leads through it.
 #
 #   docker compose -f deploy/compose.yaml up --detach --build      (or docker-compose)
 #

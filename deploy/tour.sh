@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The guided tour of the compose lab (docs/tour.md), unattended: does each step and checks what comes of
+# The guided tour of the compose lab (docs/tutorials/tour.md), unattended: does each step and checks what comes of
 # it. Ends with a table of the outages that the client saw, and with 0 when everything was as promised.
 #
 #   deploy/tour.sh [--keep]      --keep leaves the lab running

@@ -1,5 +1,5 @@
 ---
-# Expects the cluster's machines in the group `tasuki`; see docs/ansible.md.
+# Expects the cluster's machines in the group `tasuki`; see docs/install/ansible.md.
 - name: Deploy a Tasuki cluster
   hosts: tasuki
   become: true

@@ -13,7 +13,7 @@ maintainer="${DEBFULLNAME:-The Tasuki developers} <${DEBEMAIL:-packages@tasuki.i
 put 644 "$here/copyright" "$doc/copyright"
 {
     printf 'tasuki (%s) unstable; urgency=medium\n\n' "$version"
-    printf '  * What changed is in the history of the repository.\n\n'
+    printf '  * See CHANGELOG.md in this directory.\n\n'
     printf ' -- %s  %s\n' "$maintainer" \
         "$(date -Ru -d "@${SOURCE_DATE_EPOCH:-$(stat -c %Y "$program")}")"
 } | gzip -9n >"$tree$doc/changelog.gz"

@@ -82,7 +82,7 @@ ok "commands of other clusters, for whoever wants them"
 for sample in /usr/share/doc/tasuki/examples/*.toml; do
     tasuki config check "$sample" >/tmp/checked 2>&1 || { cat /tmp/checked; failed "$sample"; }
 done
-[ -s /usr/share/doc/tasuki/operations.md ] || failed "no documents"
+[ -s /usr/share/doc/tasuki/README.md ] || failed "no documents"
 for file in rules.yml dashboard.json; do [ -s /usr/share/tasuki/monitoring/tasuki.$file ] || failed "no $file"; done
 for file in changelog.gz copyright; do [ -s /usr/share/doc/tasuki/$file ] || failed "no $file"; done
 ok "samples pass the check"

@@ -10,7 +10,7 @@ mkdir -p /run/postgresql && chown postgres:postgres /run/postgresql # as at ever
 
 as_postgres() { setpriv --reuid postgres --regid postgres --init-groups "$@"; }
 
-# What docs/example-postgres.md does by hand on kiki alone: the database that will be mirrored. Open to the
+# What docs/tutorials/postgres-mirror.md does by hand on kiki alone: the database that will be mirrored. Open to the
 # lab's network, for that is what the lab is for: not for anything else.
 prepare_disk() {
     bin="$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"

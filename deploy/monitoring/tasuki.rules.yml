@@ -1,4 +1,4 @@
-# Prometheus alert rules for Tasuki; see metrics.md in the documentation.
+# Prometheus alert rules for Tasuki; see observe/metrics.md in the documentation.
 # Every server reports the whole cluster, so the rules aggregate over `server`.
 groups:
   - name: tasuki

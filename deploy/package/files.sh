@@ -83,8 +83,10 @@ install_files() {
     # Outside the usual PATH, so that they do not shadow the commands of another installed cluster manager.
     PATH=/nonexistent "$program" faces install "$tree/usr/lib/tasuki/faces" --program /usr/bin/tasuki >/dev/null
 
-    install -D -m 644 -t "$tree$doc" "$root"/docs/*.md
-    install -D -m 644 -t "$tree$doc/errors" "$root"/docs/errors/*.md
+    install -D -m 644 -t "$tree$doc" "$root"/docs/*.md "$root/CHANGELOG.md"
+    for file in "$root"/docs/*/; do install -D -m 644 -t "$tree$doc/$(basename "$file")" "$file"*.md; done
+    # The changelog is beside the manual here, not above it.
+    sed -i -e 's|](docs/|](|g' -e 's|\.\./CHANGELOG|CHANGELOG|g' "$tree$doc"/*.md "$tree$doc"/*/*.md
     install -D -m 644 -t "$tree$doc/examples" "$root"/deploy/samples/*
     put_all 755 scripts "$doc/examples"
     # The usual permissions, whatever the program's own umask.

@@ -18,7 +18,7 @@ Tasuki runs groups of virtual IPs, services and replicated disks on one server
 of a cluster, and fails them over to another when that server fails. It needs
 three servers, or two servers and a witness.
 
-This package starts no service: see /usr/share/doc/tasuki/deploy.md.
+This package starts no service: see /usr/share/doc/tasuki/install/deploy.md.
 
 %install
 mkdir -p "%{buildroot}"

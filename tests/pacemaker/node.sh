@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prepares kiki or lala of docs/from-pacemaker.md for Corosync and Pacemaker, with the CIB's <resources> in
+# Prepares kiki or lala of docs/migrate/from-pacemaker.md for Corosync and Pacemaker, with the CIB's <resources> in
 # /root/resources.xml. Starts nothing.
 set -eu
 mkdir -p /etc/corosync /etc/nginx /var/lib/corosync /var/lib/nginx /var/log/nginx /var/log/pacemaker /run/resource-agents

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/example-postgres.md` verbatim on three fresh systemd machines, each command on
+//! Runs the commands of `docs/tutorials/postgres-mirror.md` verbatim on three fresh systemd machines, each command on
 //! the machines that its comment names. Only the ports that the page lists are open.
 
 use std::{
@@ -19,7 +19,7 @@ use tasuki_tests::{
 static PAGE: LazyLock<String> = LazyLock::new(|| {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let read = |page: &str| fs::read_to_string(docs.join(page)).unwrap();
-    read("example-postgres.md") + &read("operate-postgres.md")
+    read("tutorials/postgres-mirror.md") + &read("operate/postgres-mirror.md")
 });
 
 /// The packages that the page installs. They are preinstalled because there is no network.

@@ -94,7 +94,7 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
 
 #[test]
 fn the_worked_example_uses_the_shipped_file() {
-    let document = text(&deploy().join("../docs/example-postgres.md"));
+    let document = text(&deploy().join("../docs/tutorials/postgres-mirror.md"));
     let (_, documented) = document.split_once("```toml\n").unwrap();
     let (documented, _) = documented.split_once("```").unwrap();
     let sample = text(&deploy().join("samples/postgres-mirror.toml"));

@@ -1,4 +1,4 @@
-//! Types `docs/example-cloud.md`.
+//! Types `docs/tutorials/cloud.md`.
 
 use tasuki_tests::tutorial::{Host, Page, Site};
 
@@ -12,7 +12,7 @@ const INSTALLED: [&str; 5] = ["/etc/haproxy", "/etc/nginx", "/var/lib/nginx", "/
 
 #[test]
 fn haproxy_follows_the_group_as_the_page_says() {
-    let page = Page::read("example-cloud.md");
+    let page = Page::read("tutorials/cloud.md");
     let sample = include_str!("../../deploy/samples/load-balancer.toml");
     assert!(sample.contains(page.block("## 2. ", "toml").trim()), "the page shows the sample's group");
     let mut site = match Site::boot(&HOSTS, &INSTALLED) {

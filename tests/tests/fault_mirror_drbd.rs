@@ -1,5 +1,5 @@
 //! DRBD's backing devices become a mirror without a full copy, and DRBD can have them back, as in
-//! docs/from-drbd.md. `drbdmeta` writes DRBD's real metadata; its kernel module is not needed.
+//! docs/migrate/from-drbd.md. `drbdmeta` writes DRBD's real metadata; its kernel module is not needed.
 
 use std::{
     fs::{self, File},

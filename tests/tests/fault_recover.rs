@@ -157,7 +157,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     nothing_is_missing("recovered");
 
     wakes_up(&stage.cluster, lost);
-    // As in docs/recovery.md: its replica belongs to the old cluster ID.
+    // As in docs/operate/recovery.md: its replica belongs to the old cluster ID.
     let area = fs::OpenOptions::new().write(true).open(stage.place(lost, "meta")).unwrap();
     io::copy(&mut io::Read::take(io::repeat(0), 10_000_000), &mut &area).unwrap();
     erase_and_rejoin(&stage.cluster, left, lost);

@@ -88,7 +88,7 @@ fn an_agent_refuses_a_push_only_for_new_parameters_that_it_can_judge() {
     }
     let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
     // The agent runs this configuration, but `validate-all` rejects the status URL that it derives.
-    let example = include_str!("../../docs/ocf.md").split("```").nth(1).unwrap();
+    let example = include_str!("../../docs/services/ocf.md").split("```").nth(1).unwrap();
     let example =
         example.replace("files.conf", "nginx.conf").replace("10.1.0.90", &floating_v4(7).to_string());
     let both = &example[example.find("[[group.resource]]").unwrap()..];

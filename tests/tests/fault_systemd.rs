@@ -46,7 +46,7 @@ fn r47_a_login_session_is_contained_and_an_instance_under_systemd_is_reported() 
     let sample = kiki.sh("cat /usr/share/doc/tasuki/examples/proxy.toml").unwrap();
     let (servers, _) = sample.split_once("[[resource]]").unwrap();
     kiki.write("/etc/tasuki/cluster.toml", &(servers.to_owned() + &GROUPS.replace("SERVER", SERVER)));
-    site.type_section(&Page::read("example-proxy.md").replace("curl --fail", "true"), "## 3. ");
+    site.type_section(&Page::read("tutorials/proxy.md").replace("curl --fail", "true"), "## 3. ");
 
     let cgroup = "cat /proc/$(pgrep -fx 'sleep 4711')/cgroup";
     kiki.until("pam_systemd has moved the child", || kiki.is("grep 'session-.*scope' /tmp/cgroup"));

@@ -93,7 +93,7 @@ fn two_servers_with_a_voting_witness_survive_what_three_survive() {
     two_servers_and_a_witness("voter");
 }
 
-/// The procedure of docs/two-nodes.md, at the same address and then at another.
+/// The procedure of docs/install/two-nodes.md, at the same address and then at another.
 fn replace_the_witness(kind: &str) {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");

@@ -147,7 +147,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     both_copies(&stage, &postgres.bin);
 }
 
-/// Follows the backup and the restore of `docs/mirror-snapshots.md`.
+/// Follows the backup and the restore of `docs/disks/mirror-snapshots.md`.
 #[test]
 fn r53_a_snapshot_under_pgbench_is_restored_with_every_earlier_commit_and_passes_amcheck() {
     if let Some(why) = PostgresService::impossible() {

@@ -62,7 +62,7 @@ fn config(trio: &Trio, device: &str) -> String {
 fn manual(trio: &Trio) -> String {
     let ipmitool = trio.file("ipmitool", IPMITOOL).unwrap();
     fs::set_permissions(&ipmitool, fs::Permissions::from_mode(0o755)).unwrap();
-    let device = include_str!("../../docs/fencing.md").split("[[fence]]\n").nth(1).unwrap();
+    let device = include_str!("../../docs/install/fencing.md").split("[[fence]]\n").nth(1).unwrap();
     assert!(device.contains("parameters = { "), "{device}");
     device.replace("parameters = { ", &format!("parameters = {{ ipmitool_path = \"{ipmitool}\", "))
 }

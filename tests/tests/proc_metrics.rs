@@ -199,7 +199,7 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
     });
     promtool(&["check", "metrics"], fs::File::open(trio.file("scrape", &text).unwrap()).unwrap().into());
     let (declared, manual) =
-        (metrics_in(&text), fs::read_to_string(shipped("../../docs/metrics.md")).unwrap());
+        (metrics_in(&text), fs::read_to_string(shipped("../../docs/observe/metrics.md")).unwrap());
     assert_eq!(declared, metrics_in(&manual), "the manual lists exactly the metrics");
     let used =
         ["tasuki.rules.yml", "tasuki.dashboard.json"].map(|name| fs::read_to_string(shipped(name)).unwrap());

@@ -1,4 +1,4 @@
-//! Types `docs/from-pacemaker.md`, with real systemd, Corosync, Pacemaker and nginx.
+//! Types `docs/migrate/from-pacemaker.md`, with real systemd, Corosync, Pacemaker and nginx.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ fn a_pacemaker_pair_is_taken_over_and_given_back() {
         Err(why) => return println!("skipped, because {why}"),
     };
     // The host may be busy, and the dry run is meant to be refused.
-    let page = Page::read("from-pacemaker.md")
+    let page = Page::read("migrate/from-pacemaker.md")
         .replace(
             "\ncat /etc/tasuki/cluster.toml",
             "\nsed -i '/^\\[cluster\\]/a detect = \"3s\"' /etc/tasuki/cluster.toml",

@@ -1,4 +1,4 @@
-//! Types `docs/example-proxy.md` and `docs/from-keepalived.md`, with real systemd, HAProxy and keepalived.
+//! Types `docs/tutorials/proxy.md` and `docs/migrate/from-keepalived.md`, with real systemd, HAProxy and keepalived.
 
 use std::{path::Path, process::Stdio};
 
@@ -38,7 +38,7 @@ fn the_address_follows_a_healthy_proxy() {
     let mut application = site.client().command(program().unwrap());
     application.args(["__demo-http", "--listen", "0.0.0.0:8080"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut application = application.spawn().unwrap();
-    let page = Page::read("example-proxy.md");
+    let page = Page::read("tutorials/proxy.md");
     for section in ["## 1. ", "## 2. ", "## 3. "] {
         site.type_section(&page, section);
     }
@@ -77,7 +77,7 @@ fn a_keepalived_pair_is_taken_over_and_given_back() {
     }
     let Some(site) = site() else { return };
     // The host may be busy.
-    let page = Page::read("from-keepalived.md").replace(
+    let page = Page::read("migrate/from-keepalived.md").replace(
         "\ncat /etc/tasuki/cluster.toml",
         "\nsed -i '/^\\[cluster\\]/a detect = \"3s\"' /etc/tasuki/cluster.toml",
     );

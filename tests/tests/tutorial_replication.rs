@@ -34,7 +34,7 @@ fn sql(site: &Site, server: &str, text: &str) -> String {
 #[test]
 fn the_page_quotes_the_sample() {
     let sample = fs::read_to_string(root().join("deploy/samples/postgres-replication.toml")).unwrap();
-    assert!(sample.ends_with(&Page::read("example-replication.md").block("## 2. ", "toml")));
+    assert!(sample.ends_with(&Page::read("tutorials/postgres-replication.md").block("## 2. ", "toml")));
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
         Ok(site) => site,
         Err(why) => return println!("skipped, because {why}"),
     };
-    let page = Page::read("example-replication.md");
+    let page = Page::read("tutorials/postgres-replication.md");
     for section in ["## 1. ", "## 2. ", "## 3. ", "## 4. "] {
         site.type_section(&page, section);
     }

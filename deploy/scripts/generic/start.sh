@@ -1,6 +1,6 @@
 #!/bin/sh
 # Start script template for an exec resource. Copy it with stop.sh, and fill in the two marked places.
-# docs/deploy.md lists the environment (CLP_…). Any exit code but 0 is a failed start.
+# docs/install/deploy.md lists the environment (CLP_…). Any exit code but 0 is a failed start.
 
 work() { # PLACE 1 of 2: start the service, both normally and after a failover
     :

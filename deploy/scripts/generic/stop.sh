@@ -1,6 +1,6 @@
 #!/bin/sh
 # Stop script template for an exec resource. Copy it with start.sh, and fill in the two marked places.
-# CLP_EVENT has the value that the start had. docs/deploy.md lists the environment.
+# CLP_EVENT has the value that the start had. docs/install/deploy.md lists the environment.
 # Any exit code but 0 is a failed stop.
 
 work() { # PLACE 1 of 2: stop the service, in reverse start order

@@ -57,11 +57,11 @@ fn examples(page: &str) -> String {
 #[test]
 fn the_examples_about_resources_make_one_configuration() {
     let examples = examples(concat!(
-        include_str!("../../../docs/resources.md"),
-        include_str!("../../../docs/ocf.md"),
-        include_str!("../../../docs/addresses.md"),
-        include_str!("../../../docs/placement.md"),
-        include_str!("../../../docs/monitors.md"),
+        include_str!("../../../docs/services/resources.md"),
+        include_str!("../../../docs/services/ocf.md"),
+        include_str!("../../../docs/services/addresses.md"),
+        include_str!("../../../docs/services/placement.md"),
+        include_str!("../../../docs/services/monitors.md"),
     ));
     assert!(examples.contains("[[pool]]") && examples.contains("[[monitor]]"), "{examples}");
     let file = format!("{BEGINNING}\n{examples}");
@@ -72,18 +72,19 @@ fn the_examples_about_resources_make_one_configuration() {
 
 #[test]
 fn the_example_about_shared_disks_is_one() {
-    let examples = examples(include_str!("../../../docs/shared-disk.md"));
+    let examples = examples(include_str!("../../../docs/disks/shared-disk.md"));
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"disks\"\n");
     let file = format!("{fenced}\n{examples}");
-    let loaded = tasuki_config::parse(&file, "shared-disk.md").unwrap_or_else(|errors| panic!("{errors}"));
+    let loaded =
+        tasuki_config::parse(&file, "disks/shared-disk.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
 }
 
 #[test]
 fn the_example_about_mirrored_disks_is_one() {
-    let examples = examples(include_str!("../../../docs/mirror.md"));
+    let examples = examples(include_str!("../../../docs/disks/mirror.md"));
     let file = format!("{BEGINNING}\n{examples}");
-    let loaded = tasuki_config::parse(&file, "mirror.md").unwrap_or_else(|errors| panic!("{errors}"));
+    let loaded = tasuki_config::parse(&file, "disks/mirror.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
     let monitors: Vec<&str> = loaded.config.monitors.keys().map(|name| name.as_str()).collect();
     assert_eq!(monitors, ["mdnw1", "mdw1"]);
@@ -92,14 +93,15 @@ fn the_example_about_mirrored_disks_is_one() {
 #[test]
 fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
     let examples = examples(concat!(
-        include_str!("../../../docs/coming-from.md"),
-        include_str!("../../../docs/from-pacemaker.md"),
+        include_str!("../../../docs/services/recipes.md"),
+        include_str!("../../../docs/migrate/from-pacemaker.md"),
     ));
     // Both pages run nginx, and a server has a unit only once.
     let examples = examples.replacen("nginx.service", "nginx@site.service", 1);
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"pdu\"\n");
     let file = format!("{fenced}\n{examples}");
-    let loaded = tasuki_config::parse(&file, "coming-from.md").unwrap_or_else(|errors| panic!("{errors}"));
+    let loaded =
+        tasuki_config::parse(&file, "services/recipes.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
     let groups: Vec<&str> = loaded.config.groups.keys().map(|name| name.as_str()).collect();
     assert_eq!(groups, ["orders", "pgsql", "share", "shop", "site", "web"]);
@@ -107,9 +109,9 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
 
 #[test]
 fn the_example_about_alerts_is_one() {
-    let examples = examples(include_str!("../../../docs/notifications.md"));
+    let examples = examples(include_str!("../../../docs/observe/notifications.md"));
     let file = format!("{BEGINNING}\n{examples}");
-    let loaded = tasuki_config::parse(&file, "alerts.md").unwrap_or_else(|errors| panic!("{errors}"));
+    let loaded = tasuki_config::parse(&file, "observe/alerts.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
     let notify = &loaded.config.settings.notify;
     assert!(notify.receivers.len() > 5 && notify.ping.is_some(), "{notify:?}");

@@ -26,7 +26,7 @@ addresses = { public = "10.1.0.86" }
 
 /// The manual's example, completed with the sections that it omits.
 fn example() -> Loaded {
-    let page = include_str!("../../../docs/fencing.md");
+    let page = include_str!("../../../docs/install/fencing.md");
     let section = page.split("## Configure devices\n").nth(1).unwrap();
     let text = section.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     parse(&format!("{BEGINNING}\n{text}"), "fencing.toml").unwrap_or_else(|errors| panic!("{errors}"))

@@ -33,7 +33,7 @@ servers = ["kiki"]
 
 /// The manual's example, with another type.
 fn example(type_name: &str) -> Result<Loaded, String> {
-    let page = include_str!("../../../docs/lsb.md");
+    let page = include_str!("../../../docs/services/lsb.md");
     let text = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     parse(&format!("{BEGINNING}{}", text.replace("lsb:vsftpd", type_name)), "lsb.toml")
         .map_err(|errors| errors.to_string())

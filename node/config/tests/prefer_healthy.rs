@@ -34,7 +34,7 @@ fn the_writer_keeps_the_sample_and_the_tutorial_shows_it() {
     let config = read(SAMPLE);
     assert_eq!(config.groups[&"front".into()].rules.healthy, [MonitorName::from("haproxy-answers")]);
     assert_eq!(read(&to_toml(&config)), config);
-    let (_, shown) = include_str!("../../../docs/example-proxy.md").split_once("```toml\n").unwrap();
+    let (_, shown) = include_str!("../../../docs/tutorials/proxy.md").split_once("```toml\n").unwrap();
     assert!(SAMPLE.ends_with(shown.split_once("```").unwrap().0));
 }
 

@@ -161,12 +161,13 @@ impl IdentityError {
                 "Pass the data directory of the intended server; nothing was changed.".into()
             }
             Self::Exposed { place, .. } => format!(
-                "Find out who has read it, then `chmod {} {}`.",
+                "Run `chmod {} {}`. If a key may have been read, follow docs/errors/TSK-1104.md.",
                 if place.is_dir() { "0700" } else { "0600" },
                 place.display()
             ),
             Self::Damaged { .. } => {
-                "Restore the identity directory from this server's backup, or rejoin with an empty data directory."
+                "Restore only that file from a recent backup, but never `incarnation`; or run \
+                 `tasuki server replace NAME` on a member, and rejoin with an empty data directory."
                     .into()
             }
             Self::Files { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {

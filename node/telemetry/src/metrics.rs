@@ -1,4 +1,4 @@
-//! The metrics, which `docs/metrics.md` lists. Label values are configured names and fixed words only.
+//! The metrics, which `docs/observe/metrics.md` lists. Label values are configured names and fixed words only.
 
 mod groups;
 mod mirrors;

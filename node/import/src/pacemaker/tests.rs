@@ -123,7 +123,7 @@ fn expect_remarks(remarks: &[Remark], parts: &[&str]) {
 
 #[test]
 fn the_example_of_the_manual_gives_the_group_that_it_shows() {
-    let page = include_str!("../../../../docs/from-pacemaker.md");
+    let page = include_str!("../../../../docs/migrate/from-pacemaker.md");
     let block =
         |language: &str| page.split_once(&format!("```{language}\n")).unwrap().1.split_once("```").unwrap().0;
     let text = format!("<cib><configuration>{NODES}{}</configuration></cib>", block("xml"));

@@ -15,7 +15,7 @@ use crate::{
 const SLOW: Duration = Duration::from_millis(200);
 /// The default `disk_timeout` of a mirror, after which a drive that hangs has failed.
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The age of an old snapshot. A mirror detects it by blocks that were last written over 5 s ago (`docs/mirror-drives.md`).
+/// The age of an old snapshot. A mirror detects it by blocks that were last written over 5 s ago (`docs/disks/mirror-drives.md`).
 const SNAPSHOT_AGE: Duration = Duration::from_secs(7);
 
 pub const ACTIONS: &[Action] = &[
@@ -75,7 +75,7 @@ fn fail(step: &Context<'_>) {
 /// The steps that a drive needs after it has failed.
 fn repair(step: &Context<'_>) {
     match step.cluster.layout.mirror() {
-        // docs/mirror.md, "Replace a failed disk".
+        // docs/disks/mirror.md, "Replace a failed disk".
         Some(disk) => {
             let (server, status) = (step.machine.name(), format!("tasuki mirror status {disk}"));
             step.insist(&format!(
@@ -123,7 +123,7 @@ fn blank(step: &Context<'_>) {
     replace(&step.machine.disks);
     step.here("sh /etc/format-drive");
     if matches!(step.cluster.layout.disk, Some(DiskUse::Store)) {
-        // docs/recovery.md, "A server is lost".
+        // docs/operate/recovery.md, "A server is lost".
         rejoin(step, &format!("tasuki server replace {}", step.machine.name()));
     }
     step.here("systemctl enable --now tasuki");

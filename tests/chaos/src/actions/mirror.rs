@@ -49,7 +49,7 @@ fn move_replica(step: &Context<'_>) {
     };
     step.on_group(Impact::Moves);
     step.admin(&replace(step.how, spare));
-    // docs/mirror.md: a drive that has grown is too large to be proven blank.
+    // docs/disks/mirror.md: a drive that has grown is too large to be proven blank.
     step.admin(&format!(
         "for _ in $(seq 10); do
              case $(tasuki mirror status {disk}) in

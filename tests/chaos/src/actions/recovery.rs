@@ -1,4 +1,4 @@
-//! The procedures of `docs/recovery.md`, `docs/fencing.md` and `docs/two-nodes.md` for machines that are lost.
+//! The procedures of `docs/operate/recovery.md`, `docs/install/fencing.md` and `docs/install/two-nodes.md` for machines that are lost.
 
 use tasuki_tests::tutorial::HEALTHY;
 

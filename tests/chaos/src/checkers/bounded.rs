@@ -9,7 +9,7 @@ use crate::history::{Event, History, Measure, Millis, Usage};
 pub const CHECKER: Checker = Checker { name: "bounded", check, exceptions: &[JOURNAL] };
 
 const JOURNAL: Exception = Exception {
-    page: "operate.md",
+    page: "operate/daily-tasks.md",
     sentence: "Each server journals the decisions that it made as leader, with their input (64 MB at most).",
 };
 const JOURNAL_KIB: u64 = 64 << 10;

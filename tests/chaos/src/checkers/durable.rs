@@ -11,7 +11,7 @@ use crate::{
 pub const CHECKER: Checker = Checker { name: "durable", check, exceptions: &[ASYNCHRONOUS] };
 
 const ASYNCHRONOUS: Exception = Exception {
-    page: "ocf.md",
+    page: "services/ocf.md",
     sentence: "Redis replicates asynchronously and saves only snapshots by default, so a failover, a switchover or a \
                restart of its primary can lose acknowledged writes.",
 };

@@ -12,16 +12,18 @@ pub const CHECKER: Checker =
     Checker { name: "exclusive", check, exceptions: &[PAUSED, UNGUARDED, STAYS_MOUNTED] };
 
 const PAUSED: Exception = Exception {
-    page: "guard.md",
+    page: "install/guard.md",
     sentence: "A resumed machine may run for the rest of its lease plus the guard's budget, although another server has \
                taken over.",
 };
 const UNGUARDED: Exception = Exception {
-    page: "guard.md",
+    page: "install/guard.md",
     sentence: "| the guard hangs, or is killed and systemd has not started a new one by lease expiry | a watchdog, or fencing |",
 };
-const STAYS_MOUNTED: Exception =
-    Exception { page: "ride-through.md", sentence: "| `mirror_disk` | stays mounted, and its I/O waits |" };
+const STAYS_MOUNTED: Exception = Exception {
+    page: "services/ride-through.md",
+    sentence: "| `mirror_disk` | stays mounted, and its I/O waits |",
+};
 
 /// The lease and the guard's budget at `detect = "3500ms"`, the longest that a step sets.
 const LEASE_AND_BUDGET: Millis = 3_150;

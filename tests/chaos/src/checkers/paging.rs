@@ -9,19 +9,19 @@ pub const CHECKER: Checker =
     Checker { name: "truthful", check, exceptions: &[RETRIED, SUBSTITUTE, REPEATED, FLAPS, PLANNED] };
 
 pub(super) const RETRIED: Exception = Exception {
-    page: "notifications.md",
+    page: "observe/notifications.md",
     sentence: "**A failed delivery is retried** at least every five minutes",
 };
 pub(super) const SUBSTITUTE: Exception = Exception {
-    page: "notifications.md",
+    page: "observe/notifications.md",
     sentence: "**Any other server sends if the leader cannot**: after 45 s, and 5 s more for each server before it by name.",
 };
 const REPEATED: Exception = Exception {
-    page: "notifications.md",
+    page: "observe/notifications.md",
     sentence: "A new leader continues after the last recorded message, so one may arrive twice, with the same `id`",
 };
 const FLAPS: Exception = Exception {
-    page: "notifications.md",
+    page: "observe/notifications.md",
     sentence: "once the resolution has lasted 10 s, or up to 5 min if the incident flaps",
 };
 

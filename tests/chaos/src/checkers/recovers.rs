@@ -20,13 +20,13 @@ const MANUAL: Exception = Exception {
 };
 
 const FINAL: Exception =
-    Exception { page: "monitors.md", sentence: "**A monitor's final action is its last step**" };
+    Exception { page: "services/monitors.md", sentence: "**A monitor's final action is its last step**" };
 /// One for a restart, one for a failover, and one for the final action.
 const FAULTS_TO_FINAL_ACTION: usize = 3;
 
 /// A warning of `tasuki check` that does not count. A busy host and most faults cause it.
 const JITTER: Exception = Exception {
-    page: "timing.md",
+    page: "install/timing.md",
     sentence: "`tasuki cluster status` also warns, and suggests a value, when heartbeat jitter",
 };
 /// Another, until the plan has upgraded every machine.

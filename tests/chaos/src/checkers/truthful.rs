@@ -15,34 +15,34 @@ pub const CHECKER: Checker = Checker {
 };
 
 pub(super) const PLANNED: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "**Planned work opens none**: a move, stop, restart, standby, shutdown, announced pause, maintenance, push \
                or rename.",
 };
 const UNCHECKED: Exception =
-    Exception { page: "resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
+    Exception { page: "services/resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
 
 const SAVED_TIME: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "If all servers were off, or a server or its node is back before it is declared lost, the outage counts \
                from its last saved time, and is up to 10 s too long.",
 };
 const OWN_RETRIES: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "A monitor's `start_delay` is not counted, nor are the retries inside a check, such as those of \
                `tasuki watch-database` or of the PostgreSQL agent.",
 };
 const RIDE_THROUGH: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "A ride-through counts from the expiry of the lease to the resume. Clients that were cut off with the \
                server fail from the cut until TCP has retransmitted.",
 };
 const RETAINED: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "A group that needs no lease counts as down while its server is lost, although it may still run there.",
 };
 const OPEN_FILES: Exception = Exception {
-    page: "incidents.md",
+    page: "observe/incidents.md",
     sentence: "A group counts as down once its disk is unmounted, although its programs may still use their open files.",
 };
 

@@ -9,8 +9,8 @@ use crate::{
 pub const CHECKER: Checker = Checker { name: "undisturbed", check, exceptions: &[STALLED] };
 
 const STALLED: Exception = Exception {
-    page: "timing.md",
-    sentence: "A server that pauses for longer than its lease [isolates its services](ride-through.md), and loses each \
+    page: "install/timing.md",
+    sentence: "A server that pauses for longer than its lease [isolates its services](../services/ride-through.md), and loses each \
                group whose `failover_delay` is over before it returns.",
 };
 

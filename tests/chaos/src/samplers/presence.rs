@@ -63,7 +63,7 @@ fn sample(server: &Machine, layout: &Layout) -> Vec<Sighting> {
                 Part::HealthPort(port) => process(&format!("__health-port {port} ")),
                 Part::Process(text) | Part::Instance(text) => process(text),
                 Part::Primary { process: text, .. } if service.protocol == Protocol::Redis => {
-                    // Every Redis is a primary until its agent's `start` has demoted it (docs/ocf.md).
+                    // Every Redis is a primary until its agent's `start` has demoted it (docs/services/ocf.md).
                     let has_started = process("/heartbeat/redis start ").is_none();
                     process(text).filter(|(_, frozen)| {
                         has_started && !frozen && is_redis_primary(server).unwrap_or(false)

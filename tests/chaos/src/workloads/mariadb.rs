@@ -1,4 +1,4 @@
-//! The MariaDB recipe of `docs/coming-from.md`: Debian's systemd unit on a mirrored disk.
+//! The MariaDB recipe of `docs/services/recipes.md`: Debian's systemd unit on a mirrored disk.
 
 use std::net::Ipv4Addr;
 
@@ -85,7 +85,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
 }
 
 fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
-    let page = Page::read("coming-from.md");
+    let page = Page::read("services/recipes.md");
     cluster.prepare_servers(&append("/etc/mysql/mariadb.conf.d/90-cluster.cnf", SETTINGS))?;
     cluster.prepare_servers("install -d -o mysql -g mysql /var/lib/mysql")?;
     cluster.prepare(cluster.machine("kiki"), DATABASE)?;

@@ -1,4 +1,4 @@
-//! `docs/example-postgres.md`: PostgreSQL on a mirrored disk, with a voting witness.
+//! `docs/tutorials/postgres-mirror.md`: PostgreSQL on a mirrored disk, with a voting witness.
 
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 
@@ -49,7 +49,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
 fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     // What Debian's package leaves behind.
     cluster.prepare_servers("install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql")?;
-    let page = Page::read("example-postgres.md");
+    let page = Page::read("tutorials/postgres-mirror.md");
     cluster.type_section(&page, "## 1. ")?;
     cluster.type_section(&page, "## 2. ")?;
     // The page says to omit the serial line if there is none.

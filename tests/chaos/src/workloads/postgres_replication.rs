@@ -1,4 +1,4 @@
-//! `docs/example-replication.md`: PostgreSQL with two synchronous standbys, each server's data on a drive of its own.
+//! `docs/tutorials/postgres-replication.md`: PostgreSQL with two synchronous standbys, each server's data on a drive of its own.
 
 use tasuki_tests::tutorial::{Page, THREE_SERVERS};
 
@@ -26,7 +26,7 @@ pub const WORKLOAD: Workload = Workload {
 
 /// The page, without its wait for the database.
 pub fn page() -> Page {
-    Page::read("example-replication.md").replace("Once all three have reported", "## Wait\n")
+    Page::read("tutorials/postgres-replication.md").replace("Once all three have reported", "## Wait\n")
 }
 
 fn describe(layout: &mut Layout, _: &Features<'_>) {

@@ -1,4 +1,4 @@
-//! `docs/example-proxy.md`: HAProxy on two servers, and a virtual IP that follows a healthy one.
+//! `docs/tutorials/proxy.md`: HAProxy on two servers, and a virtual IP that follows a healthy one.
 
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 
@@ -21,7 +21,7 @@ pub const WORKLOAD: Workload = Workload {
 };
 
 pub fn page() -> Page {
-    let page = Page::read("example-proxy.md");
+    let page = Page::read("tutorials/proxy.md");
     page.replace(
         "until tasuki check; do sleep 1; done\n# a client\ncurl --fail --retry 3 http://10.1.0.88/\n",
         "",

@@ -1,4 +1,4 @@
-//! The promotable Redis of `docs/ocf.md`, under the agent of Debian's `resource-agents`.
+//! The promotable Redis of `docs/services/ocf.md`, under the agent of Debian's `resource-agents`.
 
 use std::net::Ipv4Addr;
 
@@ -41,5 +41,5 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     cluster.prepare_servers(&append("/etc/hosts", &names.join("\n")))?;
     cluster.prepare_servers(&append("/etc/redis/redis.conf", "bind 0.0.0.0\nprotected-mode no"))?;
     cluster.prepare_servers("install -d -o redis -g redis /var/lib/redis /var/log/redis")?;
-    form_cluster(cluster, features, &Page::read("ocf.md").block("## Promotable resources", "toml"))
+    form_cluster(cluster, features, &Page::read("services/ocf.md").block("## Promotable resources", "toml"))
 }

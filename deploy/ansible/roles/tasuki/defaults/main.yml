@@ -1,5 +1,5 @@
 ---
-# docs/ansible.md describes these variables, and tasuki_config, which has no default.
+# docs/install/ansible.md describes these variables, and tasuki_config, which has no default.
 tasuki_package: ""
 tasuki_scripts: ""
 tasuki_name: "{{ inventory_hostname_short }}"
