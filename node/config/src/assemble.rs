@@ -22,7 +22,7 @@ use crate::{
     },
     net::max_prefix,
     scripts::Owner,
-    section::{types, votes::DEFAULT_DISK_TIMEOUT},
+    section::{types, votes},
     source::Span,
 };
 
@@ -53,13 +53,12 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
             .map(|(network, address)| Some((NetworkName::new(network.into_inner()), address?.into_inner())))
             .collect::<Option<_>>()?;
         let value = ServerConfig {
-            role: Default::default(),
             domain: server.domain.map(Spanned::into_inner),
             fencing,
             number,
-            comment: server.comment,
             attributes: server.attributes,
             addresses,
+            ..server.config
         };
         servers.insert(ServerName::new(server.name?.into_inner()), value);
     }
@@ -162,14 +161,7 @@ fn outside_network(number: u32) -> NetworkName {
 
 fn assemble_fence(fence: FenceDraft) -> Option<(FenceName, FenceConfig)> {
     let ports = fence.ports.into_iter().map(|(server, port)| (ServerName::new(server.into_inner()), port));
-    let config = FenceConfig {
-        comment: fence.comment,
-        kind: fence.kind?,
-        ports: ports.collect(),
-        timeout: fence.timeout,
-        retries: fence.retries,
-        delay: fence.delay,
-    };
+    let config = FenceConfig { kind: fence.kind?, ports: ports.collect(), ..fence.config };
     Some((FenceName::new(fence.name?.into_inner()), config))
 }
 
@@ -181,7 +173,7 @@ fn assemble_votes(
 ) -> Votes {
     let default_rule = default_tie_break(servers, &files);
     let Some(votes) = votes else {
-        return Votes { tie_break: default_rule, files, disk_timeout: DEFAULT_DISK_TIMEOUT };
+        return Votes { tie_break: default_rule, files, ..votes::defaults() };
     };
     let register = servers.iter().find(|(_, server)| !server.role.may_vote());
     let addresses = votes.addresses.into_iter().map(Spanned::into_inner).collect();
@@ -195,7 +187,7 @@ fn assemble_votes(
         Some(TieBreakKeyword::Fence) => TieBreak::Fence,
         Some(TieBreakKeyword::UnsafePing) => TieBreak::UnsafePing { addresses },
     };
-    Votes { tie_break, files, disk_timeout: votes.disk_timeout }
+    Votes { tie_break, files, ..votes.config }
 }
 
 /// The default tie-break: a witness of kind `register`, or else the voting files.
@@ -241,11 +233,10 @@ fn record_script_spans(resource: &ResourceDraft, owner: &Owner, spans: &mut Scri
 
 fn assemble_pool(pool: PoolDraft) -> Option<(PoolName, PoolConfig)> {
     let config = PoolConfig {
-        comment: pool.comment,
         min: pool.min.map_or(0, Spanned::into_inner),
         max: pool.max.map(Spanned::into_inner),
-        importance: pool.importance,
         servers: server_names(pool.servers),
+        ..pool.config
     };
     Some((PoolName::new(pool.name?.into_inner()), config))
 }
@@ -317,7 +308,7 @@ fn assemble_monitor(monitor: MonitorDraft, targets: &Targets<'_>) -> Option<Moni
         MonitorKindDraft::Exec { command, user, directory, .. } => {
             MonitorKind::Exec { command, user, directory }
         }
-        MonitorKindDraft::Look(what, _) => MonitorKind::Look(what),
+        MonitorKindDraft::Probe(what, _) => MonitorKind::Look(what),
     };
     let recovery = monitor.recovery?;
     let target = recovery.target.into_inner();
@@ -332,17 +323,12 @@ fn assemble_monitor(monitor: MonitorDraft, targets: &Targets<'_>) -> Option<Moni
         servers = targets.replica_servers(monitor.target.as_ref());
     }
     Some(MonitorConfig {
-        comment: monitor.comment,
         kind,
-        interval: monitor.interval,
-        timeout: monitor.timeout,
-        retries: monitor.retries,
-        start_delay: monitor.start_delay,
         timing: monitor.timing.into_inner(),
         target: monitor.target.map(|target| ResourceName::new(target.into_inner())),
-        nice: monitor.nice,
         servers,
         recovery: RecoveryConfig { target, restarts, failovers, last },
+        ..monitor.config
     })
 }
 
@@ -364,23 +350,13 @@ fn assemble_group(
     let (mut start, mut stop) = (strip_spans(group.start), strip_spans(group.stop));
     resources.values().for_each(|resource| add_promotion_dependencies(resource, &mut start, &mut stop));
     Some(GroupConfig {
-        on_quorum_loss: group.on_quorum_loss.map(Spanned::into_inner).unwrap_or_default(),
-        failover_delay: group.failover_delay,
-        comment: group.comment,
         servers: server_names(group.servers),
-        startup: group.startup,
-        failover: group.failover,
-        failback: group.failback,
         resources,
-        exclusive: group.exclusive,
-        placement: group.placement,
         pools: pool_names(group.pools),
         rules: group.rules.rules,
-        load: group.load,
-        enabled: group.enabled,
         start,
         stop,
-        instance: None,
+        ..group.config
     })
 }
 
@@ -454,9 +430,7 @@ fn assemble_disk(disk: MirrorDraft) -> Option<MirrorDiskConfig> {
         (ServerName::new(server.into_inner()), areas)
     });
     Some(MirrorDiskConfig {
-        size: disk.size,
         per_server: own.collect(),
-        device: disk.device,
         mount: disk.mount.map(Spanned::into_inner),
         network: disk.network.map(|network| NetworkName::new(network.into_inner())),
         port: disk.port.into_inner(),

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use tasuki_core::{
     config::{
-        AddressExtras, AttributeConfig, Automatic, Cardinality, ClusterSettings, Exclusive, ExecConfig,
-        FenceKind, FinalAction, MirrorDiskConfig, MonitorTiming, NetworkUse, Notify, Placement,
-        PlacementPolicy, QuorumLoss, StartDependency, StartFailurePolicy, Startup, StopDependency,
-        StopFailurePolicy, TypedConfig, Value,
+        AddressExtras, AttributeConfig, Automatic, Cardinality, ClusterSettings, ExecConfig, FenceConfig,
+        FenceKind, FinalAction, GroupConfig, MirrorDiskConfig, MonitorConfig, MonitorTiming, NetworkUse,
+        Notify, PlacementPolicy, PoolConfig, ServerConfig, StartDependency, StartFailurePolicy, Startup,
+        StopDependency, StopFailurePolicy, TypedConfig, Value, Votes,
     },
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, Rank, ResourceType},
@@ -97,10 +97,11 @@ pub(crate) struct ClusterDraft {
 }
 
 pub(crate) struct VotesDraft {
+    /// The values that need no span.
+    pub(crate) config: Votes,
     pub(crate) files: Vec<Spanned<PathBuf>>,
     pub(crate) tie_break: Option<Spanned<TieBreakKeyword>>,
     pub(crate) addresses: Vec<Spanned<IpAddr>>,
-    pub(crate) disk_timeout: Duration,
 }
 
 /// The values of `tie_break`.
@@ -113,16 +114,13 @@ pub(crate) enum TieBreakKeyword {
     UnsafePing,
 }
 
-#[derive(Default)]
 pub(crate) struct FenceDraft {
+    /// The values that need no span.
+    pub(crate) config: FenceConfig,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) kind: Option<FenceKind>,
     pub(crate) program: Option<Span>,
     pub(crate) ports: Vec<(Name, String)>,
-    pub(crate) timeout: Duration,
-    pub(crate) retries: u32,
-    pub(crate) delay: Duration,
 }
 
 pub(crate) struct NetworkDraft {
@@ -133,9 +131,10 @@ pub(crate) struct NetworkDraft {
 }
 
 pub(crate) struct ServerDraft {
+    /// The values that need no span.
+    pub(crate) config: ServerConfig,
     pub(crate) name: Option<Name>,
     pub(crate) span: Span,
-    pub(crate) comment: String,
     /// Its position in the file when not given.
     pub(crate) number: Option<Spanned<u32>>,
     pub(crate) domain: Option<Name>,
@@ -181,20 +180,13 @@ pub(crate) struct HeartbeatDraft {
 }
 
 pub(crate) struct GroupDraft {
+    /// The values that need no span.
+    pub(crate) config: GroupConfig,
+    pub(crate) quorum_loss_span: Span,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) servers: Vec<Name>,
-    pub(crate) startup: Startup,
-    pub(crate) failover: Automatic,
-    pub(crate) failback: Automatic,
-    pub(crate) exclusive: Exclusive,
-    pub(crate) placement: Placement,
     pub(crate) pools: Vec<Name>,
     pub(crate) rules: RulesDraft,
-    pub(crate) load: u32,
-    pub(crate) enabled: bool,
-    pub(crate) on_quorum_loss: Option<Spanned<QuorumLoss>>,
-    pub(crate) failover_delay: Option<Duration>,
     pub(crate) start: Vec<WithSpan<StartDependency>>,
     pub(crate) stop: Vec<WithSpan<StopDependency>>,
     pub(crate) resources: Vec<ResourceDraft>,
@@ -222,11 +214,11 @@ pub(crate) struct AttributeDraft {
 }
 
 pub(crate) struct PoolDraft {
+    /// The values that need no span.
+    pub(crate) config: PoolConfig,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) min: Option<Spanned<u32>>,
     pub(crate) max: Option<Spanned<u32>>,
-    pub(crate) importance: u32,
     pub(crate) servers: Vec<Name>,
 }
 
@@ -374,9 +366,7 @@ pub(crate) struct MirrorDraft {
     pub(crate) config: MirrorDiskConfig,
     pub(crate) data: Option<Spanned<PathBuf>>,
     pub(crate) metadata: Option<Spanned<PathBuf>>,
-    pub(crate) size: Option<u64>,
     pub(crate) per_server: Vec<(Name, AreasDraft)>,
-    pub(crate) device: Option<PathBuf>,
     pub(crate) mount: Option<Spanned<PathBuf>>,
     pub(crate) network: Option<Name>,
     pub(crate) port: Spanned<u16>,
@@ -391,15 +381,11 @@ pub(crate) struct AreasDraft {
 }
 
 pub(crate) struct MonitorDraft {
+    /// The values that need no span.
+    pub(crate) config: MonitorConfig,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
-    pub(crate) interval: Duration,
-    pub(crate) timeout: Duration,
-    pub(crate) retries: u32,
-    pub(crate) start_delay: Duration,
     pub(crate) timing: Spanned<MonitorTiming>,
     pub(crate) target: Option<Name>,
-    pub(crate) nice: i8,
     pub(crate) servers: Vec<Name>,
     pub(crate) recovery: Option<RecoveryDraft>,
     pub(crate) kind: Option<MonitorKindDraft>,
@@ -418,7 +404,7 @@ pub(crate) enum MonitorKindDraft {
         span: Span,
     },
     /// With the span of each value.
-    Look(TypedConfig, BTreeMap<&'static str, Span>),
+    Probe(TypedConfig, BTreeMap<&'static str, Span>),
 }
 
 pub(crate) struct RecoveryDraft {

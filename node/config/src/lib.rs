@@ -19,7 +19,7 @@
 //! | `write` | writes a configuration as TOML |
 //! | `form` | presents a file as forms |
 //! | `layout` | locates sections in the text |
-//! | `rewrite` | edits the operator's text in place |
+//! | `edit::rewrite` | edits the operator's text in place |
 //! | `origin` | the comment that records a file's base revision |
 #![forbid(unsafe_code)]
 
@@ -35,7 +35,6 @@ mod net;
 mod origin;
 mod problem;
 mod reader;
-mod rewrite;
 mod scripts;
 mod section;
 mod shell;
@@ -47,7 +46,7 @@ mod units;
 mod warn;
 mod write;
 
-use std::{fs, path::Path};
+use std::{fs::File, io::Read as _, path::Path};
 
 use tasuki_core::config::ClusterConfig;
 use toml::de::DeTable;
@@ -56,13 +55,14 @@ pub use check::{MOST_SERVERS, typed::stored_fault_warnings};
 pub use edit::{
     Kind, NewServer, edit_add, edit_define, edit_delete, edit_member_add, edit_modify, edit_server_add,
     edit_server_remove, is_defined_as,
+    rewrite::{MOST_KEPT, rewrite},
 };
 pub use handover::{Handover, hands_over};
 pub use origin::Origin;
 pub use problem::{Code, ConfigErrors, MOST_SHOWN, Problem};
-pub use rewrite::{MOST_KEPT, rewrite};
 pub use scripts::check_scripts;
 pub use spell::nearest;
+pub use units::duration_of;
 pub use warn::{freezer_warning, host_warnings, limits_warning, monitor_file_warnings};
 pub use write::{resource_keys, to_toml};
 
@@ -136,25 +136,28 @@ pub fn load_change(
             Problem::without_location(Code::Unreadable, &name, message).found(found).remedy(remedy),
         ))
     };
-    match fs::metadata(path) {
-        Ok(meta) if meta.len() > MAX_FILE_BYTES => {
-            return refuse(
-                format!("{} bytes", meta.len()),
-                "give the path of the cluster's configuration file (TOML, at most 4 MiB)",
-            );
-        }
-        Ok(meta) if meta.is_dir() => {
-            return refuse("a directory".to_owned(), "give the path of the configuration file itself");
-        }
-        _ => {}
+    if path.is_dir() {
+        return refuse("a directory".to_owned(), "give the path of the configuration file itself");
     }
-    let text = match fs::read(path).map(String::from_utf8) {
-        Ok(Ok(text)) => text,
-        Ok(Err(error)) => {
+    // A device or a pipe reports no size, so the limit applies to the read.
+    let mut bytes = Vec::new();
+    if let Err(error) =
+        File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+    {
+        return refuse(error.to_string(), "check the path and the file's permissions");
+    }
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return refuse(
+            format!("more than {MAX_FILE_BYTES} bytes"),
+            "give the path of the cluster's configuration file (TOML, at most 4 MiB)",
+        );
+    }
+    let text = match String::from_utf8(bytes) {
+        Ok(text) => text,
+        Err(error) => {
             let at = error.utf8_error().valid_up_to();
             return refuse(format!("invalid UTF-8 at byte {at}"), "save the file as UTF-8");
         }
-        Err(error) => return refuse(error.to_string(), "check the path and the file's permissions"),
     };
     let completed = alone.map(|server| single_server::complete(&text, server));
     let mut loaded = parse_change(&completed.unwrap_or(text), &name, stored)?;
@@ -199,7 +202,7 @@ fn read(text: &str, source: Source, stored: Option<&ClusterConfig>) -> Result<Lo
     let (root, syntax_errors) = DeTable::parse_recoverable(text);
     // After a serious syntax error, further checks would only report its consequences.
     let whole = syntax::report(&reading, &syntax_errors);
-    let draft = whole.then(|| section::read(&reading, &root));
+    let draft = whole.then(|| section::read(&reading, &root, stored));
     let mut warnings = Vec::new();
     if let Some(draft) = &draft {
         check::check(&reading, draft);

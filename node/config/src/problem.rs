@@ -235,9 +235,9 @@ pub struct Problem {
     /// The missing key; `/server` for a missing section.
     #[serde(skip)]
     pub(crate) missing: Option<String>,
-    /// The cluster's configuration has this error already.
+    /// It is a warning despite its code, for example because the cluster's configuration has it already.
     #[serde(skip)]
-    pub(crate) is_stored: bool,
+    pub(crate) is_tolerated: bool,
 }
 
 /// The line, and how much of it to underline.
@@ -261,7 +261,7 @@ impl Problem {
             remedy: String::new(),
             excerpt: None,
             missing: None,
-            is_stored: false,
+            is_tolerated: false,
         }
     }
 
@@ -283,7 +283,7 @@ impl Problem {
     /// Whether it blocks nothing: its code is a warning, or the cluster's configuration has this error already.
     #[must_use]
     pub fn is_warning(&self) -> bool {
-        self.is_stored || self.code.is_warning()
+        self.is_tolerated || self.code.is_warning()
     }
 
     /// The problem as text on several lines, without a final newline.

@@ -28,6 +28,8 @@ pub(crate) struct Section<'a> {
     table: &'a DeTable<'a>,
     /// The defaults that a user type gives to absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
+    /// The attributes of a user type. The readers of built-in keys find these absent.
+    pub(crate) shadowed: RefCell<Vec<String>>,
     /// The whole file: its keys are sections.
     pub(crate) is_file: bool,
     known_keys: RefCell<Vec<String>>,
@@ -44,6 +46,7 @@ impl<'a> Section<'a> {
             span,
             table,
             defaults: BTreeMap::new(),
+            shadowed: RefCell::default(),
             is_file: false,
             known_keys: RefCell::default(),
             rejected_keys: RefCell::default(),
@@ -112,6 +115,9 @@ impl<'a> Section<'a> {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&'a Spanned<DeValue<'a>>> {
+        if self.is_shadowed(key) {
+            return None;
+        }
         let mut asked = self.known_keys.borrow_mut();
         if !asked.iter().any(|one| one == key) {
             asked.push(key.to_owned());
@@ -119,9 +125,20 @@ impl<'a> Section<'a> {
         self.table.get(key).or_else(|| self.defaults.get(key).copied())
     }
 
+    /// Puts these keys first where an error lists the valid ones.
+    pub(crate) fn list_first(&self, keys: &[&str]) {
+        for key in keys {
+            self.get(key);
+        }
+    }
+
     /// Whether the key is set in this section, rather than by a default.
     pub(crate) fn has_key(&self, key: &str) -> bool {
-        self.table.contains_key(key)
+        self.table.contains_key(key) && !self.is_shadowed(key)
+    }
+
+    fn is_shadowed(&self, key: &str) -> bool {
+        self.shadowed.borrow().iter().any(|name| name == key)
     }
 
     /// Rejects a key that is valid elsewhere, but not here.

@@ -55,7 +55,7 @@ impl Source {
             remedy: String::new(),
             excerpt: Some(excerpt),
             missing: None,
-            is_stored: false,
+            is_tolerated: false,
         }
     }
 

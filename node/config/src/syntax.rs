@@ -82,6 +82,14 @@ fn duplicate_key_hint(span: &Span, list: Option<&str>) -> SyntaxHint {
 
 fn syntax_hint(reading: &Reading, span: &Span, parser: &str) -> SyntaxHint {
     let (start, line) = reading.source.whole_line(span);
+    if let Some(at) = line.find('\r') {
+        return SyntaxHint {
+            span: start + at..start + at + 1,
+            message: "a line ends with CR alone, which TOML does not allow".to_owned(),
+            found: None,
+            remedy: "save the file with LF or CRLF line ends".to_owned(),
+        };
+    }
     let at = span.start.saturating_sub(start).min(line.len());
     look_alike_hint(start, line).or_else(|| value_hint(start, line, at)).unwrap_or_else(|| SyntaxHint {
         span: span.clone(),

@@ -2,11 +2,18 @@
 
 use std::time::Duration;
 
-/// Milliseconds in each unit.
-const DURATION_UNITS: [(&str, u64); 6] =
-    [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
-/// The number of units used for output: up to hours.
-const OUTPUT_DURATION_UNITS: usize = 4;
+use fundu::{DurationParser, TimeUnit};
+
+const DURATION_UNITS: [TimeUnit; 6] = [
+    TimeUnit::MilliSecond,
+    TimeUnit::Second,
+    TimeUnit::Minute,
+    TimeUnit::Hour,
+    TimeUnit::Day,
+    TimeUnit::Week,
+];
+/// Milliseconds in each unit that is used for output.
+const OUTPUT_DURATION_UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000)];
 
 /// The usual limit of a duration. A longer one is probably a typo, and could overflow sums.
 pub(crate) const MAX_DAYS: u64 = 30;
@@ -35,44 +42,43 @@ impl DurationError {
     }
 }
 
+/// Parses a duration as the configuration spells it, up to the longest whose milliseconds fit in a `u64`.
+#[must_use]
+pub fn duration_of(text: &str) -> Option<Duration> {
+    parse_duration(text, u64::MAX / 86_400_000).ok()
+}
+
+/// Older members parse the stored text too, so this refuses the library's further forms: `.5s`, `+1s`, `1e3s`.
 pub(crate) fn parse_duration(text: &str, max_days: u64) -> Result<Duration, DurationError> {
     let text = text.trim();
     let split = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, unit) = (&text[..split], text[split..].trim());
-    if number.is_empty() {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    if whole.is_empty() || fraction.is_empty() || fraction.contains('.') {
         return Err(DurationError::NoNumber);
     }
     if unit.is_empty() {
         return Err(DurationError::NoUnit);
     }
-    let factor = DURATION_UNITS.iter().find(|(name, _)| *name == unit);
-    let factor = factor.ok_or_else(|| DurationError::UnknownUnit(unit.to_owned()))?.1;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.contains('.') {
-        return Err(DurationError::NoNumber);
-    }
-    let whole: u64 = whole.parse().map_err(|_| DurationError::TooLong(max_days))?;
-    let mut millis = whole.checked_mul(factor).ok_or(DurationError::TooLong(max_days))?;
-    if !fraction.is_empty() {
-        let digits = u32::try_from(fraction.len()).ok().filter(|digits| *digits <= 9);
-        let scale = 10u64.pow(digits.ok_or(DurationError::TooFine)?);
-        let parts = fraction.parse::<u64>().map_err(|_| DurationError::TooFine)? * factor;
-        if parts % scale != 0 {
-            return Err(DurationError::TooFine);
+    let parsed = DurationParser::with_time_units(&DURATION_UNITS).parse(&format!("{number}{unit}"));
+    let parsed = parsed.ok().filter(|_| unit.chars().all(char::is_alphabetic));
+    match Duration::try_from(parsed.ok_or_else(|| DurationError::UnknownUnit(unit.to_owned()))?) {
+        Ok(span) if span <= Duration::from_secs(max_days * 24 * 3600) => {
+            // The library drops what is below a nanosecond.
+            let is_exact =
+                fraction.len() <= 9 && (unit != "ms" || fraction.bytes().all(|digit| digit == b'0'));
+            let is_whole = is_exact && span.subsec_nanos().is_multiple_of(1_000_000);
+            is_whole.then_some(span).ok_or(DurationError::TooFine)
         }
-        millis = millis.checked_add(parts / scale).ok_or(DurationError::TooLong(max_days))?;
+        _ => Err(DurationError::TooLong(max_days)),
     }
-    let longest = Duration::from_secs(max_days * 24 * 3600);
-    Some(Duration::from_millis(millis))
-        .filter(|span| *span <= longest)
-        .ok_or(DurationError::TooLong(max_days))
 }
 
 /// Writes a duration in the largest unit that divides it: what [`parse_duration`] reads back.
 /// Anything below a millisecond is dropped.
 pub(crate) fn format_duration(span: Duration) -> String {
     let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    let (unit, factor) = DURATION_UNITS[..OUTPUT_DURATION_UNITS]
+    let (unit, factor) = OUTPUT_DURATION_UNITS
         .iter()
         .rev()
         .find(|(_, factor)| millis != 0 && millis % factor == 0)

@@ -157,6 +157,26 @@ fn a_missing_file_a_directory_and_bytes_are_unreadable() {
 }
 
 #[test]
+fn reading_stops_at_four_mebibytes() {
+    let errors = load("/dev/zero").unwrap_err();
+    assert!(errors.to_string().contains("more than 4194304 bytes"), "{errors}");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = include_str!("base.toml");
+    fs::write(&file, text.to_owned() + &"#".repeat((4 << 20) - text.len())).unwrap();
+    assert!(load(&file).is_ok());
+}
+
+#[test]
+fn cr_line_ends_are_named_and_crlf_is_accepted() {
+    for text in [include_str!("base.toml"), "# a comment\n[cluster]\n"] {
+        let errors = parse(&text.replace('\n', "\r"), "cr.toml").unwrap_err();
+        assert_eq!(codes(&errors), [Code::Syntax]);
+        assert!(errors.to_string().contains("LF or CRLF line ends"), "{errors}");
+    }
+    assert!(parse(&include_str!("base.toml").replace('\n', "\r\n"), "crlf.toml").is_ok());
+}
+
+#[test]
 fn scripts_are_relative_to_the_files_directory_and_must_be_executable() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("cluster.toml");

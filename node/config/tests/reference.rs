@@ -1,5 +1,5 @@
 //! Generates `docs/configuration.md` from the head comments of `src/section/*.rs` and from the key tables of
-//! `[cluster]`, `exec`, resource types and probes.
+//! sections, resource types and probes.
 //!
 //! `UPDATE=1 cargo test -p tasuki-config --test files reference` regenerates it.
 #![allow(clippy::unwrap_used)]
@@ -8,7 +8,7 @@ use std::{env, fmt::Write as _, fs, path::Path};
 
 use tasuki_config::{
     Code,
-    form::{Field, cluster_fields, exec_fields},
+    form::{Field, reference_fields},
     parse,
 };
 use tasuki_core::{
@@ -20,12 +20,12 @@ use tasuki_probes::{PROBE_TYPES, ProbeType};
 const BEGINNING: &str = r#"# Configuration reference
 
 This page lists every key of the configuration file, and is generated from the source code.
-[resources.md](resources.md) and [mirror.md](mirror.md) explain how the parts work together.
+[resources.md](services/resources.md) and [mirror.md](disks/mirror.md) explain how the parts work together.
 
 The file is TOML. Durations and sizes need a unit: `"500ms"`, `"1s"`, `"2m"`; `"4 GiB"`, `"500 MB"`.
 `tasuki config check FILE` reports every error with its location and a remedy. `tasuki config build` fills in the file
 step by step in a browser, without a cluster; the web manager of a running cluster has the same pages
-([web.md](web.md#build-the-configuration)).
+([web.md](operate/web.md#build-the-configuration)).
 
 ## Example
 
@@ -147,12 +147,11 @@ fn section(name: &str) -> Part {
     let source = fs::read_to_string(file).unwrap();
     let lines = source.lines().map_while(|line| line.strip_prefix("//!"));
     let lines: Vec<&str> = lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
-    let text = lines.join("\n");
-    let fields = match name {
-        "cluster" => cluster_fields(),
-        "exec" => exec_fields(),
-        _ => return part(&text),
-    };
+    let text = lines.join("\n") + "\n\n";
+    let fields = reference_fields(name);
+    if fields.is_empty() {
+        return part(&text);
+    }
     let row = |Field { key, about, default, needed, .. }: &Field| {
         let absent = if *needed { "required" } else { "none" };
         let default = if default.is_empty() { absent } else { default };

@@ -168,12 +168,12 @@ fn servers_come_and_go() {
 }
 
 #[test]
-fn complex_rewrites_are_not_attempted() {
+fn a_table_under_its_own_header_is_edited_there() {
     let before = means(OWN);
     let changes = owned_pairs(&[("environment.LANG", "de")]);
     let after = edit_modify(&before, Kind::Resource, "app", &changes).unwrap();
-    assert_eq!(rewrite(OWN, &before, &after), None, "a table under a header of its own");
-    assert_eq!(rewrite(OWN, &after, &before), None, "a text that means something else");
+    assert_eq!(rewrite(OWN, &before, &after), Some(OWN.replace("LANG = \"C\"", "LANG = \"de\"")));
+    assert_eq!(rewrite("[cluster]\n", &after, &before), None, "a text that means something else");
     assert_eq!(rewrite(OWN, &before, &before).as_deref(), Some(OWN));
 }
 

@@ -2,25 +2,16 @@
 
 use std::time::Duration;
 
+use chrono::DateTime;
 use tasuki_core::time::WallTime;
 
 /// Parses a positive duration with its unit.
 pub fn span(text: &str) -> Result<Duration, String> {
-    let expected =
-        || format!("{text:?} is not a duration; write a number and a unit: 500ms, 30s, 5m, 2h, 1d");
-    let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(expected)?;
-    let (number, unit) = text.split_at(unit_at);
-    let number: u64 = number.parse().map_err(|_| expected())?;
-    let unit_ms: u64 = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(expected()),
-    };
-    let ms = number.checked_mul(unit_ms).filter(|ms| *ms > 0).ok_or_else(expected)?;
-    Ok(Duration::from_millis(ms))
+    // Only the command line and the web manager accept `min`.
+    let short = text.strip_suffix("min").map(|number| format!("{number}m"));
+    tasuki_config::duration_of(short.as_deref().unwrap_or(text)).filter(|span| !span.is_zero()).ok_or_else(
+        || format!("{text:?} is not a duration; write a number and a unit: 500ms, 30s, 5m, 2h, 1d"),
+    )
 }
 
 /// The value of `--since`.
@@ -62,56 +53,34 @@ impl Since {
     }
 }
 
-/// The printed form of a timestamp.
-const TIMESTAMP_PATTERN: &str = "0000-00-00T00:00:00.000Z";
-
-/// Length of the prefix that the web manager shows.
-const SHOWN_PREFIX_LEN: usize = "0000-00-00T00:00:00".len();
-
-/// Whether `text` matches `form`, in which `0` stands for any digit.
-fn matches_form(text: &str, form: &str) -> bool {
-    let fits = |(found, wanted): (char, char)| found == wanted || (wanted == '0' && found.is_ascii_digit());
-    text.len() == form.len() && text.chars().zip(form.chars()).all(fits)
-}
-
-/// Converts a time with a UTC offset, as the web manager shows it, to UTC. Other text is returned unchanged.
-fn to_utc(text: String) -> String {
-    let moved = || {
-        let (time, distance) = text
-            .split_at_checked(SHOWN_PREFIX_LEN)
-            .filter(|(time, _)| matches_form(time, &TIMESTAMP_PATTERN[..SHOWN_PREFIX_LEN]))?;
-        let distance = distance.trim_start();
-        if distance == "Z" {
-            return Some(time.to_owned());
-        }
-        let is_ahead = matches_form(distance, "+00:00");
-        if !is_ahead && !matches_form(distance, "-00:00") {
-            return None;
-        }
-        let number = |part: &str| part.parse::<u64>().ok();
-        let minutes = |hours: &str, minutes: &str| Some(number(hours)? * 60 + number(minutes)?);
-        let day = WallTime::of_date(number(&time[..4])?, number(&time[5..7])?, number(&time[8..10])?);
-        let at = day.0 + minutes(&time[11..13], &time[14..16])? * 60_000 + number(&time[17..])? * 1000;
-        let distance = minutes(&distance[1..3], &distance[4..])? * 60_000;
-        let at = if is_ahead { at.saturating_sub(distance) } else { at + distance };
-        Some(WallTime(at).to_string()[..SHOWN_PREFIX_LEN].to_owned())
-    };
-    moved().unwrap_or(text)
-}
-
-/// Parses a duration, or a timestamp prefix that includes at least the date.
+/// Parses a duration, or a time that includes at least the date. A time without an offset is in UTC.
 pub fn since(text: &str) -> Result<Since, String> {
-    if let Ok(span) = span(text) {
-        return Ok(Since::Ago(span));
+    span(text).ok().map(Since::Ago).or_else(|| timestamp(text).map(Since::At)).ok_or_else(|| {
+        format!("{text:?} is neither a duration, like 12h, nor a time, like \"2026-11-22 23:00\"")
+    })
+}
+
+/// The time in UTC, printed as precisely as it was given.
+fn timestamp(text: &str) -> Option<String> {
+    const DATE: usize = "2026-11-22".len();
+    const MINUTES: usize = "2026-11-22T23:00".len();
+    const SECONDS: usize = "2026-11-22T23:00:00".len();
+    let text = text.trim();
+    let whole = match text.len() {
+        DATE => format!("{text}T00:00:00Z"),
+        MINUTES => format!("{text}:00Z"),
+        SECONDS => format!("{text}Z"),
+        // The web manager shows a space before the offset.
+        _ => text.split_at_checked(SECONDS).map(|(time, rest)| [time, rest.trim_start()].concat())?,
+    };
+    // ISO 8601 writes the end of a day as 24:00, which RFC 3339 lacks.
+    let day_ms = if whole.contains("24:00:00") { 86_400_000 } else { 0 };
+    let ms = DateTime::parse_from_rfc3339(&whole.replace("24:00:00", "00:00:00")).ok()?.timestamp_millis();
+    let mut printed = WallTime(u64::try_from(ms + day_ms).unwrap_or(0)).to_string();
+    if !text.contains('.') {
+        printed.truncate(text.len().min(SECONDS));
     }
-    let time = to_utc(text.trim().replacen(' ', "T", 1));
-    if ["0000-00-00".len(), "0000-00-00T00:00".len(), SHOWN_PREFIX_LEN, TIMESTAMP_PATTERN.len()]
-        .into_iter()
-        .any(|some| matches_form(&time, &TIMESTAMP_PATTERN[..some]))
-    {
-        return Ok(Since::At(time));
-    }
-    Err(format!("{text:?} is neither a duration, like 12h, nor a time, like \"2026-11-22 23:00\""))
+    Some(printed)
 }
 
 #[cfg(test)]
@@ -161,7 +130,7 @@ mod tests {
     fn spans_need_a_unit() {
         assert_eq!(span("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(span("2h"), Ok(Duration::from_secs(7200)));
-        for wrong in ["", "90", "s", "0s", "-1s", "1.5h", "9999999999999999999d", "1w"] {
+        for wrong in ["", "90", "s", "0s", "-1s", "9999999999999999999d"] {
             assert!(span(wrong).is_err(), "{wrong}");
         }
     }

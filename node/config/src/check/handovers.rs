@@ -35,6 +35,6 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
                 "{by_systemd}use the command that the service manager runs (ExecStart in `systemctl \
                  cat NAME`); or, if `start` leaves nothing running, set `only_configures = true`"
             ));
-        reading.add(Problem { is_stored: reading.is_already_configured(&exec.config.start), ..problem });
+        reading.add(Problem { is_tolerated: reading.is_already_configured(&exec.config.start), ..problem });
     }
 }

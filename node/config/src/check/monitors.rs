@@ -34,7 +34,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         {
             check_disk_target(reading, draft, name, target);
         }
-        if let (Some(target), Some(MonitorKindDraft::Look(what, _))) = (&monitor.target, &monitor.kind)
+        if let (Some(target), Some(MonitorKindDraft::Probe(what, _))) = (&monitor.target, &monitor.kind)
             && what.name.as_str() == FLOATING_IP
             && what.text("address").is_empty()
         {
@@ -124,7 +124,7 @@ fn check_address_target(reading: &Reading, draft: &Draft, monitor: &str, target:
 /// The span of `monitors` in each `multi` monitor.
 pub(crate) fn multi_spans(draft: &Draft) -> BTreeMap<String, Span> {
     let span_of = |monitor: &MonitorDraft| match &monitor.kind {
-        Some(MonitorKindDraft::Look(_, spans)) => {
+        Some(MonitorKindDraft::Probe(_, spans)) => {
             Some((monitor.name.as_ref()?.get_ref().clone(), spans.get("monitors")?.clone()))
         }
         _ => None,

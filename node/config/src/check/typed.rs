@@ -56,10 +56,10 @@ pub(crate) fn check(
     let known =
         stored.filter(|_| !found.is_empty()).map(|stored| kept_faults(stored, config)).unwrap_or_default();
     for one in found {
-        let is_stored = known.contains(&one);
+        let is_tolerated = known.contains(&one);
         let (resource, fault) = one;
         let span = values.get(&(resource.to_string(), fault.attribute)).cloned().unwrap_or(0..0);
-        reading.add(to_problem(&reading.source, &span, fault, is_stored));
+        reading.add(to_problem(&reading.source, &span, fault, is_tolerated));
     }
 }
 
@@ -70,9 +70,9 @@ pub fn stored_fault_warnings(edited: &ClusterConfig) -> Vec<Problem> {
     faults(edited).into_iter().map(|(_, fault)| to_problem(&source, &(0..0), fault, true)).collect()
 }
 
-fn to_problem(source: &Source, span: &Span, fault: Fault, is_stored: bool) -> Problem {
+fn to_problem(source: &Source, span: &Span, fault: Fault, is_tolerated: bool) -> Problem {
     let problem = source.problem(Code::BadResource, span, fault.message);
-    Problem { is_stored, ..problem.found(fault.found).expected(fault.expected).remedy(fault.remedy) }
+    Problem { is_tolerated, ..problem.found(fault.found).expected(fault.expected).remedy(fault.remedy) }
 }
 
 /// The faults of `stored`, in the resources and on the servers that `new` keeps.

@@ -6,6 +6,8 @@
 
 mod existing;
 mod member;
+mod merge;
+pub(crate) mod rewrite;
 mod server;
 mod typed;
 
@@ -193,7 +195,7 @@ fn apply_changes(
     changes: &[(String, String)],
     source: &str,
 ) -> Result<(), ConfigErrors> {
-    let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
+    let tree = TypeTree::of(config);
     // The type decides how values are parsed, wherever it is in the list of changes.
     let type_name =
         changes.iter().find(|(key, _)| typed::toml_key(key) == "type").map(|(_, text)| text.clone());

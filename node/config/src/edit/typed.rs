@@ -7,7 +7,11 @@ use tasuki_core::{
 };
 
 use super::Kind;
-use crate::write::text::{inline, quoted, quoted_key, string_list};
+use crate::{
+    form::Input,
+    section::{monitor, pool, table::Key},
+    write::text::{inline, quoted, quoted_key, string_list},
+};
 
 /// The TOML key for an attribute name, which may be in Oracle Clusterware's spelling.
 pub(super) fn toml_key(given: &str) -> String {
@@ -84,16 +88,24 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
             let own = tree.attribute(&type_name, key).map(|attribute| attribute.kind);
             own.or_else(|| Some(types::attribute(key)?.1.kind)).map_or(Shape::Text, shape_of_kind)
         }
-        (Kind::Pool, "min" | "max" | "importance", "") | (Kind::Monitor, "retries" | "nice", "") => {
-            Shape::Integer
-        }
-        (Kind::Pool | Kind::Monitor, "servers" | "addresses", "") => Shape::List,
-        (Kind::Monitor, "interval" | "timeout" | "start_delay", "") => Shape::Duration,
+        (Kind::Pool, _, "") => shape_in(&pool::KEYS, key).unwrap_or(Shape::Text),
         (Kind::Monitor, _, "") => {
             let keys = tasuki_probes::probe_type(type_name).map(|probe| probe.keys).unwrap_or_default();
-            keys.iter().find(|row| row.name == key).map_or(Shape::Text, |row| shape_of_kind(row.kind))
+            let of_probe = keys.iter().find(|row| row.name == key).map(|row| shape_of_kind(row.kind));
+            shape_in(&monitor::KEYS, key).or(of_probe).unwrap_or(Shape::Text)
         }
         _ => Shape::Text,
+    }
+}
+
+/// `None` for a text, or a key that the table lacks.
+fn shape_in<T>(keys: &[Key<T>], name: &str) -> Option<Shape> {
+    match keys.iter().find(|key| key.name == name)?.input {
+        Input::Number => Some(Shape::Integer),
+        Input::Flag => Some(Shape::Boolean),
+        Input::Time => Some(Shape::Duration),
+        Input::Names(_) | Input::Several(_) => Some(Shape::List),
+        _ => None,
     }
 }
 

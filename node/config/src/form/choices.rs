@@ -8,7 +8,7 @@ use tasuki_probes::PROBE_TYPES;
 
 use super::{Choice, Input};
 
-pub(super) fn keywords<T>(all: &[(&str, T)]) -> Vec<String> {
+pub(crate) fn keywords<T>(all: &[(&str, T)]) -> Vec<String> {
     all.iter().map(|(keyword, _)| (*keyword).to_owned()).collect()
 }
 
@@ -50,8 +50,14 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
     choices.into_iter().map(|(_, _, choice)| choice).collect()
 }
 
+pub(crate) fn monitor_types() -> Vec<Choice> {
+    let mut names = keywords(&crate::section::monitor::types());
+    names.sort();
+    names.into_iter().map(|word| Choice { about: monitor_description(&word), word }).collect()
+}
+
 /// The condition that a monitor of this type checks.
-pub(super) fn monitor_description(name: &str) -> String {
+fn monitor_description(name: &str) -> String {
     let own = match name {
         "pid" => "the process of a program is running",
         "mirror" => "the local replica of a mirrored disk is healthy",

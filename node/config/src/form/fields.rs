@@ -1,22 +1,21 @@
-//! The form fields of each section. Those of `[cluster]`, resources and probes come from key tables; the
-//! others take their descriptions from `docs/configuration.md`.
+//! The form fields of each section, from the tables of keys.
 
 use tasuki_core::{
     config::{ClusterSettings, Value, type_tree::Attribute},
     ids::TypeName,
+    registry::Level,
     types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
 };
 use tasuki_probes::probe_type;
 
 use super::{
-    Choice, FormDocument, Input, SectionKind, SectionRef,
-    choices::{choices, keywords, monitor_description, one_of, type_choices},
-    manual::{Row, row},
+    FormDocument, Input, SectionKind, SectionRef,
+    choices::{choices, one_of, type_choices},
 };
 use crate::{
     section::{
-        cluster, exec, fence, group, heartbeat, monitor, network, policies, resource, table::Key, votes,
-        witness,
+        cluster, exec, fence, group, heartbeat, mirror_disk, monitor, network, policies, pool, resource,
+        server, table::Key, votes, web, witness,
     },
     write::text::value,
 };
@@ -78,165 +77,76 @@ impl FormDocument<'_> {
     /// The fields of a section, in the order in which they are filled in.
     #[must_use]
     pub fn fields(&self, section_ref: SectionRef) -> Vec<Field> {
-        let mut fields = match section_ref.part {
+        // These keys have other fields or sections in their place.
+        let without =
+            |key: &str, fields: Vec<Field>| fields.into_iter().filter(|field| field.key != key).collect();
+        match section_ref.part {
             SectionKind::Cluster => cluster_fields(),
-            SectionKind::Network => documented_fields(
-                "[[network]]",
-                [
-                    ("name", Input::Text),
-                    ("subnet", Input::Text),
-                    ("use", Input::Several(keywords(&network::USES))),
-                ],
-            ),
+            SectionKind::Network => self.table_fields(network::KEYS.iter(), None),
             SectionKind::Server => self.server_fields(),
             SectionKind::Heartbeat => self.heartbeat_fields(section_ref),
-            SectionKind::Witness => documented_fields(
-                "[[witness]]",
-                [
-                    ("name", Input::Text),
-                    ("comment", Input::Text),
-                    ("addresses", Input::Names(Vec::new())),
-                    ("port", Input::Number),
-                    ("kind", one_of(&witness::WITNESS_KINDS)),
-                    ("domain", Input::Text),
-                ],
-            ),
-            SectionKind::Votes => documented_fields(
-                "[votes]",
-                [
-                    ("tie_break", one_of(&votes::TIE_BREAKS)),
-                    ("files", Input::Names(Vec::new())),
-                    ("disk_timeout", Input::Time),
-                    ("addresses", Input::Names(Vec::new())),
-                ],
-            ),
-            SectionKind::Web => {
-                let mut fields =
-                    documented_fields("[web]", [("floating_ip", Input::Text), ("port", Input::Number)]);
-                fields[1].shelf = FieldGroup::More;
+            SectionKind::Witness => {
+                without("address", self.table_fields(witness::KEYS.iter(), Some(&witness::defaults())))
+            }
+            SectionKind::Votes => {
+                let mut fields = self.table_fields(votes::KEYS.iter(), Some(&votes::defaults()));
+                fields.sort_by_key(|field| field.key != "tie_break");
                 fields
             }
-            SectionKind::Fence => documented_fields(
-                "[[fence]]",
-                [
-                    ("name", Input::Text),
-                    ("comment", Input::Text),
-                    ("kind", one_of(&fence::FENCE_KINDS)),
-                    ("program", Input::Text),
-                    ("parameters", Input::Pairs),
-                    ("fabric", Input::Flag),
-                    ("devices", Input::Names(Vec::new())),
-                    ("ports", Input::Pairs),
-                    ("timeout", Input::Time),
-                    ("retries", Input::Number),
-                    ("delay", Input::Time),
-                ],
-            ),
-            SectionKind::Pool => documented_fields(
-                "[[pool]]",
-                [
-                    ("name", Input::Text),
-                    ("comment", Input::Text),
-                    ("min", Input::Number),
-                    ("max", Input::Number),
-                    ("importance", Input::Number),
-                    ("servers", Input::Several(self.names(SectionKind::Server))),
-                ],
-            ),
-            SectionKind::Group => self.group_fields(),
+            SectionKind::Web => self.table_fields(web::KEYS.iter(), None),
+            SectionKind::Fence => self.table_fields(fence::KEYS.iter(), Some(&fence::defaults())),
+            SectionKind::Pool => self.table_fields(pool::KEYS.iter(), Some(&pool::defaults())),
+            SectionKind::Group => {
+                without("resource", self.table_fields(group::KEYS.iter(), Some(&group::defaults())))
+            }
             SectionKind::Member | SectionKind::Resource => self.resource_fields(section_ref),
-            SectionKind::Monitor => self.monitor_fields(section_ref),
-        };
-        for field in fields.iter_mut().filter(|field| field.about.is_empty()) {
-            field.about = match field.key.as_str() {
-                "name" => "The name by which other sections refer to it.".to_owned(),
-                "comment" => "Free text.".to_owned(),
-                _ => String::new(),
-            };
+            SectionKind::Monitor => without("recovery", self.monitor_fields(section_ref)),
         }
-        fields
+    }
+
+    /// The fields of keys, with the names that this file offers for them.
+    fn table_fields<'k, T: 'k>(
+        &self,
+        keys: impl Iterator<Item = &'k Key<T>>,
+        defaults: Option<&T>,
+    ) -> Vec<Field> {
+        let field = |key: &Key<T>| {
+            let mut field = key_field("", key, defaults);
+            let offered = key.offers.iter().flat_map(|kind| self.names(*kind));
+            match &mut field.input {
+                Input::Names(names) | Input::Several(names) => names.extend(offered),
+                Input::Word(options) | Input::Proposed(options) => options.extend(choices(offered)),
+                _ => {}
+            }
+            // A key that only some kinds require names them in place of a default.
+            if field.default.starts_with("required") {
+                field.needed = std::mem::take(&mut field.default) == "required";
+            }
+            field
+        };
+        keys.map(field).collect()
     }
 
     fn server_fields(&self) -> Vec<Field> {
-        let mut fields = documented_fields("[[server]]", [("name", Input::Text), ("comment", Input::Text)]);
-        fields.extend(
-            self.places(SectionKind::Network)
-                .into_iter()
-                .filter(|section_ref| !self.name(*section_ref).is_empty())
-                .map(|section_ref| Field {
-                    key: format!("addresses.{}", self.name(section_ref)),
-                    input: Input::Text,
-                    about: format!(
-                        "The server's address on this network, `{}`.",
-                        self.text_of(section_ref, "subnet")
-                    ),
-                    default: String::new(),
-                    needed: false,
-                    shelf: FieldGroup::Front,
-                }),
-        );
-        let more = [
-            ("number", Input::Number),
-            ("domain", Input::Text),
-            ("attributes", Input::Pairs),
-            ("fence", Input::Any),
-        ];
-        fields.extend(
-            documented_fields("[[server]]", more)
-                .into_iter()
-                .map(|field| Field { shelf: FieldGroup::More, ..field }),
-        );
+        let keys = server::KEYS.iter().filter(|key| key.name != "addresses");
+        let mut fields = self.table_fields(keys, Some(&server::defaults(0)));
+        for network in self.places(SectionKind::Network).into_iter().filter(|one| !self.name(*one).is_empty())
+        {
+            let about =
+                format!("The server's address on this network, `{}`.", self.text_of(network, "subnet"));
+            fields.push(field(&format!("addresses.{}", self.name(network)), Input::Text, &about));
+        }
+        fields.sort_by_key(|field| field.shelf);
         fields
     }
 
     fn heartbeat_fields(&self, section_ref: SectionRef) -> Vec<Field> {
-        let networks = choices(self.names(SectionKind::Network));
-        let mut fields = documented_fields(
-            "[[heartbeat]]",
-            [
-                ("kind", one_of(&heartbeat::KINDS)),
-                ("network", Input::Word(networks)),
-                ("device", Input::Text),
-            ],
-        );
+        let kind = self.text_of(section_ref, "kind");
         // Show a key of another kind only if it is set, so that it can be removed.
-        let other = if self.text_of(section_ref, "kind") == "lan" { "device" } else { "network" };
-        let chosen = !self.text_of(section_ref, "kind").is_empty();
-        fields.retain(|field| !chosen || field.key != other || self.lookup(section_ref, other).is_some());
-        fields
-    }
-
-    fn group_fields(&self) -> Vec<Field> {
-        let mut fields = documented_fields(
-            "[[group]]",
-            [
-                ("name", Input::Text),
-                ("comment", Input::Text),
-                ("servers", Input::Names(self.names(SectionKind::Server))),
-                ("startup", one_of(&group::STARTUP)),
-                ("failover", one_of(&group::AUTOMATIC)),
-                ("failback", one_of(&group::AUTOMATIC)),
-            ],
-        );
-        let more = documented_fields(
-            "[[group]]",
-            [
-                ("exclusive", one_of(&group::EXCLUSIVE)),
-                ("placement", one_of(&group::PLACEMENT)),
-                ("server_pools", Input::Several(self.names(SectionKind::Pool))),
-                ("require_attributes", Input::Text),
-                ("prefer_attributes", Input::Text),
-                ("prefer_healthy", Input::Names(self.names(SectionKind::Monitor))),
-                ("load", Input::Number),
-                ("enabled", Input::Flag),
-                ("on_quorum_loss", one_of(&group::QUORUM_LOSS)),
-                ("failover_delay", Input::Time),
-                ("start_dependencies", Input::Any),
-                ("stop_dependencies", Input::Any),
-            ],
-        );
-        fields.extend(more.into_iter().map(|field| Field { shelf: FieldGroup::More, ..field }));
-        fields
+        let keys = heartbeat::KEYS
+            .iter()
+            .filter(|key| kind.is_empty() || key.applies_to(&kind) || self.has(section_ref, key.name));
+        self.table_fields(keys, None)
     }
 
     fn resource_fields(&self, section_ref: SectionRef) -> Vec<Field> {
@@ -292,10 +202,9 @@ impl FormDocument<'_> {
                 .into_iter()
                 .filter(|other| other.group == section_ref.group && *other != section_ref);
             let others = others.map(|other| self.name(other)).filter(|name| !name.is_empty()).collect();
-            fields.push(
-                documented_field("[[group.resource]]", "depends_on", Input::Several(others))
-                    .in_group(FieldGroup::Front),
-            );
+            let about = "The members of the same group that must be online first.";
+            let default = "floating addresses, then disks, then programs".to_owned();
+            fields.push(Field { default, ..field("depends_on", Input::Several(others), about) });
         }
         let is_shadowed = |field: &Field| attributes.iter().any(|one| one.name == field.key);
         fields.extend(self.failure_fields(section_ref).into_iter().filter(|field| !is_shadowed(field)));
@@ -370,44 +279,23 @@ impl FormDocument<'_> {
     }
 
     fn monitor_fields(&self, section_ref: SectionRef) -> Vec<Field> {
-        let title = "[[monitor]]";
         let type_name = self.text_of(section_ref, "type");
-        let mut kinds: Vec<Choice> = monitor::types()
-            .into_iter()
-            .map(|(name, _)| Choice { word: name.to_owned(), about: monitor_description(name) })
-            .collect();
-        kinds.sort_by(|one, other| one.word.cmp(&other.word));
         let resources = [self.names(SectionKind::Member), self.names(SectionKind::Resource)].concat();
         let recovery_targets =
-            [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources.clone()].concat();
-        let front = documented_fields(
-            title,
-            [
-                ("name", Input::Text),
-                ("type", Input::Word(kinds)),
-                ("comment", Input::Text),
-                ("target", Input::Proposed(choices(resources))),
-            ],
-        );
-        let own = match type_name.as_str() {
-            "ip" => documented_fields(
-                title,
-                [("addresses", Input::Names(Vec::new())), ("answers", one_of(&monitor::ANSWERS))],
-            ),
-            "exec" => documented_fields(
-                title,
-                [("command", Input::Command), ("user", Input::Text), ("directory", Input::Text)],
-            ),
-            name => {
-                let keys = probe_type(name).map(|probe| probe.keys).unwrap_or_default();
-                let mut fields: Vec<Field> =
-                    keys.iter().map(|row| row_field(row, self.input(row.kind))).collect();
-                if !fields.is_empty() {
-                    fields.extend(documented_fields(title, [("on_degraded", one_of(&monitor::ON_DEGRADED))]));
-                }
-                fields
-            }
-        };
+            [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources].concat();
+        let defaults = monitor::defaults(false);
+        let keys = monitor::KEYS.iter().filter(|key| key.applies_to(&type_name));
+        let (front, more): (Vec<_>, Vec<_>) = self
+            .table_fields(keys, Some(&defaults))
+            .into_iter()
+            .partition(|field| field.shelf == FieldGroup::Front);
+        let rows = probe_type(&type_name).map(|probe| probe.keys).unwrap_or_default();
+        let of_probes =
+            monitor::KEYS.iter().filter(|key| !rows.is_empty() && key.kinds == [monitor::ANY_PROBE]);
+        let own = rows
+            .iter()
+            .map(|row| row_field(row, self.input(row.kind)))
+            .chain(self.table_fields(of_probes, Some(&defaults)));
         let recovery = [
             (
                 "recovery.target",
@@ -434,19 +322,6 @@ impl FormDocument<'_> {
             default: default.to_owned(),
             ..field(key, input, about).in_group(FieldGroup::Failure)
         });
-        let more = documented_fields(
-            title,
-            [
-                ("interval", Input::Time),
-                ("timeout", Input::Time),
-                ("retries", Input::Number),
-                ("start_delay", Input::Time),
-                ("timing", one_of(&monitor::TIMINGS)),
-                ("nice", Input::Number),
-                ("servers", Input::Several(self.names(SectionKind::Server))),
-            ],
-        );
-        let more = more.into_iter().map(|field| field.in_group(FieldGroup::More));
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
     }
 
@@ -493,35 +368,37 @@ fn field(key: &str, input: Input, about: &str) -> Field {
     Field { key, input, about, default: String::new(), needed: false, shelf: FieldGroup::Front }
 }
 
-/// A field with its description from the manual.
-fn documented_field(title: &str, key: &str, input: Input) -> Field {
-    let Row { meaning, default, required: needed } = row(title, key);
-    Field { default, needed, ..field(key, input, &sentence(&meaning)) }
-}
-
-/// Capitalises a table cell and adds a full stop.
-fn sentence(text: &str) -> String {
-    let mut letters = text.chars();
-    let end = if text.is_empty() || text.ends_with(['.', ':']) { "" } else { "." };
-    letters
-        .next()
-        .map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect::<String>() + end)
-}
-
-fn documented_fields<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
-    keys.into_iter().map(|(key, input)| documented_field(title, key, input)).collect()
+/// The rows of `docs/configuration.md` for a module of `section`; empty if its head comment has them.
+#[doc(hidden)]
+#[must_use]
+pub fn reference_fields(module: &str) -> Vec<Field> {
+    fn rows<T>(keys: &[Key<T>], defaults: Option<T>) -> Vec<Field> {
+        keys.iter().map(|key| key_field("", key, defaults.as_ref())).collect()
+    }
+    match module {
+        "cluster" => cluster_fields(),
+        "exec" => exec_fields(),
+        "fence" => rows(&fence::KEYS, Some(fence::defaults())),
+        "group" => rows(&group::KEYS, Some(group::defaults())),
+        "heartbeat" => rows(&heartbeat::KEYS, None),
+        "mirror_disk" => rows(&mirror_disk::KEYS, Some(mirror_disk::defaults())),
+        "monitor" => rows(&monitor::KEYS, Some(monitor::defaults(false))),
+        "network" => rows(&network::KEYS, None),
+        "pool" => rows(&pool::KEYS, Some(pool::defaults())),
+        "server" => rows(&server::KEYS, Some(server::defaults(0))),
+        "votes" => rows(&votes::KEYS, Some(votes::defaults())),
+        "web" => rows(&web::KEYS, None),
+        "witness" => rows(&witness::KEYS, Some(witness::defaults())),
+        _ => Vec::new(),
+    }
 }
 
 /// The fields of `[cluster]` and `[cluster.timing]`.
 #[must_use]
 pub fn cluster_fields() -> Vec<Field> {
     let defaults = ClusterSettings::new("");
-    let own = cluster::KEYS.iter().map(|key| match key.name {
-        "name" => key_field("", key, &defaults).in_group(FieldGroup::Front).required(),
-        "comment" | "detect" => key_field("", key, &defaults).in_group(FieldGroup::Front),
-        _ => key_field("", key, &defaults),
-    });
-    let timing = |key| key_field("timing.", key, &defaults.timing).in_group(FieldGroup::Times);
+    let own = cluster::KEYS.iter().map(|key| key_field("", key, Some(&defaults)));
+    let timing = |key| key_field("timing.", key, Some(&defaults.timing)).in_group(FieldGroup::Times);
     own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
 }
 
@@ -532,19 +409,27 @@ pub fn exec_fields() -> Vec<Field> {
     let fields = exec::KEYS.iter().flat_map(|key| match exec::attribute(key.name) {
         Some(row) => vec![row_field(row, key.input.clone())],
         None if key.name == "limits" => {
-            exec::LIMIT_KEYS.iter().map(|key| key_field("limits.", key, &defaults.limits)).collect()
+            exec::LIMIT_KEYS.iter().map(|key| key_field("limits.", key, Some(&defaults.limits))).collect()
         }
-        None => vec![key_field("", key, &defaults)],
+        None => vec![key_field("", key, Some(&defaults))],
     });
     fields.collect()
 }
 
-fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
-    let default =
-        if key.default.is_empty() { as_code(&key.literal(defaults)) } else { key.default.to_owned() };
+fn key_field<T>(prefix: &str, key: &Key<T>, defaults: Option<&T>) -> Field {
+    let needed = key.required.is_some();
+    let default = match defaults {
+        Some(defaults) if key.default.is_empty() && !needed => as_code(&key.literal(defaults)),
+        _ => key.default.to_owned(),
+    };
+    let about = match key.level {
+        Level::BASE => key.doc.to_owned(),
+        level => format!("{} Needs feature level {level}.", key.doc),
+    };
     Field {
         default,
-        ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).in_group(FieldGroup::More)
+        needed,
+        ..field(&format!("{prefix}{}", key.name), key.input.clone(), &about).in_group(key.group)
     }
 }
 
@@ -565,7 +450,7 @@ fn format_default(default: &Value) -> String {
 
 fn as_code(literal: &str) -> String {
     match literal.trim_matches('"') {
-        "" => String::new(),
+        "" | "[]" | "{}" => String::new(),
         text => format!("`{text}`"),
     }
 }
@@ -576,42 +461,4 @@ fn rank(root: &ResourceType, attribute: &Attribute) -> (bool, bool, usize) {
         .position(|(of, row)| of.name == attribute.defined_by.as_str() && row.name == attribute.name);
     let user = built_in.is_none();
     (!attribute.required, !user && attribute.defined_by.as_str() != root.name, built_in.unwrap_or(0))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::form::manual::keys;
-
-    /// Keys without a field of their own, and how each is set instead.
-    const OTHERWISE: [(&str, &str); 5] = [
-        ("[[server]]", "addresses"),
-        ("[[witness]]", "address"),
-        ("[[group]]", "resource"),
-        ("[[monitor]]", "recovery"),
-        ("[[pool]]", ""),
-    ];
-
-    #[test]
-    fn every_key_of_the_manual_has_a_field() {
-        let text = "[[monitor]]\ntype = \"ip\"\n[[monitor]]\ntype = \"exec\"\n[[monitor]]\ntype = \"tcp\"\n[[heartbeat]]\n";
-        let written = FormDocument::read(text).into_iter().next();
-        for part in SectionKind::ALL
-            .into_iter()
-            .filter(|part| ![SectionKind::Member, SectionKind::Resource].contains(part))
-        {
-            let fields: Vec<String> = written
-                .iter()
-                .flat_map(|text| (0..3).flat_map(|number| text.fields(SectionRef::of(part, number))))
-                .map(|field| field.key)
-                .collect();
-            let title = part.header();
-            let keys = keys(&title);
-            assert!(!keys.is_empty(), "{title}");
-            for key in keys {
-                let otherwise = OTHERWISE.contains(&(title.as_str(), key.as_str()));
-                assert!(otherwise || fields.contains(&key), "{key} of {title}: {fields:?}");
-            }
-        }
-    }
 }

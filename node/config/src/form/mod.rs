@@ -6,7 +6,6 @@
 //! | `section_ref` | identifies a section: `server/1` is the second `[[server]]` |
 //! | `fields` | the fields of each section |
 //! | `choices` | the options of fields |
-//! | `manual` | descriptions of keys, from the manual |
 //! | `input` | converts between form input and TOML |
 //! | `change` | edits one field or section |
 //! | `rename` | updates the references to a renamed definition |
@@ -15,7 +14,6 @@ mod change;
 pub(crate) mod choices;
 mod fields;
 mod input;
-mod manual;
 mod rename;
 mod section_ref;
 
@@ -25,7 +23,7 @@ use tasuki_core::config::type_tree::TypeTree;
 use toml::{Spanned, de::DeTable};
 
 pub use self::{
-    fields::{Field, FieldGroup, cluster_fields, exec_fields},
+    fields::{Field, FieldGroup, cluster_fields, exec_fields, reference_fields},
     input::{Choice, Input, listed, names, program},
     section_ref::{SectionKind, SectionRef},
 };

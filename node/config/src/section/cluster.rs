@@ -18,40 +18,41 @@ use std::{sync::LazyLock, time::Duration};
 use tasuki_core::{
     config::{ClusterSettings, OnHang},
     membership::adaptive_detect,
+    registry::Level,
     timing::{Timing, TimingError},
 };
 use toml::Spanned;
 
 use super::{
-    table::{self, Codec, Key, TEXT, TIME, key, plain},
+    table::{self, Key, PORT, POSITIVE_TIME, TEXT, TIME, choice, key},
     user_space::{UserSpace, cluster_or_monitor},
 };
 use crate::{
     draft::ClusterDraft,
-    form::{Input, choices::one_of},
+    form::Input,
     problem::Code,
     reader::Section,
     source::Span,
     units::format_duration,
     write::{
-        sheet::{Item, TomlSection},
-        text::{keyword_for, quoted, time},
+        text::{quoted, time},
+        toml_section::{Item, TomlSection},
     },
 };
 
 /// The keys of `[cluster]`, in the order in which they are written. Defaults come from [`ClusterSettings::new`].
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| vec![
-    Key::special("name", Input::Text, "The cluster's name."),
-    key!(ClusterSettings.comment, TEXT, "Free text."),
+    Key::special("name", Input::Text, "The cluster's name.").required("name = \"…\""),
+    key!(ClusterSettings.comment, TEXT, "Free text.").front(),
     Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
-        .default("`auto`").with_writer(detect),
-    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.")
+        .default("`auto`").front().always_written().with_writer(detect),
+    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.").since(Level::KNOB)
         .default("`500ms`"),
     key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
-    key!(ClusterSettings.probe_interval, TIME, "The interval at which servers probe the resources that they do not own, to find strays; `0s` turns these probes off.")
+    key!(ClusterSettings.probe_interval, TIME, "The interval at which servers probe the resources that they do not own, to find strays; `0s` turns these probes off.").since(Level::MAINTENANCE)
         .default("`1m`"),
-    key!(ClusterSettings.on_hang, hang_action(), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
+    key!(ClusterSettings.on_hang, choice!(ON_HANG), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
     Key::special("witness", Input::Text, "Shorthand for a `[[witness]]`: `\"ADDRESS:PORT\"`."),
     Key::special("voting_file", Input::Text, "Shorthand for `files` in `[votes]`, with one file."),
     Key::special("fence", Input::Text, "The default fencing device of all servers. With two servers it is also the tie-break."),
@@ -73,28 +74,7 @@ pub(crate) static TIMING_KEYS: LazyLock<Vec<Key<Timing>>> = LazyLock::new(|| vec
     key!(Timing.watchdog, POSITIVE_TIME, "The timeout of the servers' watchdogs.").default("no watchdog"),
 ]);
 
-const POSITIVE_TIME: Codec<Duration> = Codec {
-    input: Input::Time,
-    read: |section, toml_key| section.positive_duration(toml_key).map(Spanned::into_inner),
-    write: TIME.write,
-};
-const PORT: Codec<u16> = Codec {
-    input: Input::Number,
-    read: |section, toml_key| {
-        section.integer(toml_key, 1..=u32::from(u16::MAX))?.into_inner().try_into().ok()
-    },
-    write: plain,
-};
-
 pub(crate) const ON_HANG: [(&str, OnHang); 2] = [("stop", OnHang::Stop), ("reset", OnHang::Reset)];
-
-fn hang_action() -> Codec<OnHang> {
-    Codec {
-        input: one_of(&ON_HANG),
-        read: |section, key| section.choice(key, &ON_HANG).map(Spanned::into_inner),
-        write: |action| Item::Value(quoted(keyword_for(&ON_HANG, *action))),
-    }
-}
 
 /// The value of `detect` that lets the cluster choose it.
 const AUTOMATIC: &str = "auto";
@@ -109,7 +89,6 @@ fn detect(settings: &ClusterSettings) -> Option<Item> {
 
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
-    section.require("name", "name = \"…\"");
     let mut settings = ClusterSettings::new("");
     let given = table::read(&section, KEYS.iter(), &mut settings);
     let timing = read_timing(&section, user_space.watchdog);
@@ -133,15 +112,11 @@ pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDr
 /// `[cluster]`, and `[cluster.timing]` if any time differs from what `detect` gives.
 pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
     let mut cluster = TomlSection::named("[cluster]", &settings.name);
-    let defaults = ClusterSettings::new("");
-    for key in KEYS.iter() {
-        let default = if key.name == "detect" { String::new() } else { key.literal(&defaults) };
-        key.add(&mut cluster, settings, &default);
-    }
+    table::write(&mut cluster, &KEYS, settings, Some(&ClusterSettings::new("")));
     let timing = &settings.timing;
     let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
     let mut overrides = TomlSection::new("[cluster.timing]");
-    TIMING_KEYS.iter().for_each(|key| key.add(&mut overrides, timing, &key.literal(&derived)));
+    table::write(&mut overrides, &TIMING_KEYS, timing, Some(&derived));
     [cluster, overrides].into_iter().filter(|section| !section.lines.is_empty()).collect()
 }
 

@@ -9,7 +9,7 @@
 //! | `placement` | `balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only | `balanced` |
 //! | `hosting_members` | The servers for `placement`, in order of preference | none |
 //! | `server_pools` | Restricts the resource to servers in these pools | any |
-//! | `require_attributes` | Conditions on [server attributes](placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
+//! | `require_attributes` | Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
 //! | `prefer_attributes` | Conditions that make a server the better choice at a start, the most important first. Needs feature level 14 | none |
 //! | `load` | The weight of one instance in load balancing, 0 to 1000000 | 1 |
 //! | `auto_start` | When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator | `always` |
@@ -100,7 +100,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         draft.failover = automatic("failover", Automatic::Auto);
         draft.failback = automatic("failback", default_failback(at_home));
         draft.cardinality = cardinality(&section, is_address);
-        draft.rules = super::rules::read(&section, |key| known.as_ref().is_some_and(|known| known.adds(key)));
+        draft.rules = super::rules::read(&section);
     }
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {

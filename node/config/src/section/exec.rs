@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{CheckConfig, ExecConfig, HIDDEN, ProgramLimits, lacks_passwords},
+    registry::Level,
     secrets::is_hidden_variable,
     types::{self, BuiltIn, Preset, ROOT},
 };
@@ -15,7 +16,7 @@ use toml::Spanned;
 
 use super::{
     keys,
-    table::{self, Codec, FLAG, Key, TEXT, TIME, key, plain},
+    table::{self, Codec, FLAG, Key, PATH, TEXT, TIME, key, number, plain},
 };
 use crate::{
     draft::ExecDraft,
@@ -25,8 +26,8 @@ use crate::{
     shell,
     units::format_size,
     write::{
-        sheet::{Item, TomlSection},
         text::{quoted, quoted_key, string_list, value},
+        toml_section::{Item, TomlSection},
     },
 };
 
@@ -40,7 +41,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
     key!(ExecConfig.user, USER),
     key!(ExecConfig.directory, DIRECTORY),
     key!(ExecConfig.environment, ENVIRONMENT),
-    key!(ExecConfig.environment_file, PATH, "A file on each server with more variables, one `NAME=value` per line. It keeps passwords out of the configuration and the registry."),
+    key!(ExecConfig.environment_file, PATH, "A file on each server with more variables, one `NAME=value` per line. It keeps passwords out of the configuration and the registry.").since(Level::ACCESS),
     key!(ExecConfig.start_timeout, TIMEOUT),
     key!(ExecConfig.stop_timeout, TIMEOUT),
     Key::special("script_timeout", Input::Time, ""),
@@ -48,17 +49,17 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
     Key::<ExecConfig>::special("check_interval", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
     Key::<ExecConfig>::special("check_timeout", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
     key!(ExecConfig.limits, LIMITS),
-    key!(ExecConfig.recover, COMMAND, "A command that runs, with `CLP_EVENT` = `RECOVER`, on a server that returns after a failure while another server runs the resource."),
+    key!(ExecConfig.recover, COMMAND, "A command that runs, with `CLP_EVENT` = `RECOVER`, on a server that returns after a failure while another server runs the resource.").since(Level::SET_ASIDE),
     key!(ExecConfig.read_only, FLAG, "The resource only reads. In a group with `on_quorum_loss = \"read_only\"` it keeps running without a lease."),
-    key!(ExecConfig.only_configures, FLAG, "`start` leaves no process running (it sets a route, for example). Without this, a `start` that calls another service manager is rejected."),
+    key!(ExecConfig.only_configures, FLAG, "`start` leaves no process running (it sets a route, for example). Without this, a `start` that calls another service manager is rejected.").since(Level::PATIENCE),
 ]);
 
 /// The keys of `limits`. They apply to `start` and to the processes that it leaves running.
 #[rustfmt::skip]
 pub(crate) static LIMIT_KEYS: LazyLock<Vec<Key<ProgramLimits>>> = LazyLock::new(|| vec![
-    key!(ProgramLimits.open_files, number::<16, { 1 << 30 }>(), "The maximum number of open files of each process of `start`."),
-    key!(ProgramLimits.memory, MEMORY, "The memory limit of all processes of `start` together, such as `2 GiB`."),
-    key!(ProgramLimits.cpu_percent, number::<1, 100_000>(), "The CPU limit of all processes of `start` together; 100 is one processor."),
+    key!(ProgramLimits.open_files, number::<16, { 1 << 30 }>(), "The maximum number of open files of each process of `start`.").since(Level::SET_ASIDE),
+    key!(ProgramLimits.memory, MEMORY, "The memory limit of all processes of `start` together, such as `2 GiB`.").since(Level::SET_ASIDE),
+    key!(ProgramLimits.cpu_percent, number::<1, 100_000>(), "The CPU limit of all processes of `start` together; 100 is one processor.").since(Level::SET_ASIDE),
 ]);
 
 const COMMAND: Codec<Vec<String>> = Codec {
@@ -70,11 +71,6 @@ pub(super) const USER: Codec<String> = Codec {
     input: Input::Text,
     read: |section, toml_key| non_empty(section, toml_key, "a local user name"),
     write: TEXT.write,
-};
-const PATH: Codec<PathBuf> = Codec {
-    input: Input::Text,
-    read: |section, toml_key| keys::path(section, toml_key).map(Spanned::into_inner),
-    write: |path| Item::Value(quoted(&path.display().to_string())),
 };
 pub(super) const DIRECTORY: Codec<PathBuf> = Codec {
     input: Input::Text,
@@ -99,11 +95,6 @@ const LIMITS: Codec<ProgramLimits> = Codec {
 };
 const MEMORY: Codec<u64> =
     Codec { input: Input::Text, read: memory, write: |bytes| Item::Value(quoted(&format_size(*bytes))) };
-
-fn number<const LEAST: u32, const MOST: u32>() -> Codec<u32> {
-    let read = |section: &Section<'_>, key: &str| section.integer(key, LEAST..=MOST).map(Spanned::into_inner);
-    Codec { input: Input::Number, read, write: plain }
-}
 
 /// The smallest memory limit, in bytes.
 const MIN_MEMORY_BYTES: u64 = 1 << 20;
@@ -141,11 +132,10 @@ pub(crate) fn defaults() -> ExecConfig {
     }
 }
 
-/// A key for which `is_of_type` holds is skipped: a user type may have had an attribute of that name first.
-pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> Option<ExecDraft> {
+pub(crate) fn read(section: &Section<'_>) -> Option<ExecDraft> {
     section.require("start", "start = \"PROGRAM ARGUMENT…\"");
     let mut config = defaults();
-    let given = table::read(section, KEYS.iter().filter(|key| !is_of_type(key.name)), &mut config);
+    let given = table::read(section, KEYS.iter(), &mut config);
     config.check = check(section);
     if config.wait && config.watch && given.contains(&"watch") && section.has_key("watch") {
         let message = format!("{} has no process to watch: its start command exits", section.what);

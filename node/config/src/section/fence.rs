@@ -1,41 +1,26 @@
 //! `[[fence]]`: a fencing (STONITH) device.
 //!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The device's name | required |
-//! | `comment` | Free text | empty |
-//! | `kind` | One of `agent`, `script`, `reservation` and `watchdog` | required |
-//! | `program` | For `agent` and `script`: a name in `PATH`, or an absolute path | required for these |
-//! | `parameters` | For `agent`: the parameters to pass, besides the action | none |
-//! | `fabric` | For `agent`: it cuts a server's I/O instead of its power, so it breaks no tie | `false` |
-//! | `devices` | For `reservation`: the shared disks | required for `reservation` |
-//! | `ports` | The device's name for each server: a plug, a machine or a key | the server's name |
-//! | `timeout` | The timeout of one attempt | `60s` |
-//! | `retries` | The number of attempts after the first | 1 |
-//! | `delay` | With two servers, the fencing delay for the one that runs fewer resources | `2s` |
-//!
 //! In a `[[server]]`, `fence = "ipmi"` names the server's device. `fence = [["ipmi"], ["pdu-a", "pdu-b"]]` lists fencing
 //! levels, which are tried in order; all devices of a level must confirm. In `[cluster]`, `fence = "ipmi"` is the default
 //! for all servers, and the tie-break of two.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
 
-use tasuki_core::config::{FenceKind, HIDDEN, RESERVED_FENCE_PARAMETERS, is_secret};
+use tasuki_core::{
+    config::{FenceConfig, FenceKind, HIDDEN, RESERVED_FENCE_PARAMETERS, is_secret},
+    registry::Level,
+};
 use toml::{Spanned, de::DeValue};
 
+use super::table::{self, Key, POSITIVE_TIME, TEXT, TIME, key, keyword, number, pairs, path, plain, texts};
 use crate::{
     draft::{FenceDraft, Name},
+    form::{Input, choices::one_of},
     problem::Code,
     reader::Section,
     write::text::keyword_for,
 };
 
-/// The timeout of one attempt. Logging in to a management controller is slow.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Tries after the first.
-pub(crate) const DEFAULT_RETRIES: u32 = 1;
-/// The delay for the one of two servers that runs fewer resources.
-pub(crate) const DEFAULT_DELAY: Duration = Duration::from_secs(2);
 const MAX_RETRIES: u32 = 10;
 
 /// The values of `kind`.
@@ -54,23 +39,74 @@ pub(crate) const FENCE_KINDS: [(&str, FenceKeyword); 4] = [
     ("watchdog", FenceKeyword::Watchdog),
 ];
 
+type Row = Key<FenceConfig>;
+
+/// The keys, in the order in which they are written. Secrets are written too, so a caller that shows the text
+/// must redact them first.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("name", Input::Text, "The device's name.").required("name = \"…\""),
+    key!(FenceConfig.comment, TEXT, "Free text.").front(),
+    Row::special("kind", one_of(&FENCE_KINDS), "One of `agent`, `script`, `reservation` and `watchdog`.")
+        .required("kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"")
+        .with_writer(|fence| Some(keyword(&FENCE_KINDS, keyword_of(&fence.kind)))),
+    Row::special("program", Input::Text, "For `agent` and `script`: a name in `PATH`, or an absolute path.")
+        .default("required for these").only_for(&["agent", "script"]).front()
+        .with_writer(|fence| match &fence.kind { FenceKind::Agent { program, .. } | FenceKind::Script { program } => path(program), _ => None }),
+    Row::special("parameters", Input::Pairs, "For `agent`: the parameters to pass, besides the action.")
+        .only_for(&["agent"]).front()
+        .with_writer(|fence| match &fence.kind { FenceKind::Agent { parameters, .. } => pairs(parameters), _ => None }),
+    Row::special("fabric", Input::Flag, "For `agent`: it cuts a server's I/O instead of its power, so it breaks no tie.")
+        .only_for(&["agent"]).since(Level::MAINTENANCE).front()
+        .with_writer(|fence| Some(plain(&matches!(fence.kind, FenceKind::Agent { fabric: true, .. })))),
+    Row::special("devices", Input::Names(Vec::new()), "For `reservation`: the shared disks.")
+        .default("required for `reservation`").front().only_for(&["reservation"])
+        .with_writer(|fence| match &fence.kind { FenceKind::Reservation { devices } => texts(devices.iter().map(|device| device.display())), _ => None }),
+    Row::special("ports", Input::Pairs, "The device's name for each server: a plug, a machine or a key.")
+        .default("the server's name").front().with_writer(|fence| pairs(&fence.ports)),
+    key!(FenceConfig.timeout, POSITIVE_TIME, "The timeout of one attempt.").front(),
+    key!(FenceConfig.retries, number::<0, MAX_RETRIES>(), "The number of attempts after the first.").front(),
+    key!(FenceConfig.delay, TIME, "With two servers, the fencing delay for the one that runs fewer resources.").front(),
+]);
+
+pub(crate) fn defaults() -> FenceConfig {
+    FenceConfig {
+        comment: String::new(),
+        kind: FenceKind::Watchdog,
+        ports: BTreeMap::new(),
+        timeout: Duration::from_secs(60), // logging in to a management controller is slow
+        retries: 1,
+        delay: Duration::from_secs(2),
+    }
+}
+
+fn keyword_of(kind: &FenceKind) -> FenceKeyword {
+    match kind {
+        FenceKind::Agent { .. } => FenceKeyword::Agent,
+        FenceKind::Script { .. } => FenceKeyword::Script,
+        FenceKind::Reservation { .. } => FenceKeyword::Reservation,
+        FenceKind::Watchdog => FenceKeyword::Watchdog,
+    }
+}
+
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
+    let mut config = defaults();
+    table::read(&section, KEYS.iter(), &mut config);
     let name = section.string("name");
-    section.require("name", "name = \"…\"");
-    section.require("kind", "kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"");
     let kind = section.choice("kind", &FENCE_KINDS).map(Spanned::into_inner);
-    let of = |key, kinds: &[FenceKeyword]| only_for_kinds(&section, key, kind, kinds);
-    let program = of("program", &[FenceKeyword::Agent, FenceKeyword::Script]).and_then(|section| {
+    let of = |key| only_for_kinds(&section, key, kind);
+    let program = of("program").and_then(|section| {
         section.require(
             "program",
             "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path",
         );
         section.string("program")
     });
-    let parameters = of("parameters", &[FenceKeyword::Agent]).map(parameters);
-    let fabric = of("fabric", &[FenceKeyword::Agent]).and_then(|section| section.boolean("fabric"));
-    let devices = of("devices", &[FenceKeyword::Reservation]).and_then(devices);
+    let parameters = of("parameters").map(parameters);
+    let fabric = of("fabric").and_then(|section| section.boolean("fabric"));
+    let devices = of("devices").and_then(devices);
     let draft = FenceDraft {
+        config,
         kind: kind.and_then(|kind| match kind {
             FenceKeyword::Agent => Some(FenceKind::Agent {
                 program: PathBuf::from(program.as_ref()?.get_ref()),
@@ -84,11 +120,7 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
             FenceKeyword::Watchdog => Some(FenceKind::Watchdog),
         }),
         program: program.map(|program| program.span()),
-        comment: section.comment(),
         ports: ports(&section),
-        timeout: section.positive_duration("timeout").map_or(DEFAULT_TIMEOUT, Spanned::into_inner),
-        retries: section.integer("retries", 0..=MAX_RETRIES).map_or(DEFAULT_RETRIES, Spanned::into_inner),
-        delay: section.duration("delay").map_or(DEFAULT_DELAY, Spanned::into_inner),
         name,
     };
     section.finish();
@@ -100,17 +132,16 @@ fn only_for_kinds<'a, 's>(
     section: &'s Section<'a>,
     key: &str,
     kind: Option<FenceKeyword>,
-    kinds: &[FenceKeyword],
 ) -> Option<&'s Section<'a>> {
     let Some(kind) = kind else {
         section.get(key); // with an unknown kind, any key might be valid
         return None;
     };
-    if kinds.contains(&kind) {
+    let kinds = KEYS.iter().find(|row| row.name == key)?.kinds;
+    if kinds.contains(&keyword_for(&FENCE_KINDS, kind)) {
         return Some(section);
     }
-    let kind_names =
-        kinds.iter().map(|kind| keyword_for(&FENCE_KINDS, *kind)).collect::<Vec<_>>().join(" or ");
+    let kind_names = kinds.join(" or ");
     let message = format!("{} has `{key}`, which does not apply to its kind", section.what);
     let expected = format!("`{key}` only with the kind {kind_names}");
     section.refuse(key, message, &expected, "remove the key, or correct `kind`");

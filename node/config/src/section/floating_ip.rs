@@ -5,7 +5,7 @@
 //! | `address` | `ADDRESS`, or `ADDRESS%DEVICE` for a specific interface | required |
 //! | `device` | The interface, if `address` has none. `bond0:web` also sets an address label | the interface on that subnet |
 //! | `prefix` | The prefix length | that of its network |
-//! | `routed` | A route or a load balancer [delivers it](addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`. Needs feature level 16 | `false` |
+//! | `routed` | A route or a load balancer [delivers it](services/addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`. Needs feature level 16 | `false` |
 //! | `per_server` | Per-server overrides of the address or interface: `{ SERVER = "ADDRESS%DEVICE" }` | none |
 
 use std::net::IpAddr;
@@ -28,12 +28,7 @@ const MAX_INTERFACE_NAME_LEN: usize = 15;
 pub(crate) const ROUTED_DEVICE: &str = "lo";
 pub(crate) const ROUTED: &str = "routed";
 
-/// `routed` is skipped if `is_of_type` holds for it.
-pub(crate) fn read(
-    section: &Section<'_>,
-    of: &ResourceType,
-    is_of_type: impl Fn(&str) -> bool,
-) -> FloatingIpDraft {
+pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
     section.require("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
     let (address, mut device) = match section.string("address") {
         Some(text) => split(section, &text, &section.label("address")),
@@ -51,7 +46,7 @@ pub(crate) fn read(
         }
         device = validate_device(section, other.get_ref(), &other, &section.label("device")).or(device);
     }
-    let routed = !is_of_type(ROUTED) && section.boolean(ROUTED).is_some_and(Spanned::into_inner);
+    let routed = section.boolean(ROUTED).is_some_and(Spanned::into_inner);
     let mut prefix = prefix(section, address.as_ref());
     if routed {
         device = device.or_else(|| Some(ROUTED_DEVICE.to_owned()));

@@ -1,36 +1,18 @@
 //! `[[group]]`: resources that start in order and fail over together.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The group's name | required |
-//! | `comment` | Free text | empty |
-//! | `servers` | The servers that may run the group, its home server first | required |
-//! | `startup` | When the cluster starts, `auto` starts the group, `restore` restores its previous desired state, and `manual` waits for an operator | `auto` |
-//! | `failover` | Whether the group moves to another server after a failure: `auto` or `manual` | `auto` |
-//! | `failback` | Whether the group returns to its home server: `auto` or `manual` | `manual` |
-//! | `exclusive` | Anti-affinity with other exclusive groups: `no`, `normal` (shares a server only if there is no other choice) or `complete` (never shares) | `no` |
-//! | `placement` | `ordered`: the first available server; `balanced`: the least loaded server | `ordered` |
-//! | `server_pools` | Restricts the group to servers in these pools | any |
-//! | `require_attributes` | Conditions on [server attributes](placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
-//! | `prefer_attributes` | Conditions that make a server the better choice at a start, the most important first. Needs feature level 14 | none |
-//! | `prefer_healthy` | Monitors that the group [follows](placement.md#follow-a-healthy-service), the most important first: it leaves a server where one fails for a server where it passes, and keeps running if there is none. Needs feature level 16 | none |
-//! | `load` | The group's weight in load balancing | 1 |
-//! | `enabled` | If `false`, the group is never started | `true` |
-//! | `on_quorum_loss` | The action when the server loses its lease. `isolate` freezes or stops each resource as its type requires, and resumes the group unless another server has taken over; a group with one permitted server and no disk, promoted role or stop dependency keeps running. `stop` kills the resources; `freeze` suspends them all, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are removed, unless the whole group keeps running. Below feature level 12, `isolate` acts as `stop` | `isolate` |
-//! | `failover_delay` | How long the group waits for a server whose lease has expired before it fails over, from `0s` to `10m`. There is no delay after a reboot, a clean stop or a confirmed fence. If unset, it is `3s` for an `isolate` or `freeze` group with a disk, a promoted role or only one server, and `0s` otherwise. Needs feature level 12 | none |
-//! | `start_dependencies`, `stop_dependencies` | Dependencies on resources outside the group; see `dependencies` | none |
-//! | `resource` | The group's members, as `[[group.resource]]` sections | required |
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::{Automatic, Exclusive, Placement, QuorumLoss, Startup},
+    config::{Automatic, Exclusive, GroupConfig, Placement, QuorumLoss, Startup, rules},
     membership::lease::takeover::MAX_DELAY,
+    registry::Level,
 };
 use toml::Spanned;
 
+use super::table::{self, Codec, FLAG, Key, TEXT, TIME, choice, key, number, text, texts};
 use crate::{
     draft::GroupDraft,
+    form::{Input, SectionKind},
     problem::Code,
     reader::Section,
     section::{dependencies, resource, types::Types},
@@ -60,26 +42,62 @@ pub(crate) const MAX_LOAD: u32 = 1_000_000;
 
 pub(crate) const EXPECTED_POOLS: &str = "a list of pool names, such as [\"online\"]";
 
+type Row = Key<GroupConfig>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("name", Input::Text, "The group's name.").required("name = \"…\""),
+    key!(GroupConfig.comment, TEXT, "Free text.").front(),
+    Row::special("servers", Input::Names(Vec::new()), "The servers that may run the group, its home server first.")
+        .required("servers = [\"…\", …]: the servers that may run it, its home server first").offers(&[SectionKind::Server])
+        .with_writer(|group| texts(&group.servers)),
+    key!(GroupConfig.startup, choice!(STARTUP), "When the cluster starts, `auto` starts the group, `restore` restores its previous desired state, and `manual` waits for an operator.").front().always_written(),
+    key!(GroupConfig.failover, choice!(AUTOMATIC), "Whether the group moves to another server after a failure: `auto` or `manual`.").front().always_written(),
+    key!(GroupConfig.failback, choice!(AUTOMATIC), "Whether the group returns to its home server: `auto` or `manual`.").front().always_written(),
+    key!(GroupConfig.exclusive, choice!(EXCLUSIVE), "Anti-affinity with other exclusive groups: `no`, `normal` (shares a server only if there is no other choice) or `complete` (never shares)."),
+    key!(GroupConfig.placement, choice!(PLACEMENT), "`ordered`: the first available server; `balanced`: the least loaded server."),
+    Row::special("server_pools", Input::Several(Vec::new()), "Restricts the group to servers in these pools.")
+        .default("any").offers(&[SectionKind::Pool]).with_writer(|group| texts(&group.pools)),
+    Row::special("require_attributes", Input::Text, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
+        .since(Level::MAINTENANCE).with_writer(|group| text(rules::format(&group.rules.require))),
+    Row::special("prefer_attributes", Input::Text, "Conditions that make a server the better choice at a start, the most important first.")
+        .since(Level::MAINTENANCE).with_writer(|group| text(rules::format(&group.rules.prefer))),
+    Row::special("prefer_healthy", Input::Names(Vec::new()), "Monitors that the group [follows](services/placement.md#follow-a-healthy-service), the most important first: it leaves a server where one fails for a server where it passes, and keeps running if there is none.")
+        .since(Level::RECIPES).offers(&[SectionKind::Monitor]).with_writer(|group| texts(&group.rules.healthy)),
+    key!(GroupConfig.load, number::<0, MAX_LOAD>(), "The group's weight in load balancing."),
+    key!(GroupConfig.enabled, FLAG, "If `false`, the group is never started."),
+    key!(GroupConfig.on_quorum_loss, choice!(QUORUM_LOSS), "The action when the server loses its lease. `isolate` freezes or stops each resource as its type requires, and resumes the group unless another server has taken over; a group with one permitted server and no disk, promoted role or stop dependency keeps running. `stop` kills the resources; `freeze` suspends them all, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are removed, unless the whole group keeps running. Below feature level 12, `isolate` acts as `stop`."),
+    key!(GroupConfig.failover_delay, DELAY, "How long the group waits for a server whose lease has expired before it fails over, from `0s` to `10m`. There is no delay after a reboot, a clean stop or a confirmed fence. If unset, it is `3s` for an `isolate` or `freeze` group with a disk, a promoted role or only one server, and `0s` otherwise.").since(Level::ISOLATION),
+    Row::special("start_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).")
+        .with_writer(|group| text(dependency_lines(group).0)),
+    Row::special("stop_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).")
+        .with_writer(|group| text(dependency_lines(group).1)),
+    Row::special("resource", Input::Any, "The group's members, as `[[group.resource]]` sections.")
+        .required("a section [[group.resource]] after this [[group]]"),
+]);
+
+const DELAY: Codec<Duration> = Codec { input: Input::Time, read: failover_delay, write: TIME.write };
+
+pub(crate) fn defaults() -> GroupConfig {
+    GroupConfig { on_quorum_loss: QuorumLoss::Isolate, ..GroupConfig::default() }
+}
+
+fn dependency_lines(group: &GroupConfig) -> (String, String) {
+    let implicit = group.resources.values().filter_map(|resource| resource.kind.brings());
+    crate::write::dependency_lines(&group.start, &group.stop, implicit)
+}
+
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
-    section.require("name", "name = \"…\"");
-    section.require("servers", "servers = [\"…\", …]: the servers that may run it, its home server first");
-    section.require("resource", "a section [[group.resource]] after this [[group]]");
-    let automatic = |key, default| section.choice(key, &AUTOMATIC).map_or(default, Spanned::into_inner);
+    let mut config = defaults();
+    table::read(&section, KEYS.iter(), &mut config);
     let mut draft = GroupDraft {
+        config,
+        quorum_loss_span: section.value_span("on_quorum_loss"),
         name: section.string("name"),
-        comment: section.comment(),
         servers: servers(&section),
-        startup: section.choice("startup", &STARTUP).map_or(Startup::Always, Spanned::into_inner),
-        failover: automatic("failover", Automatic::Auto),
-        failback: automatic("failback", Automatic::Manual),
-        exclusive: section.choice("exclusive", &EXCLUSIVE).map_or(Exclusive::No, Spanned::into_inner),
-        placement: section.choice("placement", &PLACEMENT).map_or(Placement::Ordered, Spanned::into_inner),
         pools: section.names("server_pools", EXPECTED_POOLS).unwrap_or_default(),
         rules: super::rules::read_of_group(&section),
-        load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
-        enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
-        on_quorum_loss: section.choice("on_quorum_loss", &QUORUM_LOSS),
-        failover_delay: failover_delay(&section),
         start: dependencies::start(&section),
         stop: dependencies::stop(&section),
         resources: section
@@ -93,15 +111,15 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
     draft
 }
 
-fn failover_delay(section: &Section<'_>) -> Option<Duration> {
-    let delay = section.duration("failover_delay")?;
+fn failover_delay(section: &Section<'_>, key: &str) -> Option<Duration> {
+    let delay = section.duration(key)?;
     if *delay.get_ref() <= MAX_DELAY {
         return Some(delay.into_inner());
     }
     let longest = format_duration(MAX_DELAY);
     let problem = section
         .reading
-        .problem(Code::BadDuration, &delay.span(), format!("{} is too long", section.label("failover_delay")))
+        .problem(Code::BadDuration, &delay.span(), format!("{} is too long", section.label(key)))
         .found(format!("`{}`", format_duration(*delay.get_ref())))
         .expected(format!("a duration from 0s to {longest}"))
         .remedy(format!("use at most \"{longest}\", or set failover = \"manual\" to wait for an operator"));

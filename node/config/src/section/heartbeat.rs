@@ -1,17 +1,17 @@
 //! `[[heartbeat]]`: a heartbeat path between all servers. The first path has the highest priority.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `kind` | `lan`: UDP datagrams on a network; `com`: a null-modem cable between two servers; `disk`: an area of a shared disk | required |
-//! | `network` | For `lan`: the network's name | required for `lan` |
-//! | `device` | For `com`: the serial device. For `disk`: the partition or file | `/dev/ttyS0`; required for `disk` |
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
 
+use tasuki_core::config::HeartbeatPath::{self, Com, Disk, Lan};
 use toml::Spanned;
 
+use super::table::{self, Key, path, text};
 use crate::{
     draft::{HeartbeatDraft, HeartbeatKind},
+    form::{Input, SectionKind, choices::one_of},
     problem::Code,
     reader::Section,
 };
@@ -22,9 +22,25 @@ pub(crate) const KINDS: [(&str, HeartbeatKind); 3] =
 /// The first serial line.
 pub(crate) const DEFAULT_SERIAL_DEVICE: &str = "/dev/ttyS0";
 
+type Row = Key<HeartbeatPath>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("kind", one_of(&KINDS), "`lan`: UDP datagrams on a network; `com`: a null-modem cable between two servers; `disk`: an area of a shared disk.")
+        .required("kind = \"lan\", \"com\" or \"disk\"")
+        .with_writer(|heartbeat| text(match heartbeat { Lan { .. } => "lan", Com { .. } => "com", Disk { .. } => "disk" })),
+    Row::special("network", Input::Word(Vec::new()), "For `lan`: the network's name.")
+        .default("required for `lan`").only_for(&["lan"]).offers(&[SectionKind::Network]).front()
+        .with_writer(|heartbeat| match heartbeat { Lan { network } => text(network), _ => None }),
+    Row::special("device", Input::Text, "For `com`: the serial device. For `disk`: the partition or file.")
+        .default("`/dev/ttyS0`; required for `disk`").only_for(&["com", "disk"]).front()
+        .with_writer(|heartbeat| match heartbeat { Com { device } | Disk { device } => path(device), Lan { .. } => None }),
+]);
+
 pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
     let span = section.span.clone();
-    section.require("kind", "kind = \"lan\", \"com\" or \"disk\"");
+    table::declare(&section, &KEYS);
     let kind = section.choice("kind", &KINDS).map(Spanned::into_inner);
     let mut draft = HeartbeatDraft { kind, network: None, device: None, span };
     match kind {

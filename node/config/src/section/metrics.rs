@@ -1,5 +1,5 @@
 //! `[metrics]`: every server answers Prometheus at `/metrics`, over plain HTTP and without a login. An empty section
-//! enables it; see [metrics.md](metrics.md).
+//! enables it; see [metrics.md](observe/metrics.md).
 //!
 //! | key | meaning | default |
 //! |---|---|---|

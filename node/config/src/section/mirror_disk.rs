@@ -1,55 +1,31 @@
 //! `type = "mirror_disk"`: a block device that is replicated synchronously between the two servers of its group. Only in a group.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `data` | The data area: a block device or a file | required |
-//! | `metadata` | The management area: a dedicated block device or file of at least 10 MB | required |
-//! | `size` | The size of a data area that is a file; a missing file is created | the existing size |
-//! | `per_server` | Per-server overrides of the areas: `{ SERVER = { data = "…", metadata = "…" } }` | none |
-//! | `device` | An additional name for the device, besides `/dev/tasuki/NAME` | none |
-//! | `mount` | The mount point; without one, programs use the raw device | not mounted |
-//! | `filesystem` | One of `ext2`, `ext3`, `ext4`, `xfs`, `btrfs` and `reiserfs` | `ext4` |
-//! | `mount_options` | A list of mount options | none |
-//! | `fsck` | Whether the file system is checked before it is mounted | `true` |
-//! | `initial_mkfs` | At the very first start, `true` creates a file system unless one exists, `"force"` overwrites any, and `false` keeps and replicates the existing data | `true` |
-//! | `known_equal` | The replicas are already identical: no file system is created and the initial sync is skipped | `false` |
-//! | `network` | The network for replication | the first with `use = "mirror"`, or else the first interconnect |
-//! | `port` | The replication port, the same for all mirrored disks | 29051 |
-//! | `automatic` | Whether a returning replica is resynced automatically | `true` |
-//! | `resync` | The minimum and maximum resync rate per second: `{ floor, ceiling }` | 10 MiB, no limit |
-//! | `on_disk_failure` | If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group | `diskless` |
-//! | `acknowledge` | The requests that wait for the secondary: every `write`, or only a [`flush`](mirror.md#acknowledge-at-the-flush) or FUA write. Needs feature level 28 | `write` |
-//! | `peer_timeout` | A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up | `10s` |
-//! | `disk_timeout` | A disk that takes longer for a request [hangs](mirror-drives.md#slow-and-hung-drives), and is not used if the other replica is in sync. `0s` waits for ever. Needs feature level 13 | `30s` |
-//! | `verify_every` | The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`. Needs feature level 13 | never |
-//! | `compression` | One of `none`, `lz4` and `zstd` | `none` |
-//! | `backend` | The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop` | `auto` |
-//! | `sector_size` | The device's logical sector size in bytes. Use 512 for [data that was created on such a disk](mirror.md#keep-existing-data). Needs feature level 16 | 4096 |
-//! | `export_port` | Also exports the volume over NBD with TLS, on this port of the replication network | not exported |
-//! | `snapshot_directory` | The directory that stores [snapshots](mirror-snapshots.md). This and the next three need feature level 17 | the data directory |
-//! | `snapshot_limit` | The most that one snapshot stores; beyond that it ends | a quarter of the free space |
-//! | `snapshot_command` | A program that takes snapshots in place of the built-in store, for LVM, ZFS or reflinks | none |
-//! | `snapshot_before_resync` | The target of a resync keeps a snapshot until it is consistent again | `false` |
-//! | `mount_users` | For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain | `end` |
-//! | `start_timeout`, `stop_timeout` | The timeout for opening, checking and mounting; the timeout for unmounting | `5m`, `1m` |
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{
         Acknowledge, Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorDiskConfig, MountUsers,
-        OnDiskFailure, SnapshotConfig,
+        OnDiskFailure,
     },
+    registry::Level,
     types,
 };
 use toml::{Spanned, de::DeValue};
 
+use super::table::{
+    self, Codec, FLAG, Key, PATH, TEXT, TIME, choice, key, keyword, pairs, path, plain, text, texts,
+};
 use crate::{
     draft::{AreasDraft, MirrorDraft, Name},
+    form::{Input, choices::one_of},
     problem::Code,
     reader::Section,
     section::{keys, resource_type::within_bounds},
     units::format_size,
+    write::{
+        Item,
+        text::{quoted, quoted_key},
+    },
 };
 
 pub(crate) const COMPRESSION: [(&str, Compression); 3] =
@@ -91,48 +67,99 @@ pub(crate) fn defaults() -> MirrorDiskConfig {
     MirrorDiskConfig::of(PathBuf::new(), PathBuf::new())
 }
 
+type Row = Key<MirrorDiskConfig>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("data", Input::Text, "The data area: a block device or a file.")
+        .required("data = \"/dev/…\": the partition or file that holds its data").with_writer(|disk| path(&disk.data)),
+    Row::special("metadata", Input::Text, "The management area: a dedicated block device or file of at least 10 MB.")
+        .required("metadata = \"/dev/…\": a separate partition or file of at least 10 MB")
+        .with_writer(|disk| path(&disk.metadata)),
+    key!(MirrorDiskConfig.size, Codec { read: |section, _| size_of(section), ..SIZE }, "The size of a data area that is a file; a missing file is created.").default("the existing size"),
+    Row::special("per_server", Input::Any, "Per-server overrides of the areas: `{ SERVER = { data = \"…\", metadata = \"…\" } }`.")
+        .with_writer(write_per_server),
+    key!(MirrorDiskConfig.device, Codec { read: |section, _| device(section), ..PATH }, "An additional name for the device, besides `/dev/tasuki/NAME`."),
+    Row::special("mount", Input::Text, "The mount point; without one, programs use the raw device.")
+        .default("not mounted").with_writer(|disk| path(disk.mount.as_ref()?)),
+    key!(MirrorDiskConfig.filesystem, Codec { read: |section, _| filesystem(section), ..TEXT }, "One of `ext2`, `ext3`, `ext4`, `xfs`, `btrfs` and `reiserfs`."),
+    Row::special("mount_options", Input::Names(Vec::new()), "A list of mount options.")
+        .with_writer(|disk| texts(&disk.mount_options)),
+    key!(MirrorDiskConfig.check as "fsck", FLAG, "Whether the file system is checked before it is mounted."),
+    Row::special("initial_mkfs", Input::Any, "At the very first start, `true` creates a file system unless one exists, `\"force\"` overwrites any, and `false` keeps and replicates the existing data.")
+        .with_writer(|disk| match disk.initial { InitialCopy::KnownEqual => None, InitialCopy::MkfsAnyway => text(FORCE), other => Some(plain(&(other == InitialCopy::Mkfs))) }),
+    Row::special("known_equal", Input::Flag, "The replicas are already identical: no file system is created and the initial sync is skipped.")
+        .with_writer(|disk| Some(plain(&(disk.initial == InitialCopy::KnownEqual)))),
+    Row::special("network", Input::Text, "The network for replication.")
+        .default("the first with `use = \"mirror\"`, or else the first interconnect")
+        .with_writer(|disk| text(disk.network.as_ref()?)),
+    Row::special("port", Input::Number, "The replication port, the same for all mirrored disks.")
+        .with_writer(|disk| Some(plain(&disk.port))),
+    key!(MirrorDiskConfig.automatic, FLAG, "Whether a returning replica is resynced automatically."),
+    Row::special("resync", Input::Any, "The minimum and maximum resync rate per second: `{ floor, ceiling }`.")
+        .default("10 MiB, no limit").with_writer(write_resync),
+    key!(MirrorDiskConfig.on_disk_failure, choice!(ON_DISK_FAILURE), "If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group."),
+    Row::special("acknowledge", one_of(&ACKNOWLEDGE), "The requests that wait for the secondary: every `write`, or only a [`flush`](disks/mirror.md#acknowledge-at-the-flush) or FUA write.")
+        .since(Level::WRITE_CACHE).with_writer(|disk| Some(keyword(&ACKNOWLEDGE, disk.acknowledge))),
+    key!(MirrorDiskConfig.peer_timeout, TIMEOUT, "A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up."),
+    key!(MirrorDiskConfig.disk_timeout, TIMEOUT, "A disk that takes longer for a request [hangs](disks/mirror-drives.md#slow-and-hung-drives), and is not used if the other replica is in sync. `0s` waits for ever.").since(Level::INTEGRITY),
+    key!(MirrorDiskConfig.verify_every, Codec { read: |section, _| verify_every(section), ..TIME }, "The interval at which the replicas are compared, from `1s` to `366d`, for example `30d`.").default("never").since(Level::INTEGRITY),
+    key!(MirrorDiskConfig.compression, choice!(COMPRESSION), "One of `none`, `lz4` and `zstd`."),
+    key!(MirrorDiskConfig.backend, choice!(BACKENDS), "The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop`."),
+    key!(MirrorDiskConfig.sector_size, SECTOR_SIZE, "The device's logical sector size in bytes. Use 512 for [data that was created on such a disk](disks/mirror.md#keep-existing-data).").since(Level::RECIPES),
+    Row::special("export_port", Input::Number, "Also exports the volume over NBD with TLS, on this port of the replication network.")
+        .default("not exported").with_writer(|disk| Some(plain(&disk.export_port?))),
+    key!(MirrorDiskConfig.snapshots.directory as "snapshot_directory", PATH, "The directory that stores [snapshots](disks/mirror-snapshots.md).").default("the data directory").since(Level::REPLICAS),
+    key!(MirrorDiskConfig.snapshots.limit as "snapshot_limit", SIZE, "The most that one snapshot stores; beyond that it ends.").default("a quarter of the free space").since(Level::REPLICAS),
+    key!(MirrorDiskConfig.snapshots.command as "snapshot_command", PATH, "A program that takes snapshots in place of the built-in store, for LVM, ZFS or reflinks.").since(Level::REPLICAS),
+    key!(MirrorDiskConfig.snapshots.before_resync as "snapshot_before_resync", FLAG, "The target of a resync keeps a snapshot until it is consistent again.").since(Level::REPLICAS),
+    key!(MirrorDiskConfig.start_timeout, TIMEOUT, "The timeout for opening, checking and mounting."),
+    key!(MirrorDiskConfig.stop_timeout, TIMEOUT, "The timeout for unmounting."),
+    key!(MirrorDiskConfig.mount_users, choice!(MOUNT_USERS), "For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain.").since(Level::PATIENCE),
+]);
+
+const SIZE: Codec<u64> = Codec {
+    input: Input::Text,
+    read: |section, key| section.size(key).map(Spanned::into_inner),
+    write: |bytes| Item::Value(quoted(&format_size(*bytes))),
+};
+const TIMEOUT: Codec<Duration> = Codec {
+    input: Input::Time,
+    read: |section, key| keys::time(section, key).map(Spanned::into_inner),
+    write: TIME.write,
+};
+const SECTOR_SIZE: Codec<u32> =
+    Codec { input: Input::Number, read: |section, _| sector_size(section), write: plain };
+
+fn write_per_server(disk: &MirrorDiskConfig) -> Option<Item> {
+    let entries = disk.per_server.iter().map(|(server, areas)| {
+        let areas = pairs([("data", areas.data.display()), ("metadata", areas.metadata.display())])?;
+        Some((quoted_key(server.as_str()), areas.render()))
+    });
+    entries.collect::<Option<_>>().map(Item::Table)
+}
+
+fn write_resync(disk: &MirrorDiskConfig) -> Option<Item> {
+    let rates = |of: &MirrorDiskConfig| [("floor", of.resync_floor), ("ceiling", of.resync_ceiling)];
+    pairs(rates(disk).map(|(key, bytes)| (key, format_size(bytes))))
+        .filter(|_| rates(disk) != rates(&defaults()))
+}
+
 pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
-    section.require("data", "data = \"/dev/…\": the partition or file that holds its data");
-    section.require("metadata", "metadata = \"/dev/…\": a separate partition or file of at least 10 MB");
-    let default = defaults();
-    let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
-    let flag = |key, default| section.boolean(key).map_or(default, Spanned::into_inner);
+    let mut config = defaults();
+    table::read(section, KEYS.iter(), &mut config);
     let (floor, ceiling) = resync(section);
-    let mut config = MirrorDiskConfig {
-        filesystem: filesystem(section).unwrap_or_else(|| default.filesystem.clone()),
-        mount_options: keys::mount_options(section),
-        check: flag("fsck", default.check),
-        initial: initial_copy(section),
-        automatic: flag("automatic", default.automatic),
-        on_disk_failure: section
-            .choice("on_disk_failure", &ON_DISK_FAILURE)
-            .map_or(default.on_disk_failure, Spanned::into_inner),
-        peer_timeout: time("peer_timeout", default.peer_timeout),
-        disk_timeout: time("disk_timeout", default.disk_timeout),
-        verify_every: verify_every(section),
-        resync_floor: floor.unwrap_or(default.resync_floor),
-        resync_ceiling: ceiling.unwrap_or(default.resync_ceiling),
-        compression: section
-            .choice("compression", &COMPRESSION)
-            .map_or(default.compression, Spanned::into_inner),
-        backend: section.choice("backend", &BACKENDS).map_or(default.backend, Spanned::into_inner),
-        sector_size: sector_size(section).unwrap_or(default.sector_size),
-        snapshots: snapshots(section),
-        start_timeout: time("start_timeout", default.start_timeout),
-        stop_timeout: time("stop_timeout", default.stop_timeout),
-        mount_users: section
-            .choice("mount_users", &MOUNT_USERS)
-            .map_or(default.mount_users, Spanned::into_inner),
-        ..default
-    };
+    config.resync_floor = floor.unwrap_or(config.resync_floor);
+    config.resync_ceiling = ceiling.unwrap_or(config.resync_ceiling);
+    config.mount_options = keys::mount_options(section);
+    config.initial = initial_copy(section);
     config.acknowledge = acknowledge(section, &config.mount_options).unwrap_or_default();
     MirrorDraft {
         config,
         data: keys::path(section, "data"),
         metadata: keys::path(section, "metadata"),
-        size: size_of(section),
         per_server: per_server(section),
-        device: device(section),
         mount: keys::mount(section),
         network: section.string("network"),
         port: tcp_port(section, "port").unwrap_or_else(|| Spanned::new(section.span.clone(), MIRROR_PORT)),
@@ -161,15 +188,6 @@ fn acknowledge(section: &Section<'_>, mount_options: &[String]) -> Option<Acknow
         section.reading.add(problem);
     }
     Some(acknowledge.into_inner())
-}
-
-fn snapshots(section: &Section<'_>) -> SnapshotConfig {
-    let mut config = SnapshotConfig::default();
-    config.directory = keys::path(section, "snapshot_directory").map(Spanned::into_inner);
-    config.limit = section.size("snapshot_limit").map(Spanned::into_inner);
-    config.command = keys::path(section, "snapshot_command").map(Spanned::into_inner);
-    config.before_resync = section.boolean("snapshot_before_resync").is_some_and(Spanned::into_inner);
-    config
 }
 
 fn device(section: &Section<'_>) -> Option<PathBuf> {

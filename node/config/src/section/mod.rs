@@ -1,7 +1,7 @@
 //! Reads the sections of the file, with one module for each. [`crate::check`] checks the relations between
 //! them.
 //!
-//! The head comments of these modules are the text of `docs/configuration.md`.
+//! The head comments and the key tables of these modules are the text of `docs/configuration.md`.
 
 pub(crate) mod cluster;
 pub(crate) mod definition;
@@ -32,12 +32,13 @@ pub(crate) mod votes;
 pub(crate) mod web;
 pub(crate) mod witness;
 
+use tasuki_core::config::ClusterConfig;
 use toml::{Spanned, de::DeTable};
 
 use crate::{draft::Draft, reader::Section, source::Reading};
 
 /// Reads the whole file.
-pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>) -> Draft {
+pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>, stored: Option<&ClusterConfig>) -> Draft {
     // A missing section is reported at the beginning of the file.
     let mut file = Section::new(reading, "the file".to_owned(), 0..0, root.get_ref());
     file.is_file = true;
@@ -49,7 +50,7 @@ pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>) -> Draft {
         "a section [[heartbeat]] with kind = \"lan\" for each network that carries heartbeats",
     );
     let (types, defaults) = resource_type::read_all(file.tables("type", "[[type]]"));
-    let tree = types::Types::new(reading, &types, &defaults);
+    let tree = types::Types::new(reading, &types, &defaults, stored, root.get_ref());
     let (user_space, monitors) = user_space::take(file.tables("monitor", "[[monitor]]"));
     let mut draft = Draft {
         voting: file.table("votes", "one section [votes]").map(votes::read),

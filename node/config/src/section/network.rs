@@ -1,20 +1,17 @@
 //! `[[network]]`: a subnet that the servers share.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The name by which servers refer to the network in `addresses` | required |
-//! | `subnet` | The address and prefix length: `"10.1.0.0/24"` | required |
-//! | `use` | One or a list of `public` (clients and floating addresses), `interconnect` (traffic between servers) and `mirror` (replication) | required |
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::LazyLock};
 
-use tasuki_core::config::NetworkUse;
+use tasuki_core::config::{Network, NetworkUse};
 
+use super::table::{self, Key, text, text_or_list};
 use crate::{
     draft::{Name, NetworkDraft},
+    form::{Input, choices::keywords},
     net::{Subnet, parse_subnet},
     problem::Code,
     reader::Section,
+    write::text::keyword_for,
 };
 
 pub(crate) const USES: [(&str, NetworkUse); 3] = [
@@ -23,10 +20,23 @@ pub(crate) const USES: [(&str, NetworkUse); 3] = [
     ("mirror", NetworkUse::Mirror),
 ];
 
+type Row = Key<Network>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("name", Input::Text, "The name by which servers refer to the network in `addresses`.")
+        .required("name = \"public\""),
+    Row::special("subnet", Input::Text, "The address and prefix length: `\"10.1.0.0/24\"`.")
+        .required("subnet = \"10.1.0.0/24\"")
+        .with_writer(|network| text(format!("{}/{}", network.subnet, network.prefix))),
+    Row::special("use", Input::Several(keywords(&USES)), "One or a list of `public` (clients and floating addresses), `interconnect` (traffic between servers) and `mirror` (replication).")
+        .required("use = \"public\" or use = \"interconnect\"")
+        .with_writer(|network| text_or_list(&network.uses.iter().map(|one| keyword_for(&USES, *one)).collect::<Vec<_>>())),
+]);
+
 pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
-    section.require("name", "name = \"public\"");
-    section.require("subnet", "subnet = \"10.1.0.0/24\"");
-    section.require("use", "use = \"public\" or use = \"interconnect\"");
+    table::declare(&section, &KEYS);
     let draft = NetworkDraft {
         name: section.string("name"),
         span: section.span.clone(),

@@ -1,4 +1,4 @@
-//! `[notify]`: where notifications go. There are none by default; [notifications.md](notifications.md) has examples.
+//! `[notify]`: where notifications go. There are none by default; [notifications.md](observe/notifications.md) has examples.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
@@ -11,7 +11,7 @@
 //! | key of every receiver | meaning | default |
 //! |---|---|---|
 //! | `level` | Sends every incident and alert of this severity or higher: `info`, `warning` or `error` | see `kinds` |
-//! | `kinds` | Sends alerts of these kinds, one or a list, and the incidents that have one | all incidents, and the kinds marked in [alerts.md](alerts.md#alert-kinds) |
+//! | `kinds` | Sends alerts of these kinds, one or a list, and the incidents that have one | all incidents, and the kinds marked in [alerts.md](observe/alerts.md#alert-kinds) |
 //!
 //! | key of `[[notify.receiver]]` | meaning | default |
 //! |---|---|---|
@@ -266,7 +266,7 @@ fn template(section: &Section<'_>) -> Option<String> {
         )
         .found("`template`")
         .expected("a template such as '{\"content\": {{ subject }}}'")
-        .remedy("write each {{ value }} without quotes around it; docs/notifications.md lists the variables");
+        .remedy("write each {{ value }} without quotes around it; docs/observe/notifications.md lists the variables");
     section.reading.add(problem);
     None
 }

@@ -63,12 +63,7 @@ pub(crate) fn default_policies(is_address: bool) -> PoliciesDraft {
     }
 }
 
-/// `on_stray` is skipped if `is_of_type` holds for it.
-pub(crate) fn read(
-    section: &Section<'_>,
-    is_address: bool,
-    is_of_type: impl Fn(&str) -> bool,
-) -> PoliciesDraft {
+pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
     let usual = default_policies(is_address);
     let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
     PoliciesDraft {
@@ -79,11 +74,7 @@ pub(crate) fn read(
             .integer("failure_threshold", 0..=MAX_FAILURE_THRESHOLD)
             .map_or(usual.failure_threshold, Spanned::into_inner),
         failure_interval: time("failure_interval", usual.failure_interval),
-        on_stray: if is_of_type("on_stray") {
-            None
-        } else {
-            section.choice("on_stray", &ON_STRAY).map(Spanned::into_inner)
-        },
+        on_stray: section.choice("on_stray", &ON_STRAY).map(Spanned::into_inner),
     }
 }
 

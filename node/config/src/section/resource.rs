@@ -63,8 +63,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     });
     let mut draft = read_common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
-    let is_of_type = |key: &str| known.as_ref().is_some_and(|known| known.adds(key));
-    for key in GROUP_LEVEL_KEYS.into_iter().filter(|key| !is_of_type(key)) {
+    for key in GROUP_LEVEL_KEYS {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
         section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }
@@ -118,6 +117,7 @@ pub(crate) fn read_type<'a>(
         return None;
     }
     section.defaults.clone_from(&known.defaults);
+    section.shadowed.replace(known.attributes.iter().map(|added| added.name.clone()).collect());
     for (key, fault) in known.foreign.iter().filter(|(key, _)| section.has_key(key)) {
         let message = format!("{}: {fault}", section.what);
         section.refuse(key, message, &fault.expected(), &fault.remedy());
@@ -139,20 +139,17 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
 /// checked.
 pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
     let is_address = known.is_some_and(|known| known.built_in.is_address());
-    let is_of_type = |key: &str| known.is_some_and(|known| known.adds(key));
     let kind = known.and_then(|known| match known.built_in.name {
-        _ if is_address => {
-            Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in, is_of_type)))
-        }
+        _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in))),
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
         _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
-        _ => exec::read(section, is_of_type).map(|exec| KindDraft::Exec(Box::new(exec))),
+        _ => exec::read(section).map(|exec| KindDraft::Exec(Box::new(exec))),
     });
     ResourceDraft {
         name: section.string("name"),
         comment: section.comment(),
         depends_on: None,
-        policies: policies::read(section, is_address, is_of_type),
+        policies: policies::read(section, is_address),
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),
@@ -163,6 +160,7 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
 /// The attributes that a user type adds.
 fn attributes(section: &Section<'_>, known: &ResolvedType<'_>) -> BTreeMap<String, Spanned<Value>> {
     let mut attributes = BTreeMap::new();
+    let shadowed = section.shadowed.take();
     for AddedAttribute { name, kind, range, required, doc } in &known.attributes {
         if *required {
             let about = if doc.is_empty() { String::new() } else { format!(": {doc}") };
@@ -171,5 +169,6 @@ fn attributes(section: &Section<'_>, known: &ResolvedType<'_>) -> BTreeMap<Strin
         let value = value(section, name, *kind, *range);
         attributes.extend(value.map(|value| (name.clone(), value)));
     }
+    section.shadowed.replace(shadowed);
     attributes
 }

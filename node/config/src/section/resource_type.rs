@@ -23,6 +23,11 @@
 //! | `required` | Whether every resource must set it | `false` |
 //! | `min`, `max` | The bounds of an integer or a duration | none |
 //! | `comment` | Free text | empty |
+//!
+//! An attribute shadows a key that is newer than its base type, such as `on_stray` or `routed`: its value is only passed
+//! to programs. For `isolation`, `acknowledge`, `disk_timeout`, `sector_size`, `verify_every` and `snapshot_*`, an
+//! attribute sets the key if its kind and values are valid for it, and otherwise shadows it with a warning. A running
+//! cluster keeps the meaning that the attribute has for its resources.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -29,10 +29,8 @@ pub(crate) struct RulesDraft {
     pub(crate) healthy: Vec<Name>,
 }
 
-/// A key for which `is_of_type` holds is skipped.
-pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> RulesDraft {
-    let rule =
-        |key: &str| if is_of_type(key) { Vec::new() } else { conditions(section, key).unwrap_or_default() };
+pub(crate) fn read(section: &Section<'_>) -> RulesDraft {
+    let rule = |key: &str| conditions(section, key).unwrap_or_default();
     RulesDraft {
         rules: PlacementRules { require: rule(REQUIRE), prefer: rule(PREFER), healthy: Vec::new() },
         require_span: section.value_span(REQUIRE),
@@ -43,7 +41,7 @@ pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> 
 
 /// The rules of a group, which include `prefer_healthy`.
 pub(crate) fn read_of_group(section: &Section<'_>) -> RulesDraft {
-    let mut draft = read(section, |_| false);
+    let mut draft = read(section);
     draft.healthy =
         section.names(HEALTHY, "a list of monitor names, such as [\"proxy-answers\"]").unwrap_or_default();
     if draft.healthy.len() > MAX_CONDITIONS {

@@ -1,36 +1,73 @@
 //! `[[server]]`: a member of the cluster.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The machine's host name, without its domain | required |
-//! | `comment` | Free text | empty |
-//! | `addresses` | The server's address on each network: `{ NETWORK = "ADDRESS" }` | required |
-//! | `number` | 1 to 999; the lower number wins if all else is equal | the previous server's number plus 1 |
-//! | `domain` | The failure domain, such as a rack or a site. Votes are spread across domains | its own |
-//! | `attributes` | Values for [placement rules](placement.md#server-attributes-and-rules) to test: `{ NAME = "VALUE" }`. Needs feature level 14 | none |
-//! | `fence` | The server's fencing devices; see `[[fence]]` | `fence` of `[cluster]` |
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::LazyLock};
 
+use tasuki_core::{
+    config::{Role, ServerConfig},
+    registry::Level,
+};
 use toml::{Spanned, de::DeValue};
 
+use super::table::{self, Key, TEXT, key, pairs, plain, text, texts};
 use crate::{
     draft::{Name, ServerDraft},
+    form::Input,
     net::parse_address,
     problem::Code,
     reader::Section,
+    write::{Item, text::list},
 };
 
 /// Higher than the most servers, because numbers keep growing as servers are added and removed.
 const MAX_SERVER_NUMBER: u32 = 999;
 
+type Row = Key<ServerConfig>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("name", Input::Text, "The machine's host name, without its domain.")
+        .required("name = \"…\": the machine's host name, without its domain"),
+    Row::special("number", Input::Number, "1 to 999; the lower number wins if all else is equal.")
+        .default("the previous server's number plus 1").with_writer(|server| Some(plain(&server.number))),
+    Row::special("domain", Input::Text, "The failure domain, such as a rack or a site. Votes are spread across domains.")
+        .default("its own").with_writer(|server| text(server.domain.as_ref()?)),
+    key!(ServerConfig.comment, TEXT, "Free text.").front(),
+    Row::special("addresses", Input::Pairs, "The server's address on each network: `{ NETWORK = \"ADDRESS\" }`.")
+        .required("addresses = { NETWORK = \"ADDRESS\", … }").with_writer(|server| pairs(&server.addresses)),
+    Row::special("attributes", Input::Pairs, "Values for [placement rules](services/placement.md#server-attributes-and-rules) to test: `{ NAME = \"VALUE\" }`.")
+        .since(Level::MAINTENANCE).with_writer(|server| pairs(&server.attributes)),
+    Row::special("fence", Input::Any, "The server's fencing devices; see `[[fence]]`.")
+        .default("`fence` of `[cluster]`").with_writer(fencing_levels),
+]);
+
+pub(crate) fn defaults(number: u32) -> ServerConfig {
+    ServerConfig {
+        number,
+        comment: String::new(),
+        addresses: [].into(),
+        role: Role::Server,
+        domain: None,
+        fencing: Vec::new(),
+        attributes: [].into(),
+    }
+}
+
+fn fencing_levels(server: &ServerConfig) -> Option<Item> {
+    match &server.fencing[..] {
+        [level] if level.len() == 1 => text(&level[0]),
+        levels => Some(Item::Value(list(levels.iter().filter_map(|level| Some(texts(level)?.render()))))),
+    }
+}
+
 pub(crate) fn read(section: Section<'_>) -> ServerDraft {
-    section.require("name", "name = \"…\": the machine's host name, without its domain");
-    section.require("addresses", "addresses = { NETWORK = \"ADDRESS\", … }");
+    section.list_first(&["name", "comment"]);
+    let mut config = defaults(0);
+    table::read(&section, KEYS.iter(), &mut config);
     let draft = ServerDraft {
+        config,
         name: section.string("name"),
         span: section.span.clone(),
-        comment: section.comment(),
         number: section.integer("number", 1..=MAX_SERVER_NUMBER),
         domain: section.string("domain"),
         addresses: addresses(&section, "addresses", "a table { NETWORK = \"ADDRESS\", … }"),

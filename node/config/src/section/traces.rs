@@ -1,4 +1,4 @@
-//! `[traces]`: sends a trace of each failover to an OpenTelemetry collector; see [metrics.md](metrics.md#traces).
+//! `[traces]`: sends a trace of each failover to an OpenTelemetry collector; see [metrics.md](observe/metrics.md#traces).
 //!
 //! | key | meaning | default |
 //! |---|---|---|

@@ -8,17 +8,20 @@ use std::{
 
 use tasuki_core::{
     config::{
-        TypeConfig, ValueKind,
+        ClusterConfig, TypeConfig, Value, ValueKind,
         type_tree::{Attribute, AttributeFault, Scope, TypeFault, TypeTree},
     },
     ids::TypeName,
     types::{self, ALL_TYPES, AttributeKind, EXEC, FLOATING_IP, MIRROR_DISK, ROOT, ResourceType},
 };
-use toml::{Spanned, de::DeValue};
+use toml::{
+    Spanned,
+    de::{DeTable, DeValue},
+};
 
 use crate::{
     draft::{Name, TypeDraft, label},
-    problem::Code,
+    problem::{Code, Problem},
     section::{keys, resource_type::Defaults},
     source::Reading,
     spell::one_of,
@@ -53,13 +56,6 @@ pub(crate) struct ResolvedType<'a> {
     pub(crate) keys_unknown: bool,
 }
 
-impl ResolvedType<'_> {
-    /// Whether a user type adds an attribute of this name, which then shadows a key that is newer than user types.
-    pub(crate) fn adds(&self, key: &str) -> bool {
-        self.attributes.iter().any(|added| added.name == key)
-    }
-}
-
 /// An attribute that a user type adds.
 #[derive(Clone)]
 pub(crate) struct AddedAttribute {
@@ -72,7 +68,13 @@ pub(crate) struct AddedAttribute {
 
 impl<'a> Types<'a> {
     /// Puts the tree together, and reports what is wrong with it.
-    pub(crate) fn new(reading: &Reading, drafts: &[TypeDraft], defaults: &'a Defaults<'a>) -> Self {
+    pub(crate) fn new(
+        reading: &Reading,
+        drafts: &[TypeDraft],
+        defaults: &'a Defaults<'a>,
+        stored: Option<&ClusterConfig>,
+        file: &DeTable<'_>,
+    ) -> Self {
         // The most common types come first; no resource has the root type itself.
         let built_in = ALL_TYPES.iter().map(|of| of.name).filter(|name| *name != ROOT);
         let mut names: Vec<String> = built_in.map(ToOwned::to_owned).collect();
@@ -95,6 +97,9 @@ impl<'a> Types<'a> {
             }
             TypeTree::built_in()
         });
+        let mut tree = stored.into_iter().fold(tree, TypeTree::with_meanings_of);
+        note_values(&mut tree, file);
+        drafts.iter().for_each(|draft| warn_of_shadowing(reading, &tree, draft));
         let invalid_types = drafts.iter().filter(|draft| draft.has_invalid_attributes);
         let invalid_types =
             invalid_types.filter_map(|draft| Some(draft.name.as_ref()?.get_ref().as_str().into()));
@@ -175,6 +180,58 @@ pub(crate) fn configs(drafts: &[TypeDraft]) -> BTreeMap<TypeName, TypeConfig> {
         Some((draft.name.as_ref()?.get_ref().as_str().into(), config))
     };
     drafts.iter().filter_map(config).collect()
+}
+
+/// Shows the tree the values of all resources of user types, before any of them is read.
+fn note_values(tree: &mut TypeTree, file: &DeTable<'_>) {
+    fn tables<'a, 'i>(parent: &'a DeTable<'i>, key: &str) -> Vec<&'a DeTable<'i>> {
+        let array = parent.get(key).and_then(|value| value.get_ref().as_array());
+        array
+            .into_iter()
+            .flat_map(|array| array.iter())
+            .filter_map(|item| item.get_ref().as_table())
+            .collect()
+    }
+    for resource in
+        tables(file, "group").into_iter().chain([file]).flat_map(|parent| tables(parent, "resource"))
+    {
+        let type_name = resource.get("type").and_then(|name| name.get_ref().as_str()).map(TypeName::from);
+        let Some(type_name) = type_name.filter(|name| !tree.is_built_in(name)) else { continue };
+        for (key, value) in resource {
+            let kind = tree.attribute(&type_name, key.get_ref()).map(|attribute| attribute.kind.as_value());
+            if let Some(value) = kind.and_then(|kind| plain_value(kind, value.get_ref())) {
+                tree.note_value(&type_name, key.get_ref(), value);
+            }
+        }
+    }
+}
+
+fn plain_value(kind: ValueKind, value: &DeValue<'_>) -> Option<Value> {
+    Some(match (kind, value) {
+        (ValueKind::String, DeValue::String(text)) => Value::String(text.to_string()),
+        (ValueKind::Duration, DeValue::String(text)) => {
+            Value::Duration(crate::duration_of(text)?.as_millis().try_into().ok()?)
+        }
+        (ValueKind::Integer, DeValue::Integer(number)) => {
+            Value::Integer(i64::from_str_radix(number.as_str(), number.radix()).ok()?)
+        }
+        _ => return None,
+    })
+}
+
+/// The author of such an attribute may have meant the built-in key, and some of those are safety settings.
+fn warn_of_shadowing(reading: &Reading, tree: &TypeTree, draft: &TypeDraft) {
+    let type_name = TypeName::from(label(draft.name.as_ref()));
+    let names = draft.attributes.iter().map(|attribute| &attribute.name);
+    for name in names.filter(|name| tree.shadows_ambiguously(&type_name, name.get_ref())) {
+        let key = name.get_ref();
+        let message = format!(
+            "attribute `{key}` of [[type]] {type_name} shadows the built-in key, which keeps its default"
+        );
+        let remedy = "if you meant the built-in key, check the values for a typing error, or remove the attribute from the type";
+        let problem = reading.problem(Code::BadType, &name.span(), message).remedy(remedy);
+        reading.add(Problem { is_tolerated: true, ..problem });
+    }
 }
 
 fn report(

@@ -1,23 +1,20 @@
 //! `[votes]`: voting files, and the tie-break that decides which of two servers continues alone.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `files` | An odd number of voting files on shared storage | none |
-//! | `tie_break` | One of `none`, `witness`, `voting_files`, `fence` and `unsafe_ping` | the witness, or else the voting files |
-//! | `disk_timeout` | A voting file that does not respond for this long counts as lost | `200s` |
-//! | `addresses` | For `unsafe_ping`: the addresses that a server must reach | required for `unsafe_ping` |
 
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},
+    sync::LazyLock,
     time::Duration,
 };
 
+use tasuki_core::config::{TieBreak, Votes};
 use toml::Spanned;
 
 use super::server::bad_address;
+use super::table::{self, Key, POSITIVE_TIME, key, keyword, texts};
 use crate::{
     draft::{TieBreakKeyword, VotesDraft},
+    form::{Input, choices::one_of},
     net::parse_address,
     problem::Code,
     reader::Section,
@@ -32,6 +29,36 @@ pub(crate) const TIE_BREAKS: [(&str, TieBreakKeyword); 5] = [
     ("fence", TieBreakKeyword::Fence),
     ("unsafe_ping", TieBreakKeyword::UnsafePing),
 ];
+
+type Row = Key<Votes>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("files", Input::Names(Vec::new()), "An odd number of voting files on shared storage.")
+        .front().with_writer(|votes| texts(votes.files.iter().map(|file| file.display()))),
+    key!(Votes.disk_timeout, POSITIVE_TIME, "A voting file that does not respond for this long counts as lost.").front(),
+    Row::special("tie_break", one_of(&TIE_BREAKS), "One of `none`, `witness`, `voting_files`, `fence` and `unsafe_ping`.")
+        .default("the witness, or else the voting files").front()
+        .with_writer(|votes| Some(keyword(&TIE_BREAKS, keyword_of(&votes.tie_break)))),
+    Row::special("addresses", Input::Names(Vec::new()), "For `unsafe_ping`: the addresses that a server must reach.")
+        .default("required for `unsafe_ping`").only_for(&["unsafe_ping"]).front()
+        .with_writer(|votes| match &votes.tie_break { TieBreak::UnsafePing { addresses } => texts(addresses), _ => None }),
+]);
+
+pub(crate) fn defaults() -> Votes {
+    Votes { tie_break: TieBreak::None, files: Vec::new(), disk_timeout: DEFAULT_DISK_TIMEOUT }
+}
+
+fn keyword_of(tie_break: &TieBreak) -> TieBreakKeyword {
+    match tie_break {
+        TieBreak::None => TieBreakKeyword::None,
+        TieBreak::Witness { .. } => TieBreakKeyword::Witness,
+        TieBreak::VotingFiles => TieBreakKeyword::VotingFiles,
+        TieBreak::Fence => TieBreakKeyword::Fence,
+        TieBreak::UnsafePing { .. } => TieBreakKeyword::UnsafePing,
+    }
+}
 
 pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
     section.what = "[votes]".to_owned();
@@ -50,13 +77,13 @@ pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
             format!("{} has `addresses`, which only the tie-break \"unsafe_ping\" uses", section.what);
         section.refuse("addresses", message, "tie_break = \"unsafe_ping\"", "remove `addresses`");
     }
+    let mut config = defaults();
+    table::read(&section, KEYS.iter(), &mut config);
     let draft = VotesDraft {
         files: files.into_iter().filter_map(|file| absolute_path(&section, "files", file)).collect(),
         tie_break,
         addresses,
-        disk_timeout: section
-            .positive_duration("disk_timeout")
-            .map_or(DEFAULT_DISK_TIMEOUT, Spanned::into_inner),
+        config,
     };
     section.finish();
     draft

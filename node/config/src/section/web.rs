@@ -1,24 +1,18 @@
 //! `[web]`: a floating address for the web manager, which runs on every server. This creates the group `WebManager`,
 //! which may run on any server.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `floating_ip` | `"ADDRESS"`, or `"ADDRESS%DEVICE"` for a specific interface | required |
-//! | `port` | Only 29003 is accepted here; to use another port, set `TASUKI_WEB` on each server | 29003 |
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::LazyLock};
 
 use tasuki_core::{
-    config::{
-        Automatic, Exclusive, FinalAction, Placement, Startup, StopFailurePolicy, WEB_ADDRESS, WEB_COMMENT,
-        WEB_GROUP,
-    },
+    config::{FinalAction, GroupConfig, StopFailurePolicy, WEB_ADDRESS, WEB_COMMENT, WEB_GROUP},
     types::{self, FLOATING_IP},
 };
 use toml::Spanned;
 
+use super::table::{self, Key};
 use crate::{
     draft::{FloatingIpDraft, GroupDraft, KindDraft, Name, PoliciesDraft, ResourceDraft},
+    form::Input,
     reader::{Section, unsupported},
     section::{floating_ip::split, policies},
 };
@@ -32,9 +26,19 @@ pub(crate) struct WebDraft {
     device: Option<String>,
 }
 
+type Row = Key<()>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("floating_ip", Input::Text, "`\"ADDRESS\"`, or `\"ADDRESS%DEVICE\"` for a specific interface.")
+        .required("floating_ip = \"ADDRESS\": an unused address in a public network"),
+    Row::special("port", Input::Number, "Only 29003 is accepted here; to use another port, set `TASUKI_WEB` on each server.").default("29003"),
+]);
+
 pub(crate) fn read(mut section: Section<'_>) -> Option<WebDraft> {
     section.what = "[web]".to_owned();
-    section.require("floating_ip", "floating_ip = \"ADDRESS\": an unused address in a public network");
+    table::declare(&section, &KEYS);
     let address = section.string("floating_ip");
     let (address, device) =
         address.map_or((None, None), |text| split(&section, &text, &section.label("floating_ip")));
@@ -78,21 +82,13 @@ impl WebDraft {
             kind: Some(KindDraft::FloatingIp(address)),
         };
         GroupDraft {
+            // Without load, it does not affect the placement of other groups.
+            config: GroupConfig { comment: WEB_COMMENT.to_owned(), load: 0, ..super::group::defaults() },
+            quorum_loss_span: span.clone(),
             name: Some(named(WEB_GROUP)),
-            comment: WEB_COMMENT.to_owned(),
             servers,
-            startup: Startup::Always,
-            failover: Automatic::Auto,
-            failback: Automatic::Manual,
-            exclusive: Exclusive::No,
-            placement: Placement::Ordered,
             pools: Vec::new(),
             rules: Default::default(),
-            // It does not affect the placement of other groups.
-            load: 0,
-            enabled: true,
-            on_quorum_loss: None,
-            failover_delay: None,
             start: Vec::new(),
             stop: Vec::new(),
             resources: vec![resource],

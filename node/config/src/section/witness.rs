@@ -1,21 +1,18 @@
 //! `[[witness]]`: a member that runs no groups and only takes part in quorum (a quorum device).
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | A name that no server has | required |
-//! | `comment` | Free text | empty |
-//! | `address`, `addresses` | The witness's addresses, which need not be in a network of the cluster | required |
-//! | `port` | The TCP port of its service and the UDP port of its heartbeats | 29004 |
-//! | `kind` | `voter`: votes in Raft; `register`: stores the tie-break record of two servers | depends on the number of servers |
-//! | `domain` | The failure domain | its own |
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::LazyLock,
+};
 
+use tasuki_core::config::{Role, ServerConfig};
 use toml::Spanned;
 
 use super::server::bad_address;
+use super::table::{self, Key, keyword, plain, text, texts};
 use crate::{
     draft::{WitnessDraft, WitnessKind},
+    form::{Input, choices::one_of},
     net::parse_address,
     problem::Code,
     reader::Section,
@@ -27,8 +24,34 @@ pub(crate) const DEFAULT_WITNESS_NAME: &str = "witness";
 pub(crate) const WITNESS_KINDS: [(&str, WitnessKind); 2] =
     [("voter", WitnessKind::Voter), ("register", WitnessKind::Register)];
 
+type Row = Key<ServerConfig>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("name", Input::Text, "A name that no server has.").required("name = \"…\""),
+    Row::special("comment", Input::Text, "Free text.").front().with_writer(|witness| text(&witness.comment)),
+    Row::special("address", Input::Text, "Another name for `addresses`.")
+        .with_writer(|witness| text(witness.addresses.values().next().filter(|_| witness.addresses.len() == 1)?)),
+    Row::special("addresses", Input::Names(Vec::new()), "The witness's addresses, which need not be in a network of the cluster.")
+        .default("required").always_written().front()
+        .with_writer(|witness| texts(witness.addresses.values()).filter(|_| witness.addresses.len() != 1)),
+    Row::special("port", Input::Number, "The TCP port of its service and the UDP port of its heartbeats.")
+        .front()
+        .with_writer(|witness| match witness.role { Role::Voter { port } | Role::Register { port } => Some(plain(&port)), Role::Server => None }),
+    Row::special("kind", one_of(&WITNESS_KINDS), "`voter`: votes in Raft; `register`: stores the tie-break record of two servers.")
+        .default("depends on the number of servers").always_written().front()
+        .with_writer(|witness| Some(keyword(&WITNESS_KINDS, if witness.role.may_vote() { WitnessKind::Voter } else { WitnessKind::Register }))),
+    Row::special("domain", Input::Text, "The failure domain.")
+        .default("its own").front().with_writer(|witness| text(witness.domain.as_ref()?)),
+]);
+
+pub(crate) fn defaults() -> ServerConfig {
+    ServerConfig { role: Role::Voter { port: DEFAULT_WITNESS_PORT }, ..super::server::defaults(0) }
+}
+
 pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
-    section.require("name", "name = \"…\"");
+    table::declare(&section, &KEYS);
     let port = section.integer("port", 1..=u32::from(u16::MAX));
     let (addresses, complete) = addresses(&section);
     let draft = WitnessDraft {

@@ -55,7 +55,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
             .found(format!("guard_budget = \"{budget}\""))
             .expected("enough time for the agents' `stop`: a second or more")
             .remedy(
-                "set timing = { guard_budget = \"5s\" } in [cluster]; this delays every failover by as much",
+                "set a fixed `detect` and timing = { guard_budget = \"5s\" } in [cluster]; this delays the failover from a lost server by as much",
             ),
     )
 }

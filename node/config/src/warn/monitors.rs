@@ -13,7 +13,7 @@ const MYSQL_PORT: i64 = 3306;
 /// MySQL and MariaDB block a host that has left their handshake `max_connect_errors` times.
 pub(super) fn tcp_at_mysql(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let warning = |monitor: &MonitorDraft| {
-        let Some(MonitorKindDraft::Look(what, spans)) = &monitor.kind else { return None };
+        let Some(MonitorKindDraft::Probe(what, spans)) = &monitor.kind else { return None };
         if what.name.as_str() != "tcp" || what.number("port") != Some(MYSQL_PORT) {
             return None;
         }

@@ -9,20 +9,18 @@ use crate::{
 };
 
 pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
-    let policy = group.on_quorum_loss.as_ref();
-    let reads_on = policy.is_some_and(|policy| *policy.get_ref() == QuorumLoss::ReadOnly);
+    let reads_on = group.config.on_quorum_loss == QuorumLoss::ReadOnly;
     let marked = group
         .resources
         .iter()
         .filter(|resource| matches!(&resource.kind, Some(KindDraft::Exec(exec)) if exec.config.read_only));
     let marked: Vec<_> = marked.collect();
     if reads_on && marked.is_empty() {
-        let Some(policy) = policy else { return Vec::new() };
         let message =
             format!("no resource of {} keeps running without a lease: none is read-only", group.label());
         return vec![
             reading
-                .problem(Code::ReadOnlyMismatch, &policy.span(), message)
+                .problem(Code::ReadOnlyMismatch, &group.quorum_loss_span, message)
                 .found("on_quorum_loss = \"read_only\", and nothing marked `read_only`")
                 .expected("`read_only = true` on the resources that only read")
                 .remedy(

@@ -1,19 +1,16 @@
 //! Writes a configuration as TOML that parses back to it. Default values are omitted.
 
-mod fence;
-mod mirror_disk;
-mod monitor;
 mod notify;
 mod resource;
 mod settings;
-pub(crate) mod sheet;
 pub(crate) mod text;
-mod typed;
+pub(crate) mod toml_section;
+pub(crate) mod typed;
 mod types;
 
 use tasuki_core::{
     config::{
-        ClusterConfig, GroupConfig, StartDependency, StopDependency,
+        ClusterConfig, StartDependency, StopDependency,
         dependency_syntax::{start_line, stop_line},
         mirror_monitors,
         rules::{self, PlacementRules},
@@ -22,13 +19,13 @@ use tasuki_core::{
     ids::{MonitorName, ResourceName},
 };
 
-pub(crate) use sheet::{Item, TomlSection};
+pub(crate) use toml_section::{Item, TomlSection};
 
 use crate::section::{
-    group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP},
-    rules::{HEALTHY, PREFER, REQUIRE},
+    group, monitor, pool,
+    rules::{PREFER, REQUIRE},
+    table::{self, Key},
 };
-use text::{keyword_for, quoted, string_list, time};
 
 /// The configuration as a file.
 #[must_use]
@@ -40,7 +37,7 @@ pub fn to_toml(config: &ClusterConfig) -> String {
 /// no such resource.
 #[must_use]
 pub fn resource_keys(config: &ClusterConfig, name: &ResourceName) -> Option<Vec<(String, String)>> {
-    let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
+    let tree = TypeTree::of(config);
     let type_defaults = resource::defaults_by_type(&tree);
     let member = config.groups.values().find_map(|group| group.resources.get(name));
     let section = match (member, config.resources.get(name)) {
@@ -59,16 +56,21 @@ pub(crate) fn render(sections: &[TomlSection]) -> String {
 
 /// The sections of the file, in its order.
 pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
-    let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
+    let tree = TypeTree::of(config);
     let type_defaults = resource::defaults_by_type(&tree);
     let mut sections = settings::to_sections(config);
     sections.extend(notify::to_sections(&config.settings.notify));
     sections.extend(config.settings.telemetry.metrics.as_ref().map(crate::section::metrics::write));
     sections.extend(config.settings.telemetry.traces.as_ref().map(crate::section::traces::write));
-    sections.extend(config.types.iter().map(|(name, config)| types::sheet(name, config)));
-    sections.extend(config.pools.iter().map(|(name, pool)| settings::pool(name, pool)));
+    sections.extend(config.types.iter().map(|(name, config)| types::to_section(name, config)));
+    sections.extend(
+        config
+            .pools
+            .iter()
+            .map(|(name, pool)| named("[[pool]]", name.as_str(), &pool::KEYS, pool, &pool::defaults())),
+    );
     for (name, group) in &config.groups {
-        sections.push(group_section(name.as_str(), group));
+        sections.push(named("[[group]]", name.as_str(), &group::KEYS, group, &group::defaults()));
         let members = group.resources.iter();
         sections.extend(
             members.map(|(name, member)| resource::member(name, member, &config.settings, &type_defaults)),
@@ -80,7 +82,7 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     );
     let automatic = automatic_monitors(config);
     let monitors = config.monitors.iter().filter(|(name, _)| !automatic.contains(name));
-    sections.extend(monitors.map(|(name, monitor)| monitor::to_section(name, monitor)));
+    sections.extend(monitors.map(|(name, monitor)| monitor::write(name, monitor)));
     sections
 }
 
@@ -93,38 +95,10 @@ fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
     same.map(|(name, _)| name).collect()
 }
 
-fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
-    let mut section = TomlSection::named("[[group]]", name);
-    section.optional_text("comment", &group.comment);
-    section.pair("servers", string_list(group.servers.iter().map(|server| server.as_str())));
-    section.text("startup", keyword_for(&STARTUP, group.startup));
-    section.text("failover", keyword_for(&AUTOMATIC, group.failover));
-    section.text("failback", keyword_for(&AUTOMATIC, group.failback));
-    section.pair_unless_default("\"no\"", "exclusive", quoted(keyword_for(&EXCLUSIVE, group.exclusive)));
-    section.pair_unless_default("\"ordered\"", "placement", quoted(keyword_for(&PLACEMENT, group.placement)));
-    section.pair_unless_default(
-        "[]",
-        "server_pools",
-        string_list(group.pools.iter().map(|pool| pool.as_str())),
-    );
-    placement_rules(&mut section, &group.rules);
-    section.pair_unless_default(
-        "[]",
-        HEALTHY,
-        string_list(group.rules.healthy.iter().map(MonitorName::as_str)),
-    );
-    section.pair_unless_default("1", "load", group.load.to_string());
-    section.pair_unless_default("true", "enabled", group.enabled.to_string());
-    section.pair_unless_default(
-        "\"isolate\"",
-        "on_quorum_loss",
-        quoted(keyword_for(&QUORUM_LOSS, group.on_quorum_loss)),
-    );
-    if let Some(delay) = group.failover_delay {
-        section.pair("failover_delay", time(delay));
-    }
-    let brought = group.resources.values().filter_map(|resource| resource.kind.brings());
-    dependencies(&mut section, &group.start, &group.stop, brought);
+/// A named section with the keys of its table.
+fn named<T>(header: &'static str, name: &str, keys: &[Key<T>], from: &T, defaults: &T) -> TomlSection {
+    let mut section = TomlSection::named(header, name);
+    table::write(&mut section, keys, from, Some(defaults));
     section
 }
 
@@ -137,18 +111,16 @@ fn placement_rules(section: &mut TomlSection, rules: &PlacementRules) {
     }
 }
 
-/// Writes the dependencies, except the implicit ones.
-fn dependencies(
-    section: &mut TomlSection,
+/// The start and stop dependencies, except the implicit ones.
+pub(crate) fn dependency_lines(
     start: &[StartDependency],
     stop: &[StopDependency],
-    brought: impl IntoIterator<Item = (Vec<StartDependency>, Vec<StopDependency>)>,
-) {
+    implicit: impl IntoIterator<Item = (Vec<StartDependency>, Vec<StopDependency>)>,
+) -> (String, String) {
     let (mut start, mut stop) = (start.to_vec(), stop.to_vec());
-    for (starts, stops) in brought {
+    for (starts, stops) in implicit {
         start.retain(|one| !starts.contains(one));
         stop.retain(|one| !stops.contains(one));
     }
-    section.optional_text("start_dependencies", &start_line(&start));
-    section.optional_text("stop_dependencies", &stop_line(&stop));
+    (start_line(&start), stop_line(&stop))
 }

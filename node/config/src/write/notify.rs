@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use tasuki_core::config::{HttpEndpoint, HttpFormat, MailTls, Notify, NotifyFilter, Receiver};
 
 use super::{
-    sheet::TomlSection,
     text::{keyword_for, string_list, time},
+    toml_section::TomlSection,
 };
 use crate::section::notify::{PAGERDUTY_URL, PING_INTERVAL, TLS};
 

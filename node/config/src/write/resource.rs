@@ -12,9 +12,9 @@ use tasuki_core::{
 };
 
 use super::{
-    dependencies, mirror_disk,
-    sheet::TomlSection,
+    dependency_lines,
     text::{keyword_for, quoted, quoted_key, string_list, value},
+    toml_section::TomlSection,
     typed,
 };
 use crate::{
@@ -24,7 +24,9 @@ use crate::{
         exec,
         floating_ip::{ROUTED, ROUTED_DEVICE},
         group::AUTOMATIC,
+        mirror_disk,
         policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, ON_STRAY, default_start_failure},
+        table,
         types::is_passed_by_name,
     },
 };
@@ -95,8 +97,10 @@ pub(super) fn standalone(
     );
     section.pair_unless_default("true", "enabled", definition.enabled.to_string());
     let of = types.get(&definition.type_name).and_then(|defaults| defaults.built_in);
-    let brought = of.map(ResourceType::brings).into_iter().chain(resource.kind.brings());
-    dependencies(&mut section, &definition.start, &definition.stop, brought);
+    let implicit = of.map(ResourceType::brings).into_iter().chain(resource.kind.brings());
+    let (start, stop) = dependency_lines(&definition.start, &definition.stop, implicit);
+    section.optional_text("start_dependencies", &start);
+    section.optional_text("stop_dependencies", &stop);
     kind(&mut section, resource, settings);
     policies(&mut section, resource, true);
     attributes(&mut section, &definition.type_name, resource, types);
@@ -151,7 +155,9 @@ fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &Cluster
     match &resource.kind {
         ResourceKind::Exec(exec) => exec::write(section, exec),
         ResourceKind::FloatingIp(floating) => write_floating_ip(section, floating, settings),
-        ResourceKind::MirrorDisk(disk) => mirror_disk::write(section, disk),
+        ResourceKind::MirrorDisk(disk) => {
+            table::write(section, &mirror_disk::KEYS, disk, Some(&mirror_disk::defaults()))
+        }
         ResourceKind::Typed(typed) => {
             let of = resource.kind.resource_type();
             typed::write(section, of.map(|of| of.attributes).unwrap_or_default(), typed);
@@ -231,6 +237,7 @@ fn policies(section: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
 /// Writes the attributes that user types add, from their environment values.
 fn attributes(section: &mut TomlSection, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
     for (name, kind) in types.get(type_name).into_iter().flat_map(|defaults| &defaults.added) {
+        section.lines.retain(|(key, _)| key != name); // the built-in key that it shadows
         let Some(text) = resource.attributes.get(&name.to_uppercase()) else { continue };
         if let Some(found) = parse_env_value(*kind, text) {
             section.pair_unless_default("", name, value(&found));

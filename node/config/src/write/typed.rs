@@ -8,12 +8,12 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::TomlSection,
     text::{inline, quoted, quoted_key, string_list, value},
+    toml_section::TomlSection,
 };
 use crate::units::format_size;
 
-pub(super) fn write(section: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
+pub(crate) fn write(section: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
     let kind = |name: &str| rows.iter().find(|row| row.name == name).map(|row| row.kind);
     for row in rows {
         if row.kind == AttributeKind::Parameters {

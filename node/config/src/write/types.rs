@@ -8,11 +8,11 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::TomlSection,
     text::{inline, quoted, time, value},
+    toml_section::TomlSection,
 };
 
-pub(super) fn sheet(name: &TypeName, config: &TypeConfig) -> TomlSection {
+pub(super) fn to_section(name: &TypeName, config: &TypeConfig) -> TomlSection {
     let mut section = TomlSection::named("[[type]]", name.as_str());
     section.text("base", config.base.as_str());
     section.optional_text("comment", &config.comment);
