@@ -66,6 +66,7 @@ rpmbuild rpm
 fence_ipmilan fence-agents
 podman podman
 runc runc
+crm_simulate pacemaker-cli-utils
 END
   [ "$mode" = whole ] || return 0
   cat <<'END'
@@ -74,7 +75,6 @@ busybox busybox-static
 cpio cpio
 corosync corosync
 pacemakerd pacemaker
-cibadmin pacemaker-cli-utils
 dmsetup dmsetup
 xz xz-utils
 dpkg-shlibdeps dpkg-dev

@@ -45,6 +45,21 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<String, ImportError> {
     }
 }
 
+/// Converts CRLF and CR to LF. Outside XML, a lone CR among other line ends is refused: as a line end it could turn
+/// the rest of a comment into a statement, and otherwise the reverse.
+pub(crate) fn with_lf(name: &str, text: &str) -> Result<String, ImportError> {
+    let parts = text.split('\n').flat_map(|line| ["\n", line.trim_end_matches('\r')]);
+    let text: String = parts.skip(1).collect();
+    match text.split_once('\r') {
+        Some((before, _)) if text.trim_end().contains('\n') && !text.trim_start().starts_with('<') => {
+            let at = Location { file: name.to_owned(), line: before.matches('\n').count() + 1 };
+            let message = "this line has a carriage return (CR) inside it, and other lines end in LF";
+            Err(ImportError::unreadable(at, message, "remove the CR, or replace it by a line break"))
+        }
+        _ => Ok(text.replace('\r', "\n")),
+    }
+}
+
 /// The encoding of an XML declaration. ASCII and UTF-8 count as none, because files that claim them often
 /// have Japanese comments in another encoding.
 fn declared(bytes: &[u8]) -> Option<&'static Encoding> {

@@ -78,7 +78,7 @@ fn recognise(line: &str) -> Option<Result<Format, (&'static str, &'static str)>>
         _ if first.starts_with("TYPE=") => Err((
             "the output of `crsctl status resource`",
             "define your own resources with `crsctl add resource`, which `tasuki compat` provides; \
-             docs/from-oracle.md lists the attributes. Oracle's `ora.*` resources need Clusterware",
+             docs/migrate/from-oracle.md lists the attributes. Oracle's `ora.*` resources need Clusterware",
         )),
         ("[cluster]", _) => Err(("a Tasuki configuration", "validate it with `tasuki config check FILE`")),
         _ => return None,

@@ -7,7 +7,7 @@ use toml::Value;
 use crate::{
     Answers, Kind, Location, Question, Remark,
     names::Names,
-    secrets::{is_secret, mask},
+    secrets::{is_secret, mask, mask_options},
     topology::Topology,
 };
 
@@ -175,8 +175,8 @@ impl Model {
             section.entries.retain_mut(|(key, value)| keep(key, value, &placeholder, &mut found));
             for key in found {
                 let text = format!(
-                    "the password in `{key}` of {owner} is not copied. Every server stores the configuration, \
-                     so let the program read it from a file"
+                    "the password in `{key}` of {owner} is not copied, nor any text that may be part of it. Every \
+                     server stores the configuration, so let the program read it from a file"
                 );
                 self.notes.push(Remark::new(section.from.as_ref().unwrap_or(&self.whole).clone(), &text));
             }
@@ -204,7 +204,11 @@ fn keep(key: &str, value: &mut Value, placeholder: &str, found: &mut Vec<String>
         Value::Array(words) => shell_words::join(words.iter().filter_map(Value::as_str)),
         _ => return true,
     };
-    let masked = mask(&text, if key == "comment" { "***" } else { placeholder });
+    let masked = match key {
+        "comment" => mask(&text, "***"),
+        "options" if text.starts_with(|c: char| c.is_ascii_lowercase()) => mask_options(&text, placeholder),
+        _ => mask(&text, placeholder),
+    };
     if masked != text {
         // Masking can remove a closing quote, which would fail the validation of a command.
         let is_example = key != "comment" && !masked.contains(OPEN);

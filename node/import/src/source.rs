@@ -9,7 +9,10 @@ use std::{
 
 use serde::Serialize;
 
-use crate::{ImportError, decode::decode};
+use crate::{
+    ImportError,
+    decode::{decode, with_lf},
+};
 
 /// The most bytes of one file, and of all included files together.
 pub(crate) const MAX_BYTES: usize = 16 << 20;
@@ -38,7 +41,7 @@ impl fmt::Display for Location {
 #[derive(Clone, Debug)]
 pub struct Source {
     pub(crate) name: String,
-    /// Has no byte order mark, no CR before LF and no NUL.
+    /// Has no byte order mark, no CR and no NUL.
     pub(crate) text: String,
     pub(crate) path: PathBuf,
     line_starts: Vec<usize>,
@@ -61,7 +64,8 @@ impl Source {
             let at = Location { file: name, line: bytes.split(|byte| *byte == b'\n').count() };
             return Err(ImportError::too_large(at, format!("the file exceeds {} MiB", MAX_BYTES >> 20)));
         }
-        Ok(Self { path: path.to_owned(), ..Self::from_text(&name, &decode(&name, &bytes)?) })
+        let text = with_lf(&name, &decode(&name, &bytes)?)?;
+        Ok(Self { path: path.to_owned(), ..Self::from_text(&name, &text) })
     }
 
     pub(crate) fn from_text(name: &str, text: &str) -> Self {

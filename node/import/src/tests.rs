@@ -41,6 +41,33 @@ fn a_huge_file_is_refused() {
 }
 
 #[test]
+fn endless_and_huge_includes_are_refused() {
+    assert_eq!(Source::read("/dev/zero".as_ref()).unwrap_err().code, "TSK-1978");
+    let huge = tempfile::NamedTempFile::new().unwrap();
+    huge.as_file().set_len(MAX_BYTES as u64 * 1000).unwrap();
+    for (path, code) in [("/dev/zero", "TSK-1975"), (huge.path().to_str().unwrap(), "TSK-1978")] {
+        for text in [format!("include {path}"), format!("include \"{path}\";")] {
+            assert_eq!(testing::import(&[("f", &text)], "").unwrap_err().code, code, "{text}");
+        }
+    }
+}
+
+#[test]
+fn every_line_end_gives_the_same_result_and_a_stray_cr_is_named() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let import = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        crate::import(&[Source::read(file.path())?], &Answers::default()).map(|imported| imported.text)
+    };
+    let text = format!("# a comment\n\n{ONE_ADDRESS}");
+    for end in ["\r", "\r\n", "\r\r\n"] {
+        assert_eq!(import(&text.replace('\n', end)), Ok(import(&text).unwrap()), "{end:?}");
+    }
+    let error = import(&text.replace("eth0", "eth0 # a comment\rnopreempt")).unwrap_err();
+    assert!(error.at.line == 4 && error.message.contains("CR"), "{error}");
+}
+
+#[test]
 fn too_many_networks_are_refused() {
     let addresses: String = (0..300).map(|number| format!("fd00:{number}::1/64\n")).collect();
     let text = ONE_ADDRESS.replace("10.1.0.1\n", &addresses);
@@ -116,7 +143,7 @@ fn passwords_are_taken_out_of_every_value() {
     model.remove_passwords();
     let body = Body::of(&model.sections);
     let expected = "\n[[fence]]\nparameters = { login = \"admin\", passwd_script = \"/opt/pw\" }\n\
-                    comment = \"see http://me:***\"\n# FIXME: start = \"/opt/run --password <password>\"\n";
+                    comment = \"see http://me:***@h/\"\n# FIXME: start = \"/opt/run --password <password>\"\n";
     assert_eq!((body.text.as_str(), model.notes.len()), (expected, 3));
 }
 

@@ -14,7 +14,7 @@ const BOOKKEEPING: [&str; 7] = ["all", "trekking", "dummyconf", "types", "uuid",
 /// An unread element with more descendants is reported as a whole.
 const MAX_ITEMISED: usize = 12;
 
-const NOTIFICATIONS: &str = "set up [notify]; see docs/notifications.md";
+const NOTIFICATIONS: &str = "set up [notify]; see docs/observe/notifications.md";
 
 /// What replaces an unread element, by a part of its path. The first match applies.
 const HINTS: [(&str, &str); 15] = [
@@ -23,10 +23,10 @@ const HINTS: [(&str, &str); 15] = [
     ("cluster/trap", NOTIFICATIONS),
     ("/messages", NOTIFICATIONS),
     ("/alertservice", NOTIFICATIONS),
-    ("/forcestop", "configure a [[fence]]; see docs/fencing.md"),
-    ("/bmc", "configure a [[fence]]; see docs/fencing.md"),
+    ("/forcestop", "configure a [[fence]]; see docs/install/fencing.md"),
+    ("/bmc", "configure a [[fence]]; see docs/install/fencing.md"),
     ("/witnesshb", "run Tasuki's own witness, and name it with --witness"),
-    ("/networkpartition/", "use a witness or a voting file; see docs/two-nodes.md"),
+    ("/networkpartition/", "use a witness or a voting file; see docs/install/two-nodes.md"),
     (
         "/depend/",
         "groups do not wait for each other unless `start_dependencies` or `stop_dependencies` say so",
@@ -35,7 +35,7 @@ const HINTS: [(&str, &str); 15] = [
     ("/logrotate", "`tasuki resource log` shows a script's output"),
     ("/preaction", "no script runs before a recovery action"),
     ("mddriver/sync", "a mirrored disk is always synchronous, so every write waits for the peer"),
-    ("/mddriver", "all mirrored disks share one port; see docs/mirror.md for their settings"),
+    ("/mddriver", "all mirrored disks share one port; see docs/disks/mirror.md for their settings"),
 ];
 
 pub(super) struct Reader<'a> {

@@ -196,7 +196,7 @@ fn add_fence(disks: &[Member<'_>], servers: &Servers<'_>, model: &mut Model) {
     // A logical volume cannot be reserved, and the file does not name the disks below it.
     let (fence, how) = if disks.iter().any(|disk| disk.is_logical_volume) {
         let question =
-            "The script that powers a server off, for the shared logical volumes (docs/fencing.md)";
+            "The script that powers a server off, for the shared logical volumes (docs/install/fencing.md)";
         let program = model.ask(at.clone(), "fence.program", question, "/usr/local/sbin/fence");
         (fence.with("kind", "script").with("program", program), "calls your script")
     } else {
@@ -207,7 +207,7 @@ fn add_fence(disks: &[Member<'_>], servers: &Servers<'_>, model: &mut Model) {
     };
     let text = format!(
         "a shared disk needs a fence, so `{name}` was added. It {how}: run `tasuki fence test`, or replace it \
-         (docs/shared-disk.md)"
+         (docs/disks/shared-disk.md)"
     );
     model.note(at, text);
     model.sections.push(fence);

@@ -48,7 +48,7 @@ pub(crate) fn convert(source: &Source, model: &mut Model) -> Result<(), ImportEr
         return Err(ImportError::refused(
             root.at(),
             "no group has a resource that can be converted",
-            "docs/from-clusterpro.md lists the types that are; write the configuration by hand",
+            "docs/migrate/from-clusterpro.md lists the types that are; write the configuration by hand",
         ));
     }
     model.note(

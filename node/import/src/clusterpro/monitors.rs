@@ -30,7 +30,7 @@ pub(super) fn convert(
     for element in root.find("monitor").into_iter().flat_map(Element::children) {
         let name = element.name();
         let built_in = match element.tag() {
-            "userw" => "the guard, which resets a hung server only with a watchdog (docs/guard.md)",
+            "userw" => "the guard, which resets a hung server only with a watchdog (docs/install/guard.md)",
             "mdw" | "mdnw" => "a monitor that every mirrored disk gets, and that only reports",
             "volmgrw" | "azureppw" => "its resource's own health check",
             _ => {

@@ -52,7 +52,7 @@ pub(super) fn convert<'a>(
         "exec" => ("exec", Rank::Program),
         "azurepp" => ("health_port", Rank::HealthPort),
         "awsvip" | "awseip" | "awssip" => {
-            return Err("an OCF agent can replace it; see docs/cloud.md".to_owned());
+            return Err("an OCF agent can replace it; see docs/tutorials/cloud.md".to_owned());
         }
         other => return Err(format!("the type `{other}` has no equivalent")),
     };
@@ -163,7 +163,7 @@ impl<'a> Member<'a> {
         self.section.set("sector_size", 512_i64);
         let text = format!(
             "{} keeps its data. Before its first start, stop CLUSTERPRO with both replicas in sync, and zero the \
-             cluster partitions, as in docs/from-clusterpro.md",
+             cluster partitions, as in docs/migrate/from-clusterpro.md",
             self.name
         );
         model.note(element.at(), text);

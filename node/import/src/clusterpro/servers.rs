@@ -171,7 +171,7 @@ impl<'a> Servers<'a> {
         model.note(
             ping.at(),
             "the tie-break by ping allows split brain, as it did in CLUSTERPRO; prefer a witness or a voting file \
-             (docs/two-nodes.md)",
+             (docs/install/two-nodes.md)",
         );
         let votes = Section::new("[votes]").origin(&ping.at()).with("tie_break", "unsafe_ping");
         model.sections.push(votes.with("addresses", addresses));

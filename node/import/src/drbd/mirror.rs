@@ -102,7 +102,7 @@ fn mirror_disk(raw: &str, data: &str, at: &Location, model: &mut Model) -> Secti
     let metadata = format!("/var/lib/tasuki-{name}.metadata");
     let text = format!(
         "{name} keeps DRBD's data, and gets a new metadata file. Before its first start, take DRBD down with \
-         both replicas UpToDate and wipe its metadata, as in docs/from-drbd.md"
+         both replicas UpToDate and wipe its metadata, as in docs/migrate/from-drbd.md"
     );
     model.note(at.clone(), text);
     Section::new("[[group.resource]]")

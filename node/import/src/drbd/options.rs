@@ -27,7 +27,7 @@ pub(super) fn report(option: &Setting, model: &mut Model) {
         "on-io-error" if option.value == "detach" => "`on_disk_failure` is \"diskless\" by default",
         _ => {
             let consequence = match key {
-                _ if option.block == "handlers" => "no handler runs; see docs/notifications.md",
+                _ if option.block == "handlers" => "no handler runs; see docs/observe/notifications.md",
                 _ if key.starts_with("after-sb-") => "only an operator resolves a split brain",
                 "on-io-error" => "after a disk error, I/O continues on the peer; see `on_disk_failure`",
                 "host" => "replication uses one address of each server",
@@ -46,6 +46,15 @@ pub(super) fn report_all(resource: &Resource, model: &mut Model) {
     let name = &resource.name;
     for option in resource.options.iter().filter(|option| !is_converted(option)) {
         report(option, model);
+    }
+    for last in CONVERTED.iter().filter_map(|key| resource.option(key)) {
+        for option in resource.options.iter().filter(|one| one.key == last.key && one.value != last.value) {
+            let text = format!(
+                "this `{}` of DRBD {name}: its last value applies to all hosts and volumes",
+                last.key
+            );
+            model.unsupported(option.at.clone(), text);
+        }
     }
     if let Some(option) = resource.option("allow-two-primaries").filter(|option| option.value != "no") {
         let text = format!(

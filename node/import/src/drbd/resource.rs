@@ -188,7 +188,8 @@ impl Resource {
             }
             // DRBD's metadata is never reused. An external one may have an index: `/dev/sdb1 [0]`.
             ("meta-disk" | "flexible-meta-disk", None) => {
-                if !statement.arguments.iter().skip(1).all(|word| word.starts_with('[')) {
+                let mut index = statement.arguments.iter().skip(1).flat_map(|word| word.chars());
+                if !index.all(|c| c.is_ascii_digit() || c == '[' || c == ']') {
                     statement.argument()?;
                 }
             }
@@ -197,25 +198,39 @@ impl Resource {
         Ok(())
     }
 
-    /// Reads a `connection` or a `path`, whose `host` statements may have the addresses.
+    /// Reads a `connection`, or a `path` or `volume` in one. Its `host` statements may have the addresses.
     fn read_connection(&mut self, statement: &Statement) -> Result<(), ImportError> {
         for one in block_of(statement)? {
             match (one.keyword.as_str(), one.arguments.as_slice()) {
-                ("path", _) => self.read_connection(one)?,
+                ("path" | "volume", _) => self.read_connection(one)?,
                 ("host", [name, keyword, rest @ ..]) if keyword == "address" => {
                     let found = address(one, rest)?;
-                    let host = self.hosts.iter_mut().find(|host| host.name == *name);
-                    let host =
-                        host.ok_or_else(|| one.malformed(&format!("names {name}, which has no `on`")))?;
+                    let host = self.host(name).ok_or_else(|| {
+                        one.malformed(&format!("names {name}, which has no `on` of its own"))
+                    })?;
                     if *host.address.get_or_insert(found) != found {
                         self.options.push(Setting::of(&statement.keyword, one));
                     }
                 }
                 ("host", _) => {}
+                // This selects a host by the address that it already has.
+                ("address", words) => _ = address(one, words)?,
                 _ => add_settings(one, &mut self.options)?,
             }
         }
         Ok(())
+    }
+
+    /// The host with this name, or else the only one that has it as its name without the domain.
+    fn host(&mut self, name: &str) -> Option<&mut Host> {
+        if let Some(index) = self.hosts.iter().position(|host| host.name.eq_ignore_ascii_case(name)) {
+            return self.hosts.get_mut(index);
+        }
+        let is_short = |host: &&mut Host| {
+            host.name.split_once('.').is_some_and(|(short, _)| short.eq_ignore_ascii_case(name))
+        };
+        let mut hosts = self.hosts.iter_mut().filter(is_short);
+        hosts.next().filter(|_| hosts.next().is_none())
     }
 
     /// The option in effect: the resource's own, or else that of `common`.
@@ -252,11 +267,12 @@ pub(super) fn block_of(statement: &Statement) -> Result<&[Statement], ImportErro
     statement.block.as_deref().ok_or_else(|| statement.malformed("needs a block"))
 }
 
-/// `/dev/drbd0`, `minor 0`, or both.
+/// `/dev/drbd0`, `minor 0`, or both. The path may lack its `/dev/`.
 fn device(statement: &Statement) -> Result<String, ImportError> {
     let words: Vec<&str> = statement.arguments.iter().map(String::as_str).collect();
     match words[..] {
         [path] | [path, "minor", _] if path.starts_with("/dev/") => Ok(path.to_owned()),
+        [name] | [name, "minor", _] if name.starts_with("drbd") => Ok(format!("/dev/{name}")),
         ["minor", minor] if minor.parse::<u32>().is_ok() => Ok(format!("/dev/drbd{minor}")),
         _ => Err(statement.malformed("needs a path under /dev, or `minor` and a number")),
     }

@@ -63,7 +63,7 @@ fn a_pair_becomes_a_mirror_that_keeps_its_data_and_compares_the_replicas() {
     assert_eq!(file["group"][0]["servers"], Value::from(vec!["kiki", "lala"]));
     assert_eq!(file["server"][1]["addresses"]["lan1"], "192.168.0.2".into());
     assert_eq!(imported.unsupported, []);
-    assert_says(&imported.notes, 1, "docs/from-drbd.md");
+    assert_says(&imported.notes, 1, "docs/migrate/from-drbd.md");
     assert_eq!(imported.questions[0].key, Answers::TIE_BREAK);
 }
 
@@ -197,4 +197,34 @@ proptest! {
         let text = format!("{}{insert}{}", &MESH[..cut], &MESH[(cut + length).min(MESH.len())..]);
         let _refused_or_not = testing::import(&[("a.res", &text)], "");
     }
+}
+
+#[test]
+fn a_connection_may_have_volumes_and_short_host_names() {
+    let text = "resource r0 { device drbd_r0 minor 0; disk /dev/vg/r0; meta-disk /dev/vg/meta [ 0 ];\n\
+                on kiki.east { node-id 0; } on lala.east { node-id 1; }\n\
+                connection { host kiki address 10.1.0.1:7000; host LALA.east address 10.1.0.2:7000;\n\
+                volume 0 { disk { c-max-rate 100M; c-plan-ahead 5; } } } }";
+    let imported = import(text);
+    assert_eq!(disk(&imported, 0)["resync"]["ceiling"].as_str(), Some("100 MiB"));
+    assert_eq!(disk(&imported, 0)["device"].as_str(), Some("/dev/drbd_r0"));
+    assert_eq!(file(&imported)["server"][0]["addresses"]["lan1"].as_str(), Some("10.1.0.1"));
+    assert_says(&imported.unsupported, 4, "c-plan-ahead");
+    for wrong in
+        [text.replace("host kiki", "host kiki.west"), text.replace("on lala", "on kiki.west {} on lala")]
+    {
+        assert_eq!(testing::import(&[("a.res", &wrong)], "").unwrap_err().at.line, 3);
+    }
+    import(&pair_with("connection { address ipv4 192.168.0.1:7789; address ipv4 192.168.0.2:7789; }"));
+}
+
+#[test]
+fn an_option_that_differs_within_a_resource_is_reported() {
+    let rates = |second: &str| {
+        import(&pair_with(&format!(
+            "disk {{ c-max-rate 10M; }}\nconnection {{ disk {{ c-max-rate {second}; }} }}"
+        )))
+    };
+    assert_says(&rates("20M").unsupported, 2, "c-max-rate");
+    assert_eq!(rates("10M").unsupported, []);
 }

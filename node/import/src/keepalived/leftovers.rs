@@ -15,12 +15,12 @@ const CONVERTED: [(&str, &str); 5] = [
         "vrrp_instance",
         "state interface priority preempt nopreempt dont_track_primary unicast_src_ip mcast_src_ip unicast_peer \
          virtual_ipaddress virtual_ipaddress_excluded virtual_routes track_interface track_process track_script \
-         notify notify_master notify_backup smtp_alert",
+         notify notify_master notify_backup notify_fault notify_stop smtp_alert",
     ),
     (
         "vrrp_sync_group",
         "group track_interface track_process track_script notify notify_master notify_backup smtp_alert \
-         global_tracking sync_group_tracking_weight",
+         notify_fault notify_stop global_tracking sync_group_tracking_weight",
     ),
     ("vrrp_script", "script interval timeout weight rise fall user"),
     ("vrrp_track_process", "process param_match weight quorum quorum_max full_command"),
@@ -48,7 +48,7 @@ pub(super) fn report(file: &Statement, model: &mut Model) {
             if converted.split(' ').any(|known| known == keyword) {
                 let group = match keyword {
                     "user" | "script_user" => statement.words.get(2),
-                    "notify" | "notify_master" | "notify_backup" => statement.words.get(3),
+                    _ if keyword.starts_with("notify") => statement.words.get(3),
                     _ => None,
                 };
                 if group.is_some() {
@@ -98,7 +98,7 @@ fn leave_out(statement: &Statement, model: &mut Model) {
             "put these into the servers' network settings"
         }
         "virtual_rules" => "add and delete the rules in `start` and `stop` of an `exec` resource",
-        "notify_fault" | "notify_stop" | "notify_deleted" | "notify_master_rx_lower_pri" => {
+        "notify_deleted" | "notify_master_rx_lower_pri" => {
             "the script is not called; a group only starts and stops. [notify.programs] runs programs on alerts"
         }
         "use_vmac" | "use_vmac_addr" | "use_ipvlan" | "vmac_xmit_base" => {

@@ -83,6 +83,14 @@ fn global<'a>(file: &'a Statement, keyword: &str) -> Option<&'a Statement> {
     file.entries("global_defs").filter(|one| one.keyword() == keyword).last()
 }
 
+fn priority(instance: &Statement) -> &str {
+    instance.value("priority").unwrap_or(if instance.value("state") == Some("MASTER") {
+        "255"
+    } else {
+        "100"
+    })
+}
+
 fn groups<'a>(file: &'a Statement, model: &mut Model) -> Result<Vec<Group<'a>>, ImportError> {
     let all = |keyword: &'static str| file.block.iter().filter(move |one| one.keyword() == keyword);
     let mut free: BTreeMap<&str, &Statement> = BTreeMap::new();
@@ -145,9 +153,12 @@ impl<'a> Converter<'a> {
         let servers = self.model.servers();
         let has_master = groups.iter().any(Group::starts_as_master);
         let mut trackers = Trackers::new(self.file);
+        let (mut all_uniform, mut with_scripts) = (Vec::new(), Vec::new());
         for group in groups {
             let mut resources = self.addresses_and_routes(group);
-            resources.extend(self.notify_scripts(group));
+            let scripts = self.notify_scripts(group);
+            let has_scripts = !(scripts.members.is_empty() && scripts.uniform.is_empty());
+            resources.extend(scripts.members);
             if resources.is_empty() {
                 let text = format!("{} has no address and no notify script", group.name);
                 self.model.unsupported(group.at().clone(), text);
@@ -169,15 +180,27 @@ impl<'a> Converter<'a> {
             if !monitors.is_empty() {
                 section.set("prefer_healthy", monitors);
             }
+            let names: Vec<&str> =
+                scripts.uniform.iter().filter_map(|one| one.get("name")?.as_str()).collect();
+            if !names.is_empty() {
+                let names = names.join(", ");
+                section.set("stop_dependencies", format!("hard({names})"));
+                all_uniform.push(names);
+            }
+            self.model.sections.extend(scripts.uniform);
+            with_scripts.extend(has_scripts.then_some(self.model.sections.len()));
             self.model.sections.push(section);
             self.model.sections.append(&mut resources);
         }
+        // The scripts of several groups may drive one service, so every initial BACKUP precedes any MASTER.
+        let names = all_uniform.join(", ");
+        for group in with_scripts.into_iter().filter(|_| !names.is_empty()) {
+            self.model.sections[group].set("start_dependencies", format!("hard({names}) pullup({names})"));
+        }
         trackers.finish(self.model);
         self.mail(groups);
-        let priorities: Vec<String> = groups
-            .iter()
-            .map(|group| format!("{} {}", group.name, group.instances[0].value("priority").unwrap_or("100")))
-            .collect();
+        let priorities: Vec<String> =
+            groups.iter().map(|group| format!("{} {}", group.name, priority(group.instances[0]))).collect();
         let text = format!(
             "the file has the priorities of one server only ({}); check that `servers` of each group begins with \
              the server of the highest priority",

@@ -1,86 +1,185 @@
 //! Converts notify scripts into resources, and mail alerts into `[notify.mail]`.
+//!
+//! A member of the group calls the scripts when a server gains or loses the group. keepalived also calls them when it
+//! starts and stops, on every server; a uniform resource that the group depends on does that.
 
 use super::{Converter, Group, global, tree::Statement};
 use crate::Section;
 
+/// The resources for the scripts of one group.
+#[derive(Default)]
+pub(super) struct Scripts {
+    pub(super) members: Vec<Section>,
+    pub(super) uniform: Vec<Section>,
+}
+
+/// The call of a script for one state.
+struct Call<'a> {
+    script: &'a Statement,
+    words: Vec<String>,
+    user: Option<&'a str>,
+}
+
+impl Call<'_> {
+    fn line(&self) -> String {
+        shell_words::join(&self.words)
+    }
+
+    /// keepalived ignores the exit code, and a script often fails where it has nothing to undo.
+    fn ignoring_failure(&self) -> String {
+        in_shell(&format!("{} || true", self.line()))
+    }
+}
+
+const STATES: [&str; 4] = ["MASTER", "BACKUP", "FAULT", "STOP"];
+
 impl<'a> Converter<'a> {
-    /// The scripts start after the addresses, in the order in which keepalived calls them.
-    pub(super) fn notify_scripts(&mut self, group: &Group<'a>) -> Vec<Section> {
-        let mut resources = Vec::new();
+    pub(super) fn notify_scripts(&mut self, group: &Group<'a>) -> Scripts {
+        let mut scripts = Scripts::default();
         for block in group.blocks() {
-            let (master, backup) = (block.find("notify_master"), block.find("notify_backup"));
-            if let Some(first) = master.or(backup) {
-                let start = master.and_then(|script| self.command(script));
-                let stop = backup.and_then(|script| self.command(script));
-                if let Some(backup) = backup.filter(|backup| backup.word(2) != first.word(2)) {
-                    self.model.note(backup.at.clone(), "`notify_backup` runs as the user of `notify_master`");
+            let named = STATES.map(|state| self.call(block, &format!("notify_{}", state.to_lowercase())));
+            let generic = STATES.map(|state| self.generic_call(block, state));
+            for [master, backup, fault, stop] in [named, generic] {
+                if let Some(service) = self.service(block, master.as_ref(), backup.as_ref()) {
+                    scripts.members.push(service);
+                    let others =
+                        |call: &Call<'a>| backup.as_ref().is_none_or(|backup| backup.words != call.words);
+                    scripts.members.extend(self.member(block, None, None, fault.filter(others).as_ref()));
+                    scripts.uniform.extend(self.uniform(block, None, stop.filter(others).as_ref()));
+                } else {
+                    scripts.members.extend(self.member(
+                        block,
+                        master.as_ref(),
+                        backup.as_ref(),
+                        fault.as_ref(),
+                    ));
+                    scripts.uniform.extend(self.uniform(block, backup.as_ref(), stop.as_ref()));
                 }
-                resources.push(self.program(
-                    block,
-                    first,
-                    start.unwrap_or_else(|| vec!["true".into()]),
-                    stop,
-                ));
-            }
-            if let Some(script) = block.find("notify")
-                && let Some(mut command) = self.command(script)
-            {
-                // Behind `sh -c LINE`, the arguments have to be passed on.
-                if command.get(2).is_some_and(|line| line == script.word(1)) {
-                    command[2] += " \"$@\"";
-                    command.push("sh".into());
-                }
-                let (kind, priority) = match block.keyword() {
-                    "vrrp_instance" => ("INSTANCE", block.value("priority").unwrap_or("100")),
-                    _ => ("GROUP", "0"),
-                };
-                let on = |state: &str| {
-                    let arguments = [kind, block.word(1), state, priority].map(str::to_owned);
-                    command.iter().cloned().chain(arguments).collect::<Vec<_>>()
-                };
-                resources.push(self.program(block, script, on("MASTER"), Some(on("BACKUP"))));
-                self.model.unsupported(script.at.clone(), "the calls of `notify` with FAULT and STOP");
             }
         }
-        resources
+        scripts
+    }
+
+    fn call(&mut self, block: &'a Statement, keyword: &str) -> Option<Call<'a>> {
+        let script = block.find(keyword)?;
+        let user = script.words.get(2).map(String::as_str).or(self.script_user);
+        Some(Call { script, words: self.command(script)?, user })
+    }
+
+    /// `notify`, with keepalived's four arguments.
+    fn generic_call(&mut self, block: &'a Statement, state: &str) -> Option<Call<'a>> {
+        let mut call = self.call(block, "notify")?;
+        // Behind `sh -c LINE`, the arguments have to be passed on.
+        if call.words.get(2).is_some_and(|line| line == call.script.word(1)) {
+            call.words[2] += " \"$@\"";
+            call.words.push("sh".into());
+        }
+        let (kind, priority) = match block.keyword() {
+            "vrrp_instance" => ("INSTANCE", super::priority(block)),
+            _ => ("GROUP", "0"),
+        };
+        call.words.extend([kind, block.word(1), state, priority].map(str::to_owned));
+        Some(call)
+    }
+
+    /// A `systemd` resource, if the two scripts only start and stop one unit.
+    fn service(
+        &mut self,
+        block: &Statement,
+        master: Option<&Call<'a>>,
+        backup: Option<&Call<'a>>,
+    ) -> Option<Section> {
+        let (master, stopped) = (master?, unit(&backup?.words, "stop")?);
+        let unit = unit(&master.words, "start").filter(|unit| *unit == stopped)?;
+        let text = format!("Tasuki starts and stops {unit}; disable it in systemd on every server");
+        self.model.note(master.script.at.clone(), text);
+        Some(self.resource(block, master.script, "service", "systemd").with("unit", unit))
+    }
+
+    fn member(
+        &mut self,
+        block: &Statement,
+        master: Option<&Call<'a>>,
+        backup: Option<&Call<'a>>,
+        fault: Option<&Call<'a>>,
+    ) -> Option<Section> {
+        let first = master.or(backup).or(fault)?;
+        if let Some(backup) = backup.filter(|backup| backup.user != first.user) {
+            let text =
+                "on a server that loses the group, `notify_backup` runs as the user of `notify_master`";
+            self.model.note(backup.script.at.clone(), text);
+        }
+        let mut stop = backup.map(Call::line);
+        if let Some(fault) = fault.filter(|fault| self.shares_user(fault, first)) {
+            let text = format!(
+                "some calls of `{}` for FAULT: it runs when a failure moves the group away, but not on a backup, \
+                 nor on a server that is cut off. Demote the service in the script for BACKUP",
+                fault.script.keyword()
+            );
+            self.model.unsupported(fault.script.at.clone(), text);
+            if stop != Some(fault.line()) {
+                let then = stop.as_deref().unwrap_or("true");
+                stop = Some(in_shell(&format!(
+                    "case $CLP_FACTOR in GROUPFAILOVER) {};; esac; {then}",
+                    fault.line()
+                )));
+            }
+        }
+        let text = "on the group's server, the scripts for MASTER and BACKUP must exit with 0: a failed `start` moves \
+                    the group, and a failed `stop` stops Tasuki there. `stop` runs before the addresses are removed, \
+                    and ends the processes that the scripts have left. Make a service that must not run twice a resource";
+        self.model.note(self.file.at.clone(), text);
+        Some(self.program(block, first, "notify", master.map(Call::line), stop))
+    }
+
+    fn uniform(
+        &mut self,
+        block: &Statement,
+        backup: Option<&Call<'a>>,
+        stop: Option<&Call<'a>>,
+    ) -> Option<Section> {
+        let first = backup.or(stop)?;
+        let stop = stop.filter(|stop| self.shares_user(stop, first)).map(Call::ignoring_failure);
+        let section = self.program(block, first, "backup", backup.map(Call::ignoring_failure), stop);
+        let text = "like keepalived, each server runs the script for BACKUP when it starts, and that for STOP when it \
+                    stops. While keepalived still runs, give each [[resource]] `auto_start = \"never\"`. Stop a running \
+                    group before a push that adds one, which would demote its master";
+        self.model.note(first.script.at.clone(), text);
+        Some(Section { header: "[[resource]]", ..section }.with("cardinality", "uniform"))
+    }
+
+    /// Reports a call that cannot be in the resource of `first`.
+    fn shares_user(&mut self, call: &Call<'a>, first: &Call<'a>) -> bool {
+        if call.user != first.user {
+            let text = format!(
+                "`{}` is not called: its user is not that of `{}`",
+                call.script.keyword(),
+                first.script.keyword()
+            );
+            self.model.unsupported(call.script.at.clone(), text);
+        }
+        call.user == first.user
     }
 
     fn program(
         &mut self,
-        owner: &Statement,
-        script: &Statement,
-        start: Vec<String>,
-        stop: Option<Vec<String>>,
+        block: &Statement,
+        first: &Call<'a>,
+        suffix: &str,
+        start: Option<String>,
+        stop: Option<String>,
     ) -> Section {
-        if let Some(unit) = unit(&start, "start")
-            && stop.as_ref().is_some_and(|stop| self::unit(stop, "stop").as_ref() == Some(&unit))
-        {
-            let text = format!("Tasuki starts and stops {unit}; disable it in systemd on every server");
-            self.model.note(script.at.clone(), text);
-            return self.resource(owner, script, "service", "systemd").with("unit", unit);
-        }
-        let mut section =
-            self.resource(owner, script, "notify", "exec").with("start", shell_words::join(&start));
+        let mut section = self
+            .resource(block, first.script, suffix, "exec")
+            .with("start", start.as_deref().unwrap_or("true"));
         if let Some(stop) = stop {
-            section.set("stop", shell_words::join(stop));
+            section.set("stop", stop);
         }
-        if let Some(user) = script.words.get(2).map(String::as_str).or(self.script_user) {
+        if let Some(user) = first.user {
             section.set("user", user);
         }
-        if let Some(handover) = tasuki_config::hands_over(&start) {
-            section.set("only_configures", true);
-            let text = format!(
-                "Tasuki cannot stop what `{}` starts; if it must run on one server only, make it a resource",
-                handover.command
-            );
-            self.model.note(script.at.clone(), text);
-        }
-        let text = "notify scripts become `start` and `stop`, and must now exit with 0: a failed start moves the \
-                    group, and a failed stop stops Tasuki on that server. `stop` runs only where the group ran, \
-                    before its addresses are removed. What they start through systemd is not stopped if the server \
-                    is cut off";
-        self.model.note(self.file.at.clone(), text);
-        section
+        // No process is expected, and the guard runs `stop` at lease expiry even if there is one.
+        section.with("only_configures", true)
     }
 
     /// keepalived sends mail only with `smtp_alert`.
@@ -110,6 +209,10 @@ impl<'a> Converter<'a> {
         }
         self.model.sections.push(section.with("tls", "never").with("from", from.word(1)).with("to", to));
     }
+}
+
+fn in_shell(line: &str) -> String {
+    shell_words::join(["sh", "-c", line])
 }
 
 /// The unit of `systemctl VERB UNIT`.

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use std::fs;
+use std::{fs, process::Command};
 
 use toml::{Table, Value};
 
@@ -87,11 +87,56 @@ fn a_sync_group_is_one_group_with_its_scripts() {
     assert_eq!(file["group"].as_array().unwrap().len(), 1);
     let resources = &file["group"][0]["resource"];
     assert_eq!(resources[1]["address"], value("'10.1.0.2'"));
-    let scripts = r#"{ name = "edge-notify", type = "exec", start = "/opt/up 'a b'", stop = "/opt/down", user = "ops" }"#;
+    let scripts = r#"{ name = "edge-notify", type = "exec", start = "/opt/up 'a b'", stop = "/opt/down", user = "ops", only_configures = true }"#;
     assert_eq!(resources[2], value(scripts));
-    assert_eq!(resources[3]["stop"], value("'/opt/any GROUP edge BACKUP 0'"));
+    assert_eq!(resources[3]["start"], value("'/opt/any GROUP edge MASTER 0'"));
     assert_eq!(resources[4]["unit"], value("'bind9.service'"));
     assert_lists(&imported.unsupported, 6, "notify_fault");
+}
+
+/// The output of a command of the result, which must succeed.
+fn run(command: &Value, factor: &str) -> String {
+    let words = shell_words::split(command.as_str().unwrap()).unwrap();
+    let output = Command::new(&words[0]).args(&words[1..]).env("CLP_FACTOR", factor).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().replace('\n', ", ")
+}
+
+#[test]
+fn each_state_has_its_script() {
+    let named = ["MASTER", "BACKUP", "FAULT", "STOP"]
+        .map(|state| format!("notify_{} \"echo 'INSTANCE a' {state} 255\"\n", state.to_lowercase()));
+    for scripts in [&named.concat(), "state MASTER\nnotify echo"] {
+        let (_, file) = complete(&instance("a", 1, scripts));
+        let (member, everywhere) = (&file["group"][0]["resource"][1], &file["resource"][0]);
+        assert_eq!(run(&everywhere["start"], ""), "INSTANCE a BACKUP 255");
+        assert_eq!(run(&member["start"], ""), "INSTANCE a MASTER 255");
+        assert_eq!(run(&member["stop"], "GROUPMOVE"), "INSTANCE a BACKUP 255");
+        assert_eq!(run(&member["stop"], "GROUPFAILOVER"), "INSTANCE a FAULT 255, INSTANCE a BACKUP 255");
+        assert_eq!(run(&everywhere["stop"], "SERVERSHUTDOWN"), "INSTANCE a STOP 255");
+        assert_eq!(everywhere["cardinality"], value("'uniform'"));
+        assert_eq!(file["group"][0]["start_dependencies"], value("'hard(a-backup) pullup(a-backup)'"));
+        assert_eq!([&member["only_configures"], &everywhere["only_configures"]], [&value("true"); 2]);
+    }
+}
+
+#[test]
+fn every_initial_backup_precedes_any_master() {
+    let text = instance("a", 1, "notify echo") + &instance("b", 2, "notify echo") + &instance("c", 3, "");
+    let (_, file) = complete(&text);
+    let both = value("'hard(a-backup, b-backup) pullup(a-backup, b-backup)'");
+    assert_eq!(
+        [0, 1, 2].map(|group| file["group"][group].get("start_dependencies")),
+        [Some(&both), Some(&both), None]
+    );
+}
+
+#[test]
+fn a_script_that_finds_nothing_to_undo_does_not_keep_its_server_out() {
+    let (_, file) = complete(&instance("a", 1, "notify_backup false\nnotify_stop false"));
+    assert_eq!(run(&file["resource"][0]["start"], "") + &run(&file["resource"][0]["stop"], ""), "");
+    let (_, file) = complete(&instance("a", 1, "notify_master /opt/up"));
+    assert_eq!((file.get("resource"), file["group"][0].get("start_dependencies")), (None, None));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{
     resources::{Form, Operation, Primitive},
     values::{self, Role},
 };
-use crate::{Model, Section, duration};
+use crate::{Model, Section, duration, is_secret};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Tasuki retries a failed start as often as a failed check, so a higher `migration-threshold` would delay a failover.
@@ -38,12 +38,15 @@ pub(super) fn describe(
         "ocf" => {
             section.set("type", primitive.ocf_type());
             if !primitive.parameters.is_empty() {
-                section.set("parameters", table(&primitive.parameters));
+                section.set("parameters", parameters(cib, primitive, &primitive.parameters, model));
             }
             let own = |(server, pairs): (&String, &Pairs<'_>)| {
                 (
                     server.clone(),
-                    Value::from(Table::from_iter([("parameters".to_owned(), table(pairs).into())])),
+                    Value::from(Table::from_iter([(
+                        "parameters".to_owned(),
+                        parameters(cib, primitive, pairs, model).into(),
+                    )])),
                 )
             };
             if !primitive.per_server.is_empty() {
@@ -121,8 +124,36 @@ pub(super) fn report_native(cib: &Cib<'_>, primitive: &Primitive<'_>, model: &mu
     primitive.operations.iter().for_each(|operation| report_attributes(cib, primitive, operation, model));
 }
 
-fn table(pairs: &Pairs<'_>) -> Table {
-    pairs.iter().map(|(name, pair)| (name.clone(), pair.value.into())).collect()
+/// Agents compare `node_list` with the servers' names. Elsewhere a node's name may be meant for DNS, so it stays.
+fn parameters(cib: &Cib<'_>, primitive: &Primitive<'_>, pairs: &Pairs<'_>, model: &mut Model) -> Table {
+    let renamed = |word: &str| {
+        cib.servers
+            .iter()
+            .find(|one| one.uname.eq_ignore_ascii_case(word) && one.name != one.uname && one.name != word)
+    };
+    let is_separator = |c: char| !c.is_alphanumeric() && !"-_.".contains(c);
+    let mut table = Table::new();
+    for (key, pair) in pairs {
+        let mut value = pair.value.to_owned();
+        if let Some(server) = pair.value.split(is_separator).find_map(renamed).filter(|_| !is_secret(key)) {
+            let mut task = "change it if the agent compares it with the server's name";
+            if key == "node_list" {
+                task = "the list has the new names";
+                let rename = |piece: &str| {
+                    let (word, end) = piece.split_at(piece.trim_end_matches(is_separator).len());
+                    renamed(word).map_or(word, |server| &server.name).to_owned() + end
+                };
+                value = pair.value.split_inclusive(is_separator).map(rename).collect();
+            }
+            let text = format!(
+                "`{key}` of {} names {}, which becomes {}: {task}",
+                primitive.id, server.uname, server.name
+            );
+            model.note(cib.at(pair.element), text);
+        }
+        table.insert(key.clone(), value.into());
+    }
+    table
 }
 
 /// `false` if it is no address, or has parameters that only its agent understands.

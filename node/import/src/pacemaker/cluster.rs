@@ -159,7 +159,7 @@ pub(super) fn options<'a>(cib: &Cib<'a>, model: &mut Model) -> Result<Options<'a
         let instead = match section.tag_name().name() {
             known if SECTIONS.contains(&known) => continue,
             "alerts" => "; see [notify]",
-            "acls" => "; see the roles in docs/security.md",
+            "acls" => "; see the roles in docs/install/security.md",
             _ => "",
         };
         model.unsupported(cib.at(section), format!("<{}> are left out{instead}", section.tag_name().name()));

@@ -100,6 +100,10 @@ pub(super) fn between_units(
                     |one: Item| members().all(|other| one == other || bans.contains(&(one, other)));
                 if is_apart(unit) && is_apart(other_unit) {
                     found.exclusive.extend([unit, other_unit]);
+                    let text = format!(
+                        "with one server for both, Pacemaker runs {other} and not {own}; Tasuki keeps whichever is there first"
+                    );
+                    model.note(cib.at(element), text);
                     continue;
                 }
                 let text = format!(

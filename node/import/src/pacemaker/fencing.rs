@@ -6,12 +6,13 @@ use tasuki_core::config::RESERVED_FENCE_PARAMETERS;
 use toml::{Table, Value};
 
 use super::{
-    cib::{Cib, Element, Pairs, take_any},
+    cib::Cib,
     cluster::Options,
+    fence_targets::{self, Targets, level_targets},
     resources::{Form, Primitive, Resources},
     values::{self, Role},
 };
-use crate::{ImportError, Kind, Location, Model, Section, duration};
+use crate::{ImportError, Kind, Location, Model, Section, duration, model::open};
 
 /// The plug-ins of cluster-glue outside its directory `external/`, and test devices.
 const PLUG_INS: &str = "apcmaster apcmastersnmp apcsmart baytech bladehpi cyclades drac3 dummy fence_dummy fence_legacy \
@@ -75,7 +76,8 @@ pub(super) fn convert<'a>(
     for (server, own) in cib.servers.iter().zip(&levels) {
         let names = |level: &Vec<Device>| level.iter().map(|device| device.name.clone()).collect::<Vec<_>>();
         match own.iter().map(names).collect::<Vec<_>>().as_slice() {
-            [] => {}
+            [] if devices.is_empty() => {}
+            [] => model.note(cib.whole(), format!("no device fences {}", server.name)),
             [level] if level.len() == 1 => model.server_section(&server.name).set("fence", level[0].as_str()),
             all => model.server_section(&server.name).set("fence", all.to_vec()),
         }
@@ -89,7 +91,7 @@ pub(super) fn convert<'a>(
 
 fn watchdog(name: &str, at: &Location, model: &mut Model) -> Section {
     let text = format!(
-        "{name} waits for a lost server's watchdog. Give that to Tasuki's guard (docs/guard.md) once SBD no longer \
+        "{name} waits for a lost server's watchdog. Give that to Tasuki's guard (docs/install/guard.md) once SBD no longer \
          holds it. A voting file can take the place of SBD's disk"
     );
     model.note(at.clone(), text);
@@ -115,12 +117,18 @@ fn device<'a>(
         return Ok(Err("rules choose its parameters"));
     }
     let mut parameters = primitive.parameters.clone();
-    let (targets, ports) = match targets(cib, &mut parameters) {
-        Ok(found) => found,
-        Err(why) => return Ok(Err(why)),
-    };
     let name = model.name(Kind::Fence, primitive.id);
-    let mut device = Device { name: name.clone(), targets, cuts_power: false, disks: None };
+    let Targets { servers, ports, is_open } =
+        match fence_targets::read(cib, primitive, &name, &mut parameters, model)? {
+            Ok(found) => found,
+            Err(why) => return Ok(Err(why)),
+        };
+    let reference = if is_open && !model.with_examples {
+        open(&format!("{name}, on its own server only"))
+    } else {
+        name.clone()
+    };
+    let mut device = Device { name: reference, targets: servers, cuts_power: false, disks: None };
     if is_sbd {
         return Ok(Ok((device, watchdog(&name, &at, model))));
     }
@@ -190,46 +198,6 @@ fn device<'a>(
     Ok(Ok((device, section)))
 }
 
-/// The servers that a device can fence, and its `ports`.
-fn targets(cib: &Cib<'_>, parameters: &mut Pairs<'_>) -> Result<(Vec<usize>, Table), &'static str> {
-    let (mut mapped, mut ports) = (Vec::new(), Table::new());
-    let map = parameters.remove("pcmk_host_map");
-    for entry in map.iter().flat_map(|pair| pair.value.split([';', ' ', '\t', '\n'])) {
-        let Some((host, port)) = entry.split_once([':', '=']) else { continue };
-        if let Some(server) = cib.server(host) {
-            mapped.push(server);
-            ports.insert(cib.servers[server].name.clone(), port.into());
-        }
-    }
-    let list = parameters.remove("pcmk_host_list");
-    let listed = list.iter().flat_map(|pair| pair.value.split([',', ';', ' ', '\t', '\n']));
-    let mut targets: Vec<usize> = listed.filter_map(|host| cib.server(host)).chain(mapped).collect();
-    take_any(parameters, &["pcmk_host_check"]);
-    let plug = take_any(parameters, &["plug", "port"]).map(|pair| pair.value);
-    if list.is_none() && map.is_none() {
-        targets = plug
-            .and_then(|plug| cib.server(plug))
-            .map_or_else(|| (0..cib.servers.len()).collect(), |one| vec![one]);
-    }
-    targets.sort_unstable();
-    targets.dedup();
-    match (plug, targets.as_slice()) {
-        (_, []) => return Err("it fences none of the servers"),
-        (Some(plug), [only]) => _ = ports.insert(cib.servers[*only].name.clone(), plug.into()),
-        (Some(_), _) => {
-            return Err("it has one plug for several servers, so it could power the wrong one off");
-        }
-        (None, _) => {}
-    }
-    // Pacemaker passes the node's name, which may have a domain or capitals.
-    for server in
-        targets.iter().map(|target| &cib.servers[*target]).filter(|server| server.name != server.uname)
-    {
-        ports.entry(server.name.clone()).or_insert_with(|| server.uname.into());
-    }
-    Ok((targets, ports))
-}
-
 /// For each server its levels. Without a topology, Pacemaker tries each device that can fence it.
 fn levels<'a>(
     cib: &Cib<'a>,
@@ -287,20 +255,6 @@ fn levels<'a>(
         }
     };
     Ok(topology.into_iter().enumerate().map(of_server).collect())
-}
-
-fn level_targets(cib: &Cib<'_>, level: Element<'_>) -> Vec<usize> {
-    match (level.attribute("target"), level.attribute("target-attribute")) {
-        (Some(node), _) => cib.server(node).into_iter().collect(),
-        (None, Some(name)) => {
-            let value = |server: usize| cib.servers[server].attributes.get(name).map(|pair| pair.value);
-            let matches = |server: &usize| {
-                value(*server).is_some() && value(*server) == level.attribute("target-value")
-            };
-            (0..cib.servers.len()).filter(matches).collect()
-        }
-        (None, None) => Vec::new(),
-    }
 }
 
 /// Asks for one more device, and adds it to every level that would leave a shared disk unprotected.

@@ -36,9 +36,10 @@ impl Layout {
         resources: &Resources<'_>,
         relations: &[Relation<'_>],
         disks: &Disks<'_>,
+        nowhere: &BTreeSet<Item>,
         model: &mut Model,
     ) -> Self {
-        let stopped = stopped(resources, relations);
+        let stopped = stopped(resources, relations, nowhere);
         let order = Graph::new(resources.primitives.len());
         let mut layout = Self { units: BTreeMap::new(), unit_of: BTreeMap::new(), order };
         for mut items in merge(cib, resources, relations, model) {
@@ -184,9 +185,14 @@ impl Layout {
     }
 }
 
-/// The items with `target-role=Stopped`, and those that require one of them.
-fn stopped(resources: &Resources<'_>, relations: &[Relation<'_>]) -> BTreeSet<Item> {
+/// The items with `target-role=Stopped`, those that may run `nowhere`, and those that require one of them.
+fn stopped(
+    resources: &Resources<'_>,
+    relations: &[Relation<'_>],
+    nowhere: &BTreeSet<Item>,
+) -> BTreeSet<Item> {
     let is_stopped = |item: &Item| match resources.get(*item).target_role {
+        _ if nowhere.contains(item) => true,
         Role::Stopped => true,
         Role::Unpromoted => item.is_role() || resources.get(*item).form == Form::Drbd,
         Role::Started | Role::Promoted => false,

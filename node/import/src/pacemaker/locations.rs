@@ -22,11 +22,11 @@ use crate::{ImportError, Model};
 /// The ids of constraints that a command or DRBD's fence-peer handler has left behind.
 const LEFTOVERS: [&str; 4] = ["cli-prefer-", "cli-ban-", "cli-standby-", "drbd-fence-by-"];
 
-/// Where a unit may run. The lists are by server.
+/// Where an item or a unit may run. The lists are by server.
 #[derive(Clone)]
 pub(super) struct Place {
     scores: Vec<i32>,
-    /// The servers that a constraint names, which are the only ones if the unit `opts_in`.
+    /// The servers that a constraint names, which are the only ones if it `opts_in`.
     named: Vec<bool>,
     opts_in: bool,
     pub(super) require: Vec<String>,
@@ -34,10 +34,27 @@ pub(super) struct Place {
 }
 
 impl Place {
+    fn new(servers: usize, opts_in: bool) -> Self {
+        Self {
+            scores: vec![0; servers],
+            named: vec![false; servers],
+            opts_in,
+            require: Vec::new(),
+            prefer: Vec::new(),
+        }
+    }
+
+    /// The servers that it is not banned from. A colocated item's preference can outweigh a finite negative score.
+    fn permitted(&self) -> Vec<usize> {
+        let permits =
+            |server: &usize| self.scores[*server] > -INFINITY && (self.named[*server] || !self.opts_in);
+        (0..self.scores.len()).filter(permits).collect()
+    }
+
     /// The best first. As in Pacemaker, any negative sum excludes a server.
     pub(super) fn servers(&self) -> Vec<usize> {
-        let allowed = |server: &usize| self.scores[*server] >= 0 && (self.named[*server] || !self.opts_in);
-        let mut servers: Vec<usize> = (0..self.scores.len()).filter(allowed).collect();
+        let mut servers = self.permitted();
+        servers.retain(|server| self.scores[*server] >= 0);
         servers.sort_by_key(|server| Reverse(self.scores[*server]));
         servers
     }
@@ -64,24 +81,69 @@ enum Effect {
     Prefer(Vec<String>),
 }
 
+/// The location constraints of a CIB.
+pub(super) struct Locations {
+    /// Each item by itself: a colocation allows it no further server.
+    items: BTreeMap<Item, Place>,
+    effects: Vec<(BTreeSet<Item>, Effect)>,
+}
+
+impl Locations {
+    /// The items that no server may run.
+    pub(super) fn nowhere(&self) -> BTreeSet<Item> {
+        self.items.iter().filter(|(_, place)| place.permitted().is_empty()).map(|(item, _)| *item).collect()
+    }
+
+    /// A unit adds up the scores of its items, and runs only where each of them may.
+    pub(super) fn of_units(
+        &self,
+        cib: &Cib<'_>,
+        resources: &Resources<'_>,
+        layout: &Layout,
+        dependencies: &Dependencies,
+        model: &mut Model,
+    ) -> BTreeMap<Item, Place> {
+        let mut places: BTreeMap<Item, Place> =
+            layout.units.keys().map(|unit| (*unit, Place::new(cib.servers.len(), false))).collect();
+        for (items, effect) in &self.effects {
+            for unit in items.iter().filter_map(|item| layout.unit_of(*item)).collect::<BTreeSet<_>>() {
+                places.entry(unit).and_modify(|place| apply(place, effect));
+            }
+        }
+        for (key, place) in &mut places {
+            let items = &layout.units[key].items;
+            let of_any: BTreeSet<usize> =
+                items.iter().flat_map(|item| self.items[item].permitted()).collect();
+            for item in items {
+                let allowed = self.items[item].permitted();
+                place.restrict(&allowed);
+                let lost = of_any.iter().filter(|server| !allowed.contains(server));
+                let lost: Vec<&str> = lost.map(|server| cib.servers[*server].name.as_str()).collect();
+                if !lost.is_empty() {
+                    let text = format!(
+                        "{} may not run on {}, so nothing in its group does",
+                        resources.label(*item),
+                        lost.join(", ")
+                    );
+                    model.note(cib.at(resources.get(*item).element), text);
+                }
+            }
+        }
+        inherit(cib, resources, layout, dependencies, &mut places, model);
+        places
+    }
+}
+
 pub(super) fn read<'a>(
     cib: &Cib<'a>,
     options: &Options<'a>,
     resources: &Resources<'a>,
-    layout: &Layout,
-    dependencies: &Dependencies,
     model: &mut Model,
-) -> Result<BTreeMap<Item, Place>, ImportError> {
+) -> Result<Locations, ImportError> {
     let count = cib.servers.len();
-    let anywhere = Place {
-        scores: vec![0; count],
-        named: vec![false; count],
-        opts_in: !options.symmetric,
-        require: Vec::new(),
-        prefer: Vec::new(),
-    };
     let mut places: BTreeMap<Item, Place> =
-        layout.units.keys().map(|unit| (*unit, anywhere.clone())).collect();
+        resources.items().into_iter().map(|item| (item, Place::new(count, !options.symmetric))).collect();
+    let mut effects = Vec::new();
     let set_by_agents: BTreeSet<String> = resources.primitives.iter().filter_map(rules::set_by).collect();
     for constraint in cib.section("constraints").into_iter().filter(|one| one.has_tag_name("rsc_location")) {
         let primitives = match subjects(cib, resources, constraint)? {
@@ -107,8 +169,8 @@ pub(super) fn read<'a>(
             // Where no instance may run, none is promoted.
             let items =
                 primitives.iter().flat_map(|at| [role, Role::Promoted].map(|role| resources.item(*at, role)));
-            let units: BTreeSet<Item> = items.filter_map(|item| layout.unit_of(item)).collect();
-            if units.is_empty() {
+            let items: BTreeSet<Item> = items.filter(|item| places.contains_key(item)).collect();
+            if items.is_empty() {
                 continue;
             }
             let effect = match effect(cib, part, &set_by_agents, model)? {
@@ -122,8 +184,14 @@ pub(super) fn read<'a>(
                     continue;
                 }
             };
-            for unit in &units {
-                let Some(place) = places.get_mut(unit) else { continue };
+            let is_preference =
+                matches!(&effect, Effect::Scores(scores) if scores.iter().any(|(_, score)| *score > 0));
+            if is_preference && role == Role::Promoted && items.iter().any(|item| item.is_role()) {
+                let text = "this score is not added to the agent's promotion score, without which nothing is promoted";
+                model.note(cib.at(part), text);
+            }
+            for item in &items {
+                let Some(place) = places.get_mut(item) else { continue };
                 place.opts_in |= constraint.attribute("resource-discovery") == Some("exclusive");
                 if matches!(effect, Effect::Prefer(_)) {
                     // Any server may come to meet it.
@@ -131,10 +199,10 @@ pub(super) fn read<'a>(
                 }
                 apply(place, &effect);
             }
+            effects.push((items, effect));
         }
     }
-    inherit(cib, resources, layout, dependencies, &mut places, model);
-    Ok(places)
+    Ok(Locations { items: places, effects })
 }
 
 /// The primitives that a constraint places, or why it is left out.

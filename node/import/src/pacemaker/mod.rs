@@ -11,7 +11,7 @@
 //! | `dependencies` | what remains between groups and clones |
 //! | `locations`, `rules` | where each may run, and prefers to |
 //! | `sections`, `agents` | the resulting groups and resources |
-//! | `fencing` | fencing devices and levels |
+//! | `fencing`, `fence_targets` | fencing devices and levels; the servers of each device |
 //!
 //! An *item* is what a constraint can name: a primitive, or the promoted role of one. A *unit* is what Tasuki
 //! places: a group of items, or a standalone resource.
@@ -21,6 +21,7 @@ mod cib;
 mod cluster;
 mod dependencies;
 mod disks;
+mod fence_targets;
 mod fencing;
 mod graph;
 mod layout;
@@ -45,7 +46,8 @@ pub(crate) fn convert(source: &Source, drbd_files: &[Source], model: &mut Model)
     let mut resources = Resources::read(&cib, &options, model)?;
     let mut relations = relations::read(&cib, &resources, model)?;
     let disks = disks::convert(&cib, &volumes, &mut resources, &mut relations, model)?;
-    let layout = Layout::new(&cib, &resources, &relations, &disks, model);
+    let locations = locations::read(&cib, &options, &resources, model)?;
+    let layout = Layout::new(&cib, &resources, &relations, &disks, &locations.nowhere(), model);
     if layout.units.is_empty() {
         let remedy =
             "import a CIB with OCF, LSB or systemd resources; bundles and remote nodes have no equivalent";
@@ -54,7 +56,7 @@ pub(crate) fn convert(source: &Source, drbd_files: &[Source], model: &mut Model)
         return Err(reasons.fold(error, |error, remark| error.also(remark.at.clone(), remark.text.clone())));
     }
     let dependencies = dependencies::between_units(&cib, &resources, &relations, &layout, model);
-    let locations = locations::read(&cib, &options, &resources, &layout, &dependencies, model)?;
+    let locations = locations.of_units(&cib, &resources, &layout, &dependencies, model);
     let plan = Plan {
         cib: &cib,
         resources: &resources,

@@ -62,11 +62,14 @@ fn compare(test: Element<'_>, server: &Server<'_>, all: &[Server<'_>]) -> Option
         Some("version") => return None,
         Some("string") => None,
         None if matches!(operation, "eq" | "ne") => None,
-        _ => value
-            .parse::<f64>()
-            .ok()
-            .zip(wanted.parse::<f64>().ok())
-            .and_then(|(one, other)| one.partial_cmp(&other)),
+        kind => {
+            let number = |text: &str| {
+                text.parse::<f64>()
+                    .ok()
+                    .map(|number| if kind == Some("integer") { number.trunc() } else { number })
+            };
+            number(value).zip(number(wanted)).and_then(|(one, other)| one.partial_cmp(&other))
+        }
     };
     let ordering = ordering.unwrap_or_else(|| value.to_lowercase().cmp(&wanted.to_lowercase()));
     let test: fn(Ordering) -> bool = match operation {

@@ -305,15 +305,21 @@ impl Plan<'_, '_> {
         {
             for target in self.layout.order.last_of(&self.dependencies.targets(key, link)) {
                 let is_clone = !self.resources.is_member(target);
+                // A local dependency would draw the unit to the servers of a clone that runs on fewer.
+                let is_local = is_clone
+                    && self.locations.get(&target).is_some_and(|clone| {
+                        let hosts = clone.servers();
+                        place.servers().iter().all(|server| hosts.contains(server))
+                    });
                 let kinds: &[(&'static str, &str)] = match link {
                     Link::Local => &[("hard", ""), ("pullup", ""), ("stop", "")],
                     // Pacemaker waits for all instances that are starting; here, the local one starts first.
-                    Link::Global if is_clone => {
+                    Link::Global if is_local => {
                         &[("hard", "global:"), ("weak", ""), ("pullup", "global:"), ("stop", "global:")]
                     }
                     Link::Global => &[("hard", "global:"), ("pullup", "global:"), ("stop", "global:")],
                     Link::GlobalAtStart => &[("hard", "global:"), ("pullup", "global:")],
-                    Link::Weak if is_clone => &[("weak", "")],
+                    Link::Weak if is_local => &[("weak", "")],
                     Link::Weak => &[("weak", "global:")],
                     Link::Attraction | Link::Follows => &[("attraction", "")],
                     Link::Dispersion => &[("dispersion", "")],

@@ -3,6 +3,7 @@
 
 mod constraints;
 mod resources;
+mod scheduler;
 
 use proptest::prelude::*;
 

@@ -157,7 +157,7 @@ pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), Impor
     }
     for text in [
         "only `bootstrap.dcs` was read of the dynamic configuration; compare it with `patronictl show-config`",
-        "write a new password to /etc/tasuki/replication.password on every server, and follow docs/postgresql-adoption.md",
+        "write a new password to /etc/tasuki/replication.password on every server, and follow docs/services/postgresql-adoption.md",
     ] {
         model.note(whole.clone(), text);
     }

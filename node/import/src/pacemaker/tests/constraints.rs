@@ -4,12 +4,12 @@ use super::*;
 
 const PROMOTED: &str = "with-rsc-role='Promoted'";
 
-fn at(resource: &str, node: &str, score: &str) -> String {
+pub(super) fn at(resource: &str, node: &str, score: &str) -> String {
     format!("<rsc_location id='{resource}-at-{node}' rsc='{resource}' node='{node}' score='{score}'/>\n")
 }
 
 /// Each test is `ATTRIBUTE OPERATION [VALUE]`.
-fn rule(resource: &str, attributes: &str, tests: &[&str]) -> String {
+pub(super) fn rule(resource: &str, attributes: &str, tests: &[&str]) -> String {
     let expression = |test: &&str| {
         let words: Vec<&str> = test.split(' ').chain([""]).collect();
         format!("<expression attribute='{}' operation='{}' value='{}'/>", words[0], words[1], words[2])
@@ -162,6 +162,7 @@ fn only_groups_that_all_ban_each_other_are_exclusive() {
     expect(&imported, "b-group", &["exclusive = 'complete'", "placement = 'balanced'"]);
     expect(&imported, "c-group", &["!exclusive", "start_dependencies = 'dispersion(d)'"]);
     expect_remarks(&imported.unsupported, &["c only prefers to avoid d"]);
+    expect_remarks(&imported.notes, &["Pacemaker runs b and not a"]);
 }
 
 #[test]
@@ -246,4 +247,28 @@ fn what_requires_something_that_is_left_out_is_disabled() {
     expect(&imported, "needs-group", &["enabled = false"]);
     expect(&imported, "likes-group", &["!enabled"]);
     expect_remarks(&imported.unsupported, &["dlm is left out", "needs requires dlm"]);
+}
+
+#[test]
+fn each_member_of_a_group_opts_in_by_itself() {
+    let constraints = [
+        at("a", "kiki", "1"),
+        at("a", "lala", "0"),
+        at("b", "lala", "0"),
+        with("b", "a", "INFINITY", ""),
+        with("spare", "a", "INFINITY", ""),
+    ];
+    let imported =
+        import(&[&dummies("a b spare")], &[&constraints.concat()], &properties("symmetric-cluster=false"));
+    assert_eq!(members(&imported), ["a b"]);
+    expect(&imported, "b-group", &["servers = ['lala']", "!enabled", "!startup"]);
+    expect_remarks(&imported.unsupported, &["spare is left out"]);
+    expect_remarks(&imported.notes, &["b may not run on kiki"]);
+}
+
+#[test]
+fn a_preference_for_the_promoted_role_is_reported_as_no_promotion_score() {
+    let preference = rule("db", "role='Promoted' score='100'", &["#uname eq lala"]);
+    let imported = import(&[&wrap("master", "db", &[&dummies("pg")])], &[&preference], "");
+    expect_remarks(&imported.notes, &["not added to the agent's promotion score"]);
 }

@@ -245,3 +245,70 @@ fn whatever_has_no_equivalent_is_listed_with_its_line() {
     }
     expect_remarks(&imported.notes, &["`batch-limit`"]);
 }
+
+#[test]
+fn a_management_controller_fences_only_the_server_that_it_is_known_to_be_in() {
+    let devices = |agent: &str, more: &str| {
+        let device =
+            |id: &str| primitive(id, &format!("stonith:{agent}"), &format!("ip={id}.example {more}"));
+        device("one") + &device("two") + &dummies("a")
+    };
+    for (agent, more) in [
+        ("fence_ipmilan", ""),
+        ("fence_ilo5_ssh", "pcmk_host_list=kiki,lala"),
+        ("fence_own", "pcmk_host_argument=none"),
+    ] {
+        let text = cib(&[&devices(agent, more)], &[], "");
+        let open = import_with(&[("cib.xml", &text)], FLAGS);
+        assert_eq!((keys(&open), open.complete), (vec!["one.server", "two.server"], false));
+        expect(&open, "kiki", &["!fence"]);
+        let answered = |two: &str| {
+            testing::import(
+                &[("cib.xml", &text)],
+                &format!("{FLAGS} --set one.server=lala --set two.server={two}"),
+            )
+        };
+        expect(&answered("kiki").unwrap(), "kiki", &["fence = 'two'"]);
+        assert_eq!(answered("mimi").unwrap_err().code, "TSK-1981");
+    }
+    let topology =
+        "<fencing-topology><fencing-level target='kiki' index='1' devices='one,two'/></fencing-topology>";
+    let imported = import(&[&devices("fence_redfish", "")], &[], topology);
+    expect(&imported, "kiki", &["fence = [['one', 'two']]"]);
+    expect(&imported, "lala", &["!fence"]);
+    expect_remarks(&imported.notes, &["no device fences lala"]);
+    for (agent, more) in [("fence_virsh", ""), ("fence_ilo_moonshot", ""), ("fence_ipmilan", "port_as_ip=1")]
+    {
+        expect(&import(&[&devices(agent, more)], &[], ""), "lala", &["fence = [['one'], ['two']]"]);
+    }
+}
+
+#[test]
+fn a_host_map_keeps_escaped_separators_and_reports_what_names_no_server() {
+    let device = primitive("vm", "stonith:fence_virsh", "pcmk_host_map=MAP")
+        .replace("MAP", r"kiki:east\ 1; lala=a\;b\:c,2 mimi:3 stray");
+    let imported = import(&[&device, &dummies("a")], &[], "");
+    expect(&imported, "vm", &["ports = { kiki = 'east 1', lala = 'a;b:c,2' }"]);
+    expect_remarks(&imported.unsupported, &["`mimi:3`", "`stray`"]);
+}
+
+#[test]
+fn a_node_list_follows_renamed_servers_and_other_mentions_are_reported() {
+    let nodes = "<nodes><node uname='kiki.example.com'/><node uname='Lala'/></nodes>";
+    let parameters = "node_list=LIST peers=gcomm://kiki.example.com:4567 site=www.kiki.example.com";
+    let database =
+        primitive("pg", "pgsql", parameters).replace("LIST", "kiki.example.com Lala far.example.com");
+    let imported = import(&[&database], &[], nodes);
+    let expected = "parameters = { node_list = 'kiki lala far.example.com', peers = 'gcomm://kiki.example.com:4567', \
+                    site = 'www.kiki.example.com' }";
+    expect(&imported, "pg", &[expected]);
+    expect_remarks(&imported.notes, &["`node_list` of pg", "`peers` of pg"]);
+    assert!(!imported.text.contains("`site`"), "{}", imported.text);
+}
+
+#[test]
+fn mount_options_after_a_password_are_kept() {
+    let share = primitive("share", "Filesystem", "device=//nas/x options=password=hun,,ter2,ro,vers=3.0");
+    let text = import(&[&share], &[], "").text;
+    assert!(text.contains("options = \"password=<password>,ro,vers=3.0\""), "{text}");
+}
