@@ -79,7 +79,7 @@ pub struct NodeOptions {
     /// The store was created earlier, so an empty directory means a lost store, which must not vote under the
     /// old id (R23).
     pub store_exists: bool,
-    /// The version information that this node advertises.
+    /// The version that this node advertises. A level below the cluster's holds the cluster where it is.
     pub speaks: SupportedVersion,
 }
 

@@ -1,10 +1,11 @@
 //! The feature level that this program reports to the cluster (see `tasuki_core::registry::level`).
 
-use std::env;
+use std::{env, path::Path};
 
+use tasuki_app::local::level_hold;
 use tasuki_core::registry::{Level, level::SupportedVersion};
 
-/// Holds this member, and so the cluster, at an older feature level, which keeps a downgrade possible.
+/// Keeps the cluster from rising above this feature level or its current one, so that a downgrade stays possible.
 pub const HOLD_VARIABLE: &str = "TASUKI_HOLD_LEVEL";
 
 /// This program's version and feature level, capped by [`HOLD_VARIABLE`].
@@ -15,6 +16,16 @@ pub fn supported_version() -> Result<SupportedVersion, String> {
     capped_version(
         &env::var_os(HOLD_VARIABLE).map(|text| text.to_string_lossy().into_owned()).unwrap_or_default(),
     )
+}
+
+/// [`supported_version`] for a server, on which `tasuki registry hold-level` means `TASUKI_HOLD_LEVEL=1`.
+pub(crate) fn version_of_server(data: &Path) -> Result<SupportedVersion, String> {
+    let version = supported_version()?;
+    match level_hold::is_set(data) {
+        Ok(true) => Ok(SupportedVersion { level: Level::BASE, ..version }),
+        Ok(false) => Ok(version),
+        Err(error) => Err(format!("TSK-1670: {}: {error}", data.display())),
+    }
 }
 
 fn capped_version(text: &str) -> Result<SupportedVersion, String> {

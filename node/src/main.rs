@@ -5,6 +5,7 @@ use std::{
     io::IsTerminal as _,
     path::Path,
     process::ExitCode,
+    sync::LazyLock,
 };
 
 use clap::{CommandFactory as _, FromArgMatches as _};
@@ -15,7 +16,7 @@ use tasuki_cli::{
     args::{CommandLine, TopCommand},
     lab,
 };
-use tasuki_core::types::POSTGRESQL_AGENT;
+use tasuki_core::{registry::level::KNOWN, types::POSTGRESQL_AGENT};
 use tasuki_postgresql::POSTGRESQL_COMMAND;
 use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
@@ -29,6 +30,15 @@ use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
 /// Capacity of the log queue, in lines, allocated at start. Further lines are dropped.
 const LOG_QUEUE_LINES: usize = 8192;
+
+/// Scripts take the second word of `tasuki --version`, so the details follow the number.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let commit = match include_str!(env!("TASUKI_COMMIT_FILE")).trim() {
+        "" => String::new(),
+        id => format!("commit {id:.12}, "),
+    };
+    format!("{} ({commit}feature level {KNOWN})", env!("CARGO_PKG_VERSION"))
+});
 
 fn main() -> ExitCode {
     // Checked first: these run between fork and exec of every program that a resource starts, and in probe
@@ -47,7 +57,7 @@ fn main() -> ExitCode {
         Some(MIRROR_COMMAND) => return mirror_process::run(arguments, log_to_stderr),
         _ => {}
     }
-    let matches = CommandLine::command().get_matches_from(cli_args());
+    let matches = CommandLine::command().version(VERSION.as_str()).get_matches_from(cli_args());
     if let Some(code) = tasuki_cli::run_unlisted(&matches, config_builder::run) {
         return code;
     }
@@ -60,7 +70,7 @@ fn main() -> ExitCode {
             let _until_all_is_written = log_to_stderr();
             wiring::run(
                 &options.data,
-                &tasuki_cli::guard::run_folder(&options.data, arguments.run.as_deref()),
+                &tasuki_cli::guard::runtime_dir(&options.data, arguments.run.as_deref()),
             )
         }
         TopCommand::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),

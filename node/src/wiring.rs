@@ -205,7 +205,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         text: bootstrap.text().map(str::to_owned),
         founder: matches!(bootstrap, Bootstrap::Found { .. }),
         store_exists: made.exists(),
-        speaks: level::supported_version().map_err(NodeError::Level)?,
+        speaks: level::version_of_server(data).map_err(NodeError::Level)?,
     };
     let slot = votes::slot_of(identity.raft_id().0);
     let files = Arc::new(votes::Files::new(identity.lineage().clone(), slot, timing.lease / 2));

@@ -292,7 +292,7 @@ async fn clpcfctrl_pushes_a_directory_and_a_bad_file_changes_nothing() {
     let before = cluster.state().revision;
     refused(cluster.typed(&push).await, "has no clp.conf");
     fs::write(dir.join("clp.conf"), "<?xml version=\"1.0\"?>\n<root></root>\n").unwrap();
-    refused(cluster.typed(&push).await, "from-clusterpro.md");
+    refused(cluster.typed(&push).await, "migrate/from-clusterpro.md");
     fs::write(dir.join("clp.conf"), EXAMPLE.replace("address = \"10.1.0.87\"", "adress = 1")).unwrap();
     refused(cluster.typed(&push).await, "TSK-1650");
     refused(cluster.typed("clpcfctrl --push -l").await, "-x DIR");
@@ -313,7 +313,7 @@ async fn unsupported_commands_name_the_alternative() {
     let cluster = Cluster::example().await;
     assert!(cluster.ok("clplcnsc -i key -p LE30").await.contains("no licence is needed"));
     assert!(cluster.ok("clplcnc -i key -p LE30").await.contains("no licence is needed"));
-    assert!(cluster.ok("clpgrp --help").await.contains("from-clusterpro.md"));
+    assert!(cluster.ok("clpgrp --help").await.contains("migrate/from-clusterpro.md"));
     cluster.instead("clplogcc -h lala", "--address SERVER").await;
     cluster.instead("clpmdctrl -a md1", "clpgrp -s GROUP").await;
     cluster.instead("clpcl -s --web", "systemctl restart tasuki").await;

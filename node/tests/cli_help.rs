@@ -22,3 +22,17 @@ fn walk(command: &mut Command, path: &str) {
         walk(verb, &path);
     }
 }
+
+#[test]
+fn the_overview_lists_every_command_once() {
+    let mut root = CommandLine::command();
+    let help = root.render_help().to_string();
+    let rows = help.lines().take_while(|line| *line != "Options:");
+    let names = rows.filter_map(|row| row.strip_prefix("  ")?.split(' ').next());
+    let mut listed: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut all: Vec<&str> = visible.map(Command::get_name).collect();
+    listed.sort_unstable();
+    all.sort_unstable();
+    assert_eq!(listed, all, "see TASKS in node/cli/src/args/overview.rs");
+}

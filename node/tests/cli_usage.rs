@@ -117,3 +117,11 @@ fn the_demonstration_service_names_the_answering_server() {
     let body: serde_json::Value = serde_json::from_str(body).unwrap();
     assert_eq!((body["server"].as_str(), body["epoch"].as_u64()), (Some("kiki"), Some(7)));
 }
+
+#[test]
+fn the_version_is_the_second_word_and_the_level_follows() {
+    let (_, line, _) = run(&["--version"]);
+    assert!(line.starts_with(concat!("tasuki ", env!("CARGO_PKG_VERSION"), " (")), "{line}");
+    assert!(line.ends_with(&format!("feature level {})\n", tasuki_core::registry::level::KNOWN)), "{line}");
+    assert_eq!(line.lines().count(), 1);
+}

@@ -113,6 +113,34 @@ fn members_of_an_older_build_are_replaced_one_by_one() {
     upgrade_from(&older);
 }
 
+#[test]
+fn a_hold_keeps_the_level_until_it_is_released() {
+    if let Some(why) = Lab::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let level = KNOWN.0 - 1;
+    let options = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let cluster = Cluster::prepare(ClusterOptions { hold: Some(level), ..options }).unwrap().form().unwrap();
+    assert_eq!(settled_level(&cluster), level);
+    let run = |arguments: &[&str]| {
+        let output = cluster.tasuki(0, arguments).unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+    let restart = |server| {
+        stop(&cluster, server);
+        start(&cluster, server, &this_version());
+    };
+
+    run(&["registry", "hold-level"]);
+    (0..cluster.size()).for_each(restart);
+    assert_eq!(settled_level(&cluster), level);
+
+    run(&["registry", "hold-level", "--release"]);
+    restart(0);
+    assert_eq!(settled_level(&cluster), KNOWN.0);
+}
+
 fn upgrade_from(older: &Version) {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");
@@ -206,10 +234,10 @@ fn upgrade_from(older: &Version) {
     await_true("the words on both servers", || Ok(reason_in_any_history(&cluster))).unwrap();
     cluster.await_whole().unwrap();
 
-    if level < KNOWN.0 {
+    if level < KNOWN.0 && older.hold.is_none() {
         downgrade_is_refused(&cluster, standby, older, &newer);
     } else {
-        // The level has not risen, so the older version must read all that the newer one wrote.
+        // Either the level has not risen, or this version is only held: it must read all that was written.
         stop(&cluster, standby);
         start(&cluster, standby, older);
     }

@@ -121,7 +121,7 @@ impl App {
                 message: "no notification channel is configured".to_owned(),
                 remedy:
                     "add [notify.mail], [notify.webhook], [notify.programs] or [[notify.receiver]] to the \
-                         configuration (docs/notifications.md)"
+                         configuration (docs/observe/notifications.md)"
                         .to_owned(),
                 exit: Exit::Refused,
             });

@@ -36,6 +36,8 @@ pub mod history;
 pub mod idempotent;
 pub mod impact;
 pub mod incidents;
+#[doc(hidden)]
+pub mod input;
 pub mod joins;
 pub mod keys;
 pub mod local;

@@ -50,7 +50,9 @@ impl App {
             None => noted.and_then(|noted| noted.cluster.as_ref()),
         };
         // Agents repeat the same value at every check. It is written again only to confirm a change.
-        if known == value.as_ref() && of_server.is_none_or(|of| of.previous.is_none()) {
+        if known == value.as_ref()
+            && of_server.is_none_or(|of| of.previous.is_none() && of.until_reboot == until_reboot)
+        {
             return Ok(Accepted { revision: state.revision, raft_id: None });
         }
         if noted.is_none() && state.notes.len() >= MAX_NAMES {

@@ -71,6 +71,7 @@ const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("cluster init", "creates the cluster, before any node runs"),
     ("cluster recover", "works with the files of a node that is stopped"),
     ("profile verify", "compares the copies of this server, with or without its node"),
+    ("registry hold-level", "writes a file of this server, which a node of an older version could not"),
     ("registry backups", "lists files of this server, with or without its node"),
     ("registry check", "reads a file"),
     ("registry dump", "reads a file"),

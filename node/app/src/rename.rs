@@ -1,7 +1,7 @@
 //! Renames a group, in the registry and in the operator's text of the configuration.
 
 use tasuki_actors::handle::Accepted;
-use tasuki_config::{MOST_KEPT, form::FormDocument, to_toml};
+use tasuki_config::{MOST_KEPT, form::FormDocument, rewrite, to_toml};
 use tasuki_core::{
     config::{ClusterConfig, RecoveryTarget, web_address},
     ids::GroupName,
@@ -62,8 +62,8 @@ fn renamed(state: &State, old: &GroupName, new: &GroupName) -> Result<(ClusterCo
     let stored = state.versions.back().and_then(|version| version.text.as_deref()).unwrap_or_default();
     let text =
         FormDocument::read(stored).and_then(|file| file.with_group_renamed(old.as_str(), new.as_str()));
-    let is_same =
-        |text: &String| parse_change(text, "", Some(&config)).is_ok_and(|(parsed, _)| parsed == config);
-    let text = text.filter(is_same).unwrap_or(written);
+    // The text may differ in more than the name, if it was stored at a lower feature level.
+    let corrected = |text: String| rewrite(&text, &parse_change(&text, "", Some(&config)).ok()?.0, &config);
+    let text = text.and_then(corrected).unwrap_or(written);
     Ok((config, if text.len() <= MOST_KEPT { text } else { String::new() }))
 }

@@ -122,7 +122,8 @@ fn base_view(tree: &TypeTree, name: &TypeName) -> TypeView {
 pub(super) fn build_type_tree(state: &State) -> Result<TypeTree, AppError> {
     let user =
         state.types.iter().map(|(name, item)| (name.clone(), TypeConfig::clone(&item.value))).collect();
-    TypeTree::new(&user).map_err(|errors| {
+    let with_meanings = |tree| state.config().iter().fold(tree, TypeTree::with_meanings_of);
+    TypeTree::new(&user).map(with_meanings).map_err(|errors| {
         let first = errors.first().map_or_else(String::new, ToString::to_string);
         AppError::Failed(format!("the registry's types are inconsistent: {first}"))
     })

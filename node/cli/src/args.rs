@@ -6,8 +6,10 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tasuki_render::spans::span;
 
+mod overview;
 mod programs;
 
+use self::overview::GroupedHelp as _;
 pub use self::programs::{
     DemoHttpArgs, GuardArgs, LabArgs, LabVerb, NodeArgs, WatchDatabaseArgs, WitnessArgs, WitnessVerb,
 };
@@ -21,6 +23,12 @@ use super::{
 };
 
 const AFTER_HELP: &str = "\
+To find out what happened:
+  incident  after an outage: which fault caused it, and how long it lasted
+  alert     to see what needs attention, and to acknowledge it
+  history   to see who changed what, when and why
+  event     to follow changes as they happen, or to feed them to a program
+
 Exit codes:
   0    success
   1    failure
@@ -36,7 +44,7 @@ Errors have stable codes (TSK-nnnn); docs/errors has a page for each.";
 /// High-availability cluster manager for Linux
 #[derive(Debug, Parser)]
 #[command(name = "tasuki", version, after_help = AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
-#[command(subcommands = [crate::postgresql::command()])]
+#[command(subcommands = [crate::postgresql::command()], group_commands = overview::TASKS)]
 pub struct CommandLine {
     /// Global options.
     #[command(flatten)]

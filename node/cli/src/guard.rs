@@ -22,7 +22,7 @@ const DEFAULT_RUN_DIR: &str = "/run/tasuki";
 /// The runtime directory. A non-default data directory gets its own, so that several servers on one machine
 /// do not collide.
 #[must_use]
-pub fn run_folder(data: &Path, given: Option<&Path>) -> PathBuf {
+pub fn runtime_dir(data: &Path, given: Option<&Path>) -> PathBuf {
     match given {
         Some(run) => run.to_owned(),
         None if data == Path::new(DEFAULT_DATA_DIR) => PathBuf::from(DEFAULT_RUN_DIR),
@@ -35,7 +35,7 @@ pub fn run_folder(data: &Path, given: Option<&Path>) -> PathBuf {
 pub fn run(options: &Options, arguments: &GuardArgs) -> ExitCode {
     log::without_waiting();
     let data = &options.data;
-    let run = run_folder(data, arguments.run.as_deref());
+    let run = runtime_dir(data, arguments.run.as_deref());
     // Initial values: the node sends the cluster's current timing once it runs.
     let timing = match Bootstrap::load(data) {
         Ok(Some(bootstrap)) => bootstrap.config().settings.timing.clone(),
@@ -83,3 +83,7 @@ pub fn run(options: &Options, arguments: &GuardArgs) -> ExitCode {
     };
     program::work(options, &tasuki)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::runtime_dir as run_folder;

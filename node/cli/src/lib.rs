@@ -61,7 +61,7 @@ mod web;
 pub mod witness;
 
 use std::{
-    io::{BufRead as _, IsTerminal as _},
+    io::{BufRead as _, IsTerminal as _, Read as _},
     path::PathBuf,
     process::ExitCode,
     sync::{Arc, atomic::Ordering},
@@ -84,6 +84,9 @@ use self::{
 
 /// Runs `tasuki config build`. The program supplies it, because the command line does not depend on the web manager.
 pub type ConfigBuilder = fn(Output, PathBuf, u16) -> LocalBoxFuture<'static, Result<(), AppError>>;
+
+/// The longest line that a terminal delivers.
+const MAX_ANSWER_BYTES: u64 = 4096;
 
 /// State that all commands share.
 struct Context {
@@ -139,7 +142,7 @@ impl Context {
         }
         self.out.say(question);
         let mut line = String::new();
-        let read = std::io::stdin().lock().read_line(&mut line);
+        let read = std::io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut line);
         read.map_err(|error| AppError::Failed(format!("the answer cannot be read: {error}")))?;
         Ok(Some(line))
     }

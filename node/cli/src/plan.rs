@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, OpenOptions, Permissions},
+    fs::{OpenOptions, Permissions},
     io::{self, Write as _},
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use serde_json::json;
 use tasuki_app::{
-    AppError,
+    AppError, input,
     plan::{self, MatrixRow, Plan, PlanScenario},
 };
 use tasuki_core::{
@@ -191,7 +191,8 @@ async fn save(context: &Context, file: &Path) -> Result<(), AppError> {
 
 fn read(file: &Path) -> Result<ClusterSnapshot, AppError> {
     let name = file.display().to_string();
-    let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{name}: {error}")))?;
+    let text = input::read_text(file, input::MAX_REGISTRY_MIB)
+        .map_err(|error| AppError::File(format!("{name}: {error}")))?;
     plan::read_snapshot(&text, &name)
 }
 

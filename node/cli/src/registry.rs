@@ -1,9 +1,9 @@
-//! `tasuki registry get | list | history | watch`; the backup commands are in `backup.rs`.
+//! `tasuki registry get | list | history | watch | hold-level`; the backup commands are in `backup.rs`.
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use tasuki_app::{AppError, registry::ItemView};
+use tasuki_app::{AppError, local::level_hold, registry::ItemView};
 use tasuki_core::events::EventLog;
 use tasuki_core::ids::Revision;
 
@@ -73,6 +73,12 @@ pub enum RegistryVerb {
         #[arg(long, conflicts_with = "dry_run")]
         yes: bool,
     },
+    /// Keep a downgrade possible: from its next start, this server holds the cluster at its feature level
+    HoldLevel {
+        /// Let the level rise again, from this server's next start
+        #[arg(long)]
+        release: bool,
+    },
     /// Manage the local registry: this server's record of its own components
     #[command(subcommand)]
     Local(LocalVerb),
@@ -98,12 +104,25 @@ pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(),
             })
         }
         RegistryVerb::Backup { file } => backup::create(context, file).await,
+        RegistryVerb::HoldLevel { release } => hold_level(context, !release),
         RegistryVerb::Backups => backup::list(context),
         RegistryVerb::Check { file } => backup::check(context, &file),
         RegistryVerb::Dump { file } => backup::dump(context, &file),
         RegistryVerb::Restore { file, dry_run, yes } => backup::restore(context, &file, dry_run, yes).await,
         RegistryVerb::Watch { prefix, after } => watch(context, prefix, after.map(Revision)).await,
     }
+}
+
+fn hold_level(context: &Context, held: bool) -> Result<(), AppError> {
+    if context.options.address.is_some() {
+        return Err(AppError::Invalid("a hold applies to this server, so it cannot have --address".into()));
+    }
+    let changed = level_hold::set(&context.options.data, held)?;
+    context.out.outcome(changed, &serde_json::json!({ "held": held }), |_| {
+        let effect =
+            if held { "holds the cluster at its feature level" } else { "lets the feature level rise" };
+        format!("from the next start of its node, this server {effect}")
+    })
 }
 
 pub(super) fn render_item(item: &ItemView) -> String {

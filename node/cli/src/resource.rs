@@ -8,7 +8,7 @@ use std::{
 
 use clap::{Subcommand, ValueEnum};
 use tasuki_app::{
-    AppError,
+    AppError, input,
     resources::{
         AffectedInstance,
         log::{OutputLine, OutputRequest},
@@ -270,7 +270,8 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
 /// Reads the file of `--file`; empty without one.
 pub(super) fn read_optional_file(file: Option<&Path>) -> Result<String, AppError> {
     let Some(file) = file else { return Ok(String::new()) };
-    std::fs::read_to_string(file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))
+    input::read_text(file, input::MAX_CONFIG_MIB)
+        .map_err(|error| AppError::File(format!("{}: {error}", file.display())))
 }
 
 async fn start(

@@ -194,7 +194,7 @@ fn leave(out: &Output, dir: &WitnessDirectory, cluster: &str, yes: bool) -> Resu
     };
     if !yes {
         return Err(AppError::Invalid(format!(
-            "leaving {cluster} permanently deletes this witness's data for it; use --yes, preferably after removing its [[witness]] from the configuration"
+            "leaving {cluster} permanently deletes this witness's data for it; use --yes to confirm"
         )));
     }
     dir.remove(&cluster_dir)?;

@@ -111,7 +111,7 @@ async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLi
         let Some(own) = config.servers.get(now.identity.server()).cloned() else {
             tracing::warn!(
                 cluster = now.identity.cluster(),
-                "this witness is no longer in the configuration; remove it here with `tasuki witness leave`"
+                "this witness is no longer in the configuration; remove it here with `tasuki witness leave CLUSTER --yes`"
             );
             continue;
         };

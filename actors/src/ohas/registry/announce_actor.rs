@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tasuki_core::registry::{Author, Command, State as Registry};
+use tasuki_core::registry::{Author, Command, State as Registry, level::KNOWN};
 
 use crate::{context::Context, follow::TaskGuard, propose::propose, task};
 
@@ -61,7 +61,7 @@ impl Actor for AnnounceActor {
 impl State {
     fn reconcile(&mut self, me: &ActorRef<AnnounceMsg>) {
         let registry = self.context.state();
-        if let Err(why) = check_level_supported(&self.context, &registry) {
+        if let Err(why) = check_level_supported(&registry) {
             if !self.stood_down {
                 self.stood_down = true;
                 let object = format!("server/{}", self.context.me());
@@ -86,12 +86,12 @@ impl State {
 }
 
 /// Fails if the cluster's feature level is above what this binary supports.
-pub(super) fn check_level_supported(context: &Context, registry: &Registry) -> Result<(), String> {
-    let (supported, level) = (context.options.speaks.level, registry.level());
-    if supported >= level {
+pub(super) fn check_level_supported(registry: &Registry) -> Result<(), String> {
+    let level = registry.level();
+    if level <= KNOWN {
         return Ok(());
     }
-    Err(format!("TSK-1841: this version supports feature level {supported}, but the cluster is at {level}"))
+    Err(format!("TSK-1841: this version supports feature level {KNOWN}, but the cluster is at {level}"))
 }
 
 /// The announcement that is due, if any, for the registered incarnation (R5).
@@ -103,13 +103,11 @@ fn announcement(context: &Context, registry: &Registry) -> Option<Command> {
     if presence.raft_id != context.options.raft_id || (context.options.role.runs_groups() && !presented) {
         return None;
     }
-    let supported = &context.options.speaks;
-    if presence.speaks.as_ref() != Some(supported) {
-        return Some(Command::Announce {
-            server,
-            incarnation: presence.incarnation,
-            speaks: supported.clone(),
-        });
+    let mut supported = context.options.speaks.clone();
+    // A hold keeps the level from rising. It must not exclude a member that can read the registry.
+    supported.level = supported.level.max(registry.level());
+    if presence.speaks.as_ref() != Some(&supported) {
+        return Some(Command::Announce { server, incarnation: presence.incarnation, speaks: supported });
     }
     let key = context.ports.peers.key().filter(|key| registry.awaits_key(&server, key))?;
     Some(Command::ShowKey { server, raft_id: presence.raft_id, key })
@@ -119,13 +117,13 @@ fn announcement(context: &Context, registry: &Registry) -> Option<Command> {
 mod tests {
     use tasuki_core::{
         ids::Incarnation,
-        registry::level::{KNOWN, Level, SupportedVersion},
+        registry::level::{Level, SupportedVersion},
     };
 
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// The server kiki, whose binary supports `level`.
+    /// The server kiki, held at `level`.
     async fn presented(machine: &Arc<Machine>, level: Level) -> Arc<Context> {
         let mut context = mock::node(mock::with_a_group(), machine);
         let options = Arc::get_mut(&mut context).map(|context| &mut context.options);
@@ -152,22 +150,34 @@ mod tests {
         assert_eq!(context.state().revision, revision);
     }
 
+    /// Starts the actor in a cluster that another version has raised to `level`.
+    async fn start_at(context: &Arc<Context>, level: Level) {
+        let speaks = SupportedVersion { level, version: "other".into() };
+        let announce =
+            Command::Announce { server: context.me().clone(), incarnation: Incarnation(1), speaks };
+        mock::tell(context, announce).await.expect("the incarnation is current");
+        mock::tell(context, Command::RaiseLevel { level }).await.expect("every member supports it");
+        mock::start(AnnounceActor, context.clone()).await;
+        tokio::time::sleep(context.timing().detect * 5).await;
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_program_that_is_too_old_for_the_registry_ends_once() {
         let machine = Machine::new();
-        let context = presented(&machine, Level::BASE).await;
-        let (server, incarnation) = (context.me().clone(), Incarnation(1));
-        let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("newer") };
-        mock::tell(&context, announce).await.expect("as the program before this one");
-        mock::tell(&context, Command::RaiseLevel { level: KNOWN }).await.expect("everybody reads it");
-        mock::start(AnnounceActor, context.clone()).await;
-        tokio::time::sleep(context.timing().detect * 5).await;
+        let context = presented(&machine, KNOWN).await;
+        start_at(&context, Level(KNOWN.0 + 1)).await;
         let done = machine.done();
         assert!(done.len() == 1 && done[0].contains("TSK-1841"), "{done:?}");
-        assert_eq!(
-            announced_version(&context),
-            Some(SupportedVersion::here("newer")),
-            "it says nothing more"
-        );
+        assert_eq!(announced_version(&context).map(|announced| announced.version).as_deref(), Some("other"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hold_below_the_level_of_the_cluster_holds_that_level() {
+        let machine = Machine::new();
+        let context = presented(&machine, Level::BASE).await;
+        start_at(&context, Level::RECIPES).await;
+        assert!(machine.done().is_empty(), "{:?}", machine.done());
+        let held = SupportedVersion { level: Level::RECIPES, ..context.options.speaks.clone() };
+        assert_eq!(announced_version(&context), Some(held));
     }
 }

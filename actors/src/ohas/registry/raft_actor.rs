@@ -76,7 +76,7 @@ impl Actor for RaftActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let store = open(&context).await?;
-        check_level_supported(&context, &store.state.borrow())?;
+        check_level_supported(&store.state.borrow())?;
         let (state, machine) = (store.state.clone(), store.machine.clone());
         let present = context.clone();
         let outside = RaftPorts {

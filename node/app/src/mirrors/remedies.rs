@@ -6,7 +6,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
     let code = problem.get(..8)?;
     Some(match code {
         "TSK-1807" => {
-            "replace the disk or repair it, then run `tasuki mirror rebuild`, which compares everything and copies the differences"
+            "replace the disk or repair it, then run `tasuki mirror rebuild NAME --server SERVER`, which compares everything and copies the differences"
         }
         "TSK-1820" => {
             "check the disk, or correct the path with `tasuki resource modify`; it is retried automatically"

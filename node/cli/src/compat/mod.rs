@@ -61,8 +61,8 @@ impl Family {
     /// The manual page that maps its commands to Tasuki's.
     fn doc_page(self) -> &'static str {
         match self {
-            Self::Clusterpro => "from-clusterpro.md",
-            Self::Oracle => "from-oracle.md",
+            Self::Clusterpro => "migrate/from-clusterpro.md",
+            Self::Oracle => "migrate/from-oracle.md",
         }
     }
 }

@@ -12,7 +12,7 @@ use tasuki_app::{
     config::{Push, differences},
     difference::unified,
     error::{Exit, Problem},
-    impact,
+    impact, input,
     plan::PlanScenario,
     secrets,
 };
@@ -227,13 +227,16 @@ async fn show_dry_run(
 
 fn origin(file: &Path) -> Option<Origin> {
     // A pipe has already been consumed, and has no revision line to update.
-    fs::metadata(file).ok()?.is_file().then(|| Origin::of(&fs::read_to_string(file).ok()?))?
+    fs::metadata(file)
+        .ok()?
+        .is_file()
+        .then(|| Origin::of(&input::read_text(file, input::MAX_CONFIG_MIB).ok()?))?
 }
 
 /// Updates the file's revision line after a push, so that it can be edited and pushed again.
 fn update_revision_line(context: &Context, file: &Path, revision: Revision) {
     let write = || {
-        let text = fs::read_to_string(file).ok()?;
+        let text = input::read_text(file, input::MAX_CONFIG_MIB).ok()?;
         let (span, origin) = (Origin::place(&text)?, Origin::of(&text)?);
         let line = Origin { revision, ..origin }.line();
         let open = || OpenOptions::new().write(true).open(file);

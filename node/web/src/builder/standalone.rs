@@ -215,7 +215,8 @@ impl StandaloneBuilder {
             }
             _ => {}
         }
-        fs::read_to_string(&self.path).map_err(|error| fault(error.to_string()))
+        tasuki_app::input::read_text(&self.path, tasuki_app::input::MAX_CONFIG_MIB)
+            .map_err(|error| fault(error.to_string()))
     }
 
     /// Writes the file and the changed scripts, and returns their paths.

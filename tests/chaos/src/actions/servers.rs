@@ -6,6 +6,7 @@ use crate::{cluster::NEW_PROGRAMS, history::Impact, machine::Machine};
 pub const ACTIONS: &[Action] = &[
     Action::new("standby", Operation, standby).on(ANY_SERVER),
     Action::new("shutdown", Operation, shutdown).on(ANY_SERVER).variants(&["command", "systemd", "cluster"]),
+    Action::new("hold-level", Operation, hold_level).on(ANY_SERVER),
     Action::new("upgrade", Operation, upgrade).on(ANY_MACHINE).variants(&["server", "node"]).at_once(),
     Action::new("rolling-upgrade", Operation, rolling_upgrade).at_once(),
 ];
@@ -53,12 +54,24 @@ fn start(step: &Context<'_>, server: &Machine) {
     step.cluster.sh(server, "systemctl start tasuki");
 }
 
-/// One step of `docs/upgrade.md`, which leaves the versions mixed.
+/// Restarts a node with a hold on the feature level, under which it runs until its next start.
+fn hold_level(step: &Context<'_>) {
+    // An older version lacks the command.
+    if !step.here("tasuki registry hold-level") {
+        return;
+    }
+    step.on_machine(Impact::Isolated);
+    step.here("pkill -f '^/usr/bin/tasuki node '");
+    step.hold();
+    step.here("tasuki registry hold-level --release");
+}
+
+/// One step of `docs/operate/upgrade.md`, which leaves the versions mixed.
 fn upgrade(step: &Context<'_>) {
     upgrade_machine(step, step.machine, step.how);
 }
 
-/// All of `docs/upgrade.md`: the idle servers, then the owner, and the witness last.
+/// All of `docs/operate/upgrade.md`: the idle servers, then the owner, and the witness last.
 fn rolling_upgrade(step: &Context<'_>) {
     let mut machines: Vec<&Machine> = step.cluster.machines.iter().collect();
     let witness = step.cluster.layout.witness.as_deref();

@@ -14,7 +14,7 @@ mod directory;
 mod error;
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{BufRead as _, BufReader, Read as _},
     path::Path,
 };
@@ -34,7 +34,7 @@ pub use self::{
     directory::{Kind, StoredBackup, keep, kept, write_to},
     error::BackupError,
 };
-use crate::local::registry::checksum;
+use crate::{input, local::registry::checksum};
 
 const MAGIC: &str = "tasuki-registry-backup";
 /// An upper bound on the length of the first two lines.
@@ -99,6 +99,12 @@ impl Backup {
     /// # Errors
     /// A description of the defect.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.starts_with(MAGIC.as_bytes()) && bytes.strip_suffix(b"\n").unwrap_or(bytes).ends_with(b"\r")
+        {
+            return Err(
+                "it is damaged: its lines end in a carriage return (CR); convert them to LF".to_owned()
+            );
+        }
         let (first, body) = split_line(bytes).ok_or(NOT_A_BACKUP)?;
         let sum = parse_checksum(first).ok_or(NOT_A_BACKUP)?;
         if checksum(body) != sum {
@@ -115,7 +121,8 @@ impl Backup {
     /// # Errors
     /// When it cannot be read, or is not an intact backup.
     pub fn open(file: &Path) -> Result<Self, BackupError> {
-        let bytes = fs::read(file).map_err(|source| BackupError::file(file, source))?;
+        let bytes =
+            input::read(file, input::MAX_REGISTRY_MIB).map_err(|source| BackupError::file(file, source))?;
         Self::read(&bytes).map_err(|why| BackupError::No { file: file.to_owned(), why })
     }
 

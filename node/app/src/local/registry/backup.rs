@@ -10,6 +10,7 @@ use serde::Serialize;
 use tasuki_core::{ids::ServerName, time::WallTime};
 
 use super::{LocalError, configured_path, decode, default_path, write_atomically};
+use crate::input;
 
 /// One backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -111,7 +112,7 @@ pub fn restore(
         return Err(LocalError::NodeRuns(data.to_owned()));
     }
     let no_backup = |why: String| LocalError::NoBackup { place: from.to_owned(), why };
-    let bytes = fs::read(from).map_err(|error| no_backup(error.to_string()))?;
+    let bytes = input::read(from, input::MAX_REGISTRY_MIB).map_err(|error| no_backup(error.to_string()))?;
     decode(&bytes, server).map_err(no_backup)?;
     let path = configured_path(data, server).ok().flatten().unwrap_or_else(|| default_path(data, server));
     let io = |source| LocalError::Files { place: path.clone(), source };

@@ -99,7 +99,7 @@ impl WitnessError {
                     .into()
             }
             Self::Damaged { place, .. } => format!(
-                "keep {} for analysis; with both servers up, run `tasuki witness leave` and join again: the leader \
+                "keep {} for analysis; with both servers up, run `tasuki witness leave CLUSTER --yes` and join again: the leader \
                  writes a new record",
                 place.display()
             ),
@@ -111,7 +111,7 @@ impl WitnessError {
             }
             Self::OtherRole { .. } => "use `tasuki witness join` and `tasuki witness`".into(),
             Self::Member { cluster, .. } => {
-                format!("nothing to do; to join again, run `tasuki witness leave {cluster}` first")
+                format!("nothing to do; to join again, run `tasuki witness leave {cluster} --yes` first")
             }
             Self::NoCluster { .. } => "`tasuki witness list` shows the clusters".into(),
             Self::Files { .. } => "make the directory readable and writable, with free space".into(),

@@ -10,6 +10,7 @@ use std::{
 use tasuki_app::{
     AppError,
     config::{Push, PushResult, ServerPush},
+    input,
 };
 use tasuki_core::config::{ClusterConfig, HeartbeatPath, ServerConfig};
 
@@ -53,13 +54,13 @@ fn find_config_file(dir: &Path) -> Result<PathBuf, AppError> {
     let file = found.ok_or_else(|| {
         AppError::File(format!("{} has no {}", dir.display(), CONFIG_FILE_NAMES.join(", no ")))
     })?;
-    let text =
-        std::fs::read(&file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
+    let text = input::read(&file, input::MAX_CONFIG_MIB)
+        .map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
     let begins = text.iter().find(|byte| !byte.is_ascii_whitespace() && !matches!(byte, 0xef | 0xbb | 0xbf));
     if begins == Some(&b'<') {
         return Err(unsupported(
             &format!("{} (the XML of CLUSTERPRO)", file.display()),
-            "write it as docs/from-clusterpro.md shows; nothing was changed",
+            "write it as docs/migrate/from-clusterpro.md shows; nothing was changed",
         ));
     }
     Ok(file)

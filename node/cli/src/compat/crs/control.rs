@@ -1,9 +1,9 @@
 //! `crsctl`: dispatch, and the resource commands. The commands for a server's own stack are in `stack`.
 
-use std::{collections::BTreeSet, fs, process::ExitCode};
+use std::{collections::BTreeSet, process::ExitCode};
 
 use tasuki_app::{
-    AppError,
+    AppError, input,
     resources::{AffectedInstance, view::ResourceView},
     status::GroupStatus,
 };
@@ -283,8 +283,10 @@ async fn enable(context: &Context, enabled: bool, args: &[String]) -> Result<(),
 fn collect_attributes(given: &ParsedArgs) -> Result<Vec<(String, String)>, AppError> {
     let mut texts = Vec::new();
     if let Some(file) = given.value("-file") {
-        let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{file}: {error}")))?;
-        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let text = input::read_text(file.as_ref(), input::MAX_CONFIG_MIB)
+            .map_err(|error| AppError::File(format!("{file}: {error}")))?;
+        let lines =
+            text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         texts.extend(lines.map(str::to_owned));
     }
     texts.extend(given.value("-attr").into_iter().flat_map(split_top_level));

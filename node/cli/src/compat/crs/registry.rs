@@ -36,8 +36,8 @@ const CONFIG_SPEC: CommandSpec = CommandSpec {
         ("-delete", "every server has a copy of the registry: `tasuki server remove` removes a server"),
         ("-replace", "a server that lost its copy restores it automatically"),
         ("-repair", "a server that lost its copy restores it automatically"),
-        ("-upgrade", "the feature level rises automatically with the members: docs/upgrade.md"),
-        ("-downgrade", "TASUKI_HOLD_LEVEL holds it at an older level: docs/upgrade.md"),
+        ("-upgrade", "the feature level rises automatically with the members: docs/operate/upgrade.md"),
+        ("-downgrade", "`tasuki registry hold-level` keeps a downgrade possible: docs/operate/upgrade.md"),
         ("-backuploc", "`ocrconfig -export FILE` writes a backup wherever you like"),
     ],
 };
