@@ -187,7 +187,8 @@ pub fn credentials(certificate: &Path) -> Result<Credentials, AppError> {
 }
 
 fn read(path: &Path) -> Result<String, AppError> {
-    fs::read_to_string(path).map_err(|error| AppError::File(format!("{}: {error}", path.display())))
+    tasuki_app::input::read_text(path, tasuki_app::input::MAX_CONFIG_MIB)
+        .map_err(|error| AppError::File(format!("{}: {error}", path.display())))
 }
 
 /// Resolves `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`, where the address may be a host name.

@@ -28,7 +28,7 @@ use tasuki_app::{
     wall_now,
     wording::{self, Wording},
 };
-use tasuki_core::ids::{Fingerprint, Lineage};
+use tasuki_core::ids::{Fingerprint, Lineage, ServerName};
 use tasuki_identity::key_of;
 use tasuki_proto::{Call, Watch, codec::BytesCodec};
 use tokio::time::sleep;
@@ -80,6 +80,23 @@ macro_rules! calls {
 /// Converts a request field.
 pub(super) fn asked<T: OnWire<M>, M>(field: M) -> Result<T, AppError> {
     T::from_wire(field).map_err(malformed_request)
+}
+
+/// Refuses the name of another server in a request that only the answering server carries out.
+pub(super) fn must_be_local<'a>(
+    app: &App,
+    by: &Caller,
+    named: impl IntoIterator<Item = &'a ServerName>,
+) -> Result<(), AppError> {
+    for server in named {
+        let (_, local) = app.server_list(by)?;
+        if *server != local {
+            return Err(AppError::Invalid(format!(
+                "this request applies only to {local}, which received it, but it names {server}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The error for a malformed request.

@@ -88,9 +88,10 @@ macro_rules! open_messages {
             }
 
             fn from_wire(message: wire::$wire) -> std::result::Result<Self, Malformed> {
+                let wire::$wire { $($same,)* $($($theirs,)*)? } = message;
                 let mut ours = Self::default();
-                $(ours.$same = OnWire::from_wire(message.$same)?;)*
-                $($(ours.$field = OnWire::from_wire(message.$theirs)?;)*)?
+                $(ours.$same = OnWire::from_wire($same)?;)*
+                $($(ours.$field = OnWire::from_wire($theirs)?;)*)?
                 Ok(ours)
             }
         }

@@ -20,8 +20,8 @@ calls! {
 
 /// Serves the stream that lasts as long as a program is a member.
 pub(super) fn serve_members(served: &mut HandlerTable) {
-    served.hold("crew_join", |app, by, near, request: JoinCrewRequest| {
-        Ok(app.crew_join(&by, near, (request.name, request.says))?.boxed())
+    served.hold("crew_join", |app, by, near, JoinCrewRequest { name, says }| {
+        Ok(app.crew_join(&by, near, (name, says))?.boxed())
     });
 }
 

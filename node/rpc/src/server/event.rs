@@ -11,8 +11,8 @@ use crate::client::{Client, ResponseStream};
 
 /// Registers the handlers.
 pub(super) fn serve(served: &mut HandlerTable) {
-    served.follow("event_watch", |app, by, request: WatchEventsRequest| {
-        Ok(app.event_watch(&by, request.object, request.from_revision.map(Revision))?.boxed())
+    served.follow("event_watch", |app, by, WatchEventsRequest { object, from_revision }| {
+        Ok(app.event_watch(&by, object, from_revision.map(Revision))?.boxed())
     });
 }
 

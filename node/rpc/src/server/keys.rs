@@ -2,6 +2,7 @@
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
+    AppError,
     keys::{KeyUpdate, KeysReport},
     member_certificates::Certificates,
 };
@@ -20,8 +21,12 @@ calls! {
     /// The calling member's next step in a rotation.
     fn keys_collect(
         public_key: Vec<u8>, first: Fingerprint, second: Option<Fingerprint>, stage: Option<Stage>
-    ) -> KeyUpdate = CollectKeysRequest,
-        |app, by| app.keys_collect(&by, &public_key, first, second.zip(stage)).await;
+    ) -> KeyUpdate = CollectKeysRequest, |app, by| {
+        if second.is_some() && stage.is_none() {
+            return Err(AppError::Invalid("`second` needs a `stage`".to_owned()));
+        }
+        app.keys_collect(&by, &public_key, first, second.zip(stage)).await
+    };
     /// Renews the calling member's certificates, if they are due.
     fn keys_certify(public_key: Vec<u8>, until_ms: WallTime, next_key: Vec<u8>) -> Certificates = CertifyRequest,
         |app, by| app.keys_certify(&by, &public_key, until_ms, &next_key).await;

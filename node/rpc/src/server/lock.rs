@@ -30,9 +30,9 @@ pub(super) fn serve_holders(served: &mut HandlerTable) {
         let TakeLockRequest { name, says, wait_ms } = request;
         Ok(app.lock_take(&by, near, (name, says), wait_ms.map(Duration::from_millis))?.boxed())
     });
-    served.answer_by_pid("lock_confine", |app, by, caller, request: ConfineJobRequest| async move {
-        let process = caller.map(|parent| JobProcess { parent, pid: request.pid });
-        app.lock_confine(&by, &request.claim, process).await
+    served.answer_by_pid("lock_confine", |app, by, caller, ConfineJobRequest { claim, pid }| async move {
+        let process = caller.map(|parent| JobProcess { parent, pid });
+        app.lock_confine(&by, &claim, process).await
     });
 }
 

@@ -7,15 +7,20 @@ use tasuki_app::{
 use tasuki_proto::v1::CollectLogsRequest;
 
 use super::{
-    calls::{HandlerTable, asked},
+    calls::{HandlerTable, asked, must_be_local},
     convert::OnWire as _,
 };
 use crate::client::{Client, ResponseStream};
 
 /// Registers the handlers.
 pub(super) fn serve(served: &mut HandlerTable) {
-    served
-        .follow("log_collect", |app, by, request: CollectLogsRequest| app.log_collect(&by, asked(request)?));
+    served.follow("log_collect", |app, by, request: CollectLogsRequest| {
+        let wanted: CollectRequest = asked(request)?;
+        if wanted.here {
+            must_be_local(&app, &by, &wanted.servers)?;
+        }
+        app.log_collect(&by, wanted)
+    });
 }
 
 impl Client {

@@ -15,7 +15,7 @@ use tasuki_core::{
 use tasuki_proto::v1 as wire;
 
 use super::{
-    calls::{HandlerTable, malformed_request},
+    calls::{HandlerTable, asked, malformed_request, must_be_local},
     convert::{Malformed, OnWire as _},
 };
 use crate::client::Client;
@@ -42,8 +42,11 @@ pub(super) fn serve_requests(served: &mut HandlerTable) {
     served.answer("mirror_order", |app, by, request: wire::MirrorOrderRequest| async move {
         // Authorises before parsing, so that a viewer gets no parse errors.
         by.must_be(Role::Operator)?;
-        let (volume, here) = (VolumeName::new(request.volume.as_str()), request.here);
-        let mirror_request = request_from_wire(request).map_err(malformed_request)?;
+        let server: Option<ServerName> = asked(request.server.clone())?;
+        let (volume, mirror_request, here) = request_from_wire(request)?;
+        if mirror_request == MirrorRequest::Mend {
+            must_be_local(&app, &by, &server)?;
+        }
         app.mirror_order(&by, &volume, mirror_request, here).await
     });
 }
@@ -126,20 +129,33 @@ pub(super) fn request_to_wire(
     }
 }
 
-fn request_from_wire(request: wire::MirrorOrderRequest) -> Result<MirrorRequest, Malformed> {
-    let server = Option::from_wire(request.server)?;
-    Ok(match request.order.as_str() {
-        "rebuild" => MirrorRequest::Rebuild { server, full: request.full, discard: request.discard },
-        "verify" => MirrorRequest::Verify { server, repair: request.repair },
-        "repair" if request.source.is_empty() => return Err(Malformed("source")),
-        "repair" => MirrorRequest::Repair { server, from: ServerName::new(request.source) },
-        "stop" => MirrorRequest::Stop,
-        "pause" => MirrorRequest::Pause,
-        "resume" => MirrorRequest::Resume,
-        "resize" => MirrorRequest::Resize,
-        "mend" => MirrorRequest::Mend,
-        _ => return Err(Malformed("order")),
-    })
+/// The inverse of [`request_to_wire`]. An order refuses a field unless it uses it, or does what it asks for anyway.
+/// A disk has at most two replicas, so an order for its link concerns either `server`.
+fn request_from_wire(
+    request: wire::MirrorOrderRequest,
+) -> Result<(VolumeName, MirrorRequest, bool), AppError> {
+    let wire::MirrorOrderRequest { volume, order, server, full, discard, repair, here, source } = request;
+    let given = [("full", full), ("discard", discard), ("repair", repair), ("source", !source.is_empty())];
+    let server = asked(server)?;
+    let (request, accepted): (_, &[&str]) = match order.as_str() {
+        "rebuild" => (MirrorRequest::Rebuild { server, full, discard }, &["full", "discard"]),
+        "verify" => (MirrorRequest::Verify { server, repair }, &["full", "repair"]),
+        "repair" if source.is_empty() => return Err(malformed_request(Malformed("source"))),
+        "repair" => (
+            MirrorRequest::Repair { server, from: ServerName::new(source) },
+            &["full", "discard", "repair", "source"],
+        ),
+        "stop" => (MirrorRequest::Stop, &[]),
+        "pause" => (MirrorRequest::Pause, &[]),
+        "resume" => (MirrorRequest::Resume, &[]),
+        "resize" => (MirrorRequest::Resize, &[]),
+        "mend" => (MirrorRequest::Mend, &[]),
+        _ => return Err(malformed_request(Malformed("order"))),
+    };
+    match given.iter().find(|(field, is_given)| *is_given && !accepted.contains(field)) {
+        Some((field, _)) => Err(AppError::Invalid(format!("the order `{order}` does not take `{field}`"))),
+        None => Ok((VolumeName::new(volume), request, here)),
+    }
 }
 
 #[cfg(test)]
@@ -244,12 +260,15 @@ mod tests {
             MirrorRequest::Resize,
             MirrorRequest::Mend,
         ] {
-            assert_eq!(request_from_wire(request_to_wire(&volume, &request, true)), Ok(request));
+            assert_eq!(
+                request_from_wire(request_to_wire(&volume, &request, true)),
+                Ok((volume.clone(), request, true))
+            );
         }
         let unknown = wire::MirrorOrderRequest { order: "explode".into(), ..Default::default() };
-        assert_eq!(request_from_wire(unknown), Err(Malformed("order")));
+        assert_eq!(request_from_wire(unknown), Err(malformed_request(Malformed("order"))));
         let no_source = wire::MirrorOrderRequest { order: "repair".into(), ..Default::default() };
-        assert_eq!(request_from_wire(no_source), Err(Malformed("source")));
+        assert_eq!(request_from_wire(no_source), Err(malformed_request(Malformed("source"))));
     }
     #[test]
     fn an_order_result_round_trips() {

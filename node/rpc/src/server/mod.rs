@@ -1,5 +1,9 @@
 //! The gRPC front end, `tasuki.v1`. It only translates to and from the service layer. Each service has one
 //! file, with an entry for each call and message.
+//!
+//! Every request is destructured without `..`, so a field that is neither used nor refused does not compile.
+
+#![deny(unused_variables)]
 
 // These come first, because the other modules use their macros.
 #[macro_use]

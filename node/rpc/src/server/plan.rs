@@ -1,7 +1,5 @@
 //! `tasuki.v1.Plan`: forecasts and explanations.
 
-use std::mem::take;
-
 use tasuki_app::{
     AppError,
     explain::Explanation,
@@ -15,7 +13,7 @@ use tasuki_proto::v1::ForecastRequest;
 use tasuki_storage::json::Json;
 
 use super::{
-    calls::{HandlerTable, asked},
+    calls::{HandlerTable, malformed_request},
     convert::{Malformed, OnWire},
 };
 use crate::client::Client;
@@ -35,9 +33,9 @@ calls! {
 
 /// The forecast, whose configuration stays text until the service layer checks it.
 pub(super) fn serve_forecast(served: &mut HandlerTable) {
-    served.answer("plan_forecast", |app, by, mut request: ForecastRequest| async move {
-        let (config, file) = (take(&mut request.config), take(&mut request.file));
-        app.plan_forecast_with(&by, asked(request)?, &config, &file).await
+    served.answer("plan_forecast", |app, by, request: ForecastRequest| async move {
+        let (scenario, config, file) = split_forecast(request).map_err(malformed_request)?;
+        app.plan_forecast_with(&by, scenario, &config, &file).await
     });
 }
 
@@ -68,19 +66,37 @@ impl OnWire<ForecastRequest> for PlanScenario {
     }
 
     fn from_wire(request: ForecastRequest) -> Result<Self, Malformed> {
-        Ok(Self {
-            config: None,
-            wishes: None,
-            server_down: OnWire::from_wire(request.server_down)?,
-            server_up: OnWire::from_wire(request.server_up)?,
-            standby: OnWire::from_wire(request.standby)?,
-            resumed: OnWire::from_wire(request.resume)?,
-            cable_cut: OnWire::from_wire(request.cable_cut)?,
-            moved: OnWire::from_wire(request.r#move)?,
-            started: OnWire::from_wire(request.start)?,
-            stopped: OnWire::from_wire(request.stop)?,
-        })
+        split_forecast(request).map(|(scenario, ..)| scenario)
     }
+}
+
+/// The scenario without its configuration, the text of that, and the name of its file.
+fn split_forecast(request: ForecastRequest) -> Result<(PlanScenario, String, String), Malformed> {
+    let ForecastRequest {
+        config,
+        file,
+        server_down,
+        server_up,
+        standby,
+        resume,
+        cable_cut,
+        r#move,
+        start,
+        stop,
+    } = request;
+    let scenario = PlanScenario {
+        config: None,
+        wishes: None,
+        server_down: OnWire::from_wire(server_down)?,
+        server_up: OnWire::from_wire(server_up)?,
+        standby: OnWire::from_wire(standby)?,
+        resumed: OnWire::from_wire(resume)?,
+        cable_cut: OnWire::from_wire(cable_cut)?,
+        moved: OnWire::from_wire(r#move)?,
+        started: OnWire::from_wire(start)?,
+        stopped: OnWire::from_wire(stop)?,
+    };
+    Ok((scenario, config, file))
 }
 
 messages! {

@@ -2,8 +2,8 @@
 
 use futures::StreamExt as _;
 use tasuki_app::{
-    AppError,
-    registry::{ItemView, WatchedChange},
+    App, AppError, Caller,
+    registry::{HISTORY_SHOWN, ItemView, WatchedChange},
 };
 use tasuki_core::{ids::Revision, registry::Change};
 use tasuki_proto::v1::WatchRegistryRequest;
@@ -17,12 +17,27 @@ calls! {
     /// The objects under a key prefix, and the revision they were read at.
     fn registry_list(prefix: String) -> (Vec<ItemView>, Revision) = ListKeysRequest,
         |app, by| app.registry_list(&by, &prefix).await;
-    /// The latest changes that concern a name, or a key prefix.
+    /// The latest changes that concern a name, a key prefix, or both.
     fn registry_history(prefix: String, limit: Option<usize>, name: Option<String>) -> Vec<Change> = HistoryRequest,
         |app, by| match name {
-            Some(name) => app.history(&by, &name, limit),
+            Some(name) if prefix.is_empty() => app.history(&by, &name, limit),
+            Some(name) => history_under(&app, &by, &name, &prefix, limit),
             None => app.registry_history(&by, &prefix, limit),
         };
+}
+
+/// The latest changes that match both filters.
+fn history_under(
+    app: &App,
+    by: &Caller,
+    name: &str,
+    prefix: &str,
+    limit: Option<usize>,
+) -> Result<Vec<Change>, AppError> {
+    let mut changes = app.history(by, name, Some(usize::MAX))?;
+    let under = app.registry_history(by, prefix, Some(usize::MAX))?;
+    changes.retain(|change| under.binary_search_by_key(&change.revision, |it| it.revision).is_ok());
+    Ok(changes.split_off(changes.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN))))
 }
 
 /// Serves the stream of changes.

@@ -14,6 +14,8 @@ use tasuki_core::{
     time::WallTime,
 };
 
+use super::calls::must_be_local;
+
 calls! {
     /// Adds a resource to the configuration; `text` has more of its keys, as in the file.
     fn resource_add(name: String, r#type: String, attributes: Vec<(String, String)>, text: String, dry_run: bool)
@@ -49,8 +51,12 @@ calls! {
         |app, by| app.resource_status(&by, name.as_ref());
     /// The last lines that a resource's programs printed.
     fn resource_log(name: ResourceName, server: Option<ServerName>, lines: Option<usize>, since_ms: WallTime, here: bool)
-        -> ResourceOutput = ResourceLogRequest,
-        |app, by| app.resource_log(&by, OutputRequest { name, server, lines, since: since_ms, here }).await;
+        -> ResourceOutput = ResourceLogRequest, |app, by| {
+            if here {
+                must_be_local(&app, &by, &server)?;
+            }
+            app.resource_log(&by, OutputRequest { name, server, lines, since: since_ms, here }).await
+        };
 }
 
 messages! {

@@ -74,7 +74,8 @@ impl TieBreak for TieBreakService {
         &self,
         request: Request<wire::ReadTieBreakRequest>,
     ) -> Result<Response<wire::ReadTieBreakResponse>, Status> {
-        self.check_lineage(&request.get_ref().lineage)?;
+        let wire::ReadTieBreakRequest { lineage } = request.into_inner();
+        self.check_lineage(&lineage)?;
         let record = self.with_record(RecordFile::read).await?;
         Ok(Response::new(wire::ReadTieBreakResponse { record: record.as_ref().map(record_out) }))
     }
@@ -83,8 +84,8 @@ impl TieBreak for TieBreakService {
         &self,
         request: Request<wire::SwapTieBreakRequest>,
     ) -> Result<Response<wire::SwapTieBreakResponse>, Status> {
-        self.check_lineage(&request.get_ref().lineage)?;
-        let wire::SwapTieBreakRequest { from, to, .. } = request.into_inner();
+        let wire::SwapTieBreakRequest { lineage, from, to } = request.into_inner();
+        self.check_lineage(&lineage)?;
         let from = from.map(record_in).transpose().map_err(Status::invalid_argument)?;
         let to = to.ok_or_else(|| Status::invalid_argument("the request lacks the new record"))?;
         let to = record_in(to).map_err(Status::invalid_argument)?;

@@ -16,7 +16,7 @@ use crate::client::{Client, malformed_response};
 
 pub(super) fn serve(served: &mut HandlerTable) {
     served
-        .answer("cluster_report", |app, by, _: VerdictRequest| async move { app.cluster_report(&by).await });
+        .answer("cluster_report", |app, by, VerdictRequest {}| async move { app.cluster_report(&by).await });
 }
 
 impl Client {

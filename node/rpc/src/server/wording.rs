@@ -14,8 +14,8 @@ use super::{
 use crate::client::Client;
 
 pub(super) fn serve(served: &mut HandlerTable) {
-    served.answer("events", |app, by, request: WordingEventsRequest| async move {
-        Ok(app.events(&by)?.since(request.from_revision.map(Revision), request.from_alert))
+    served.answer("events", |app, by, WordingEventsRequest { from_revision, from_alert }| async move {
+        Ok(app.events(&by)?.since(from_revision.map(Revision), from_alert))
     });
 }
 
