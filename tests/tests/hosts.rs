@@ -43,6 +43,7 @@ mod fault_vote_elsewhere;
 mod fault_witness;
 mod mirror_postgres;
 mod network_lab;
+mod promised_output;
 mod released;
 mod tutorial_pacemaker;
 mod tutorial_proxy;

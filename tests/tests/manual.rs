@@ -1,4 +1,4 @@
-//! Checks the manual against the repository: links, commands, default ports and page lengths.
+//! Checks the manual, and the remedies in the source, against the product: links, commands, keys and ports.
 
 use std::{
     collections::BTreeSet,
@@ -13,6 +13,25 @@ const MAX_LINES: usize = 300;
 
 /// Generated references, which may exceed [`MAX_LINES`].
 const GENERATED: [&str; 3] = ["docs/configuration.md", "docs/grpc.md", "docs/errors/README.md"];
+
+/// Names that are assigned a value, but not in a cluster's configuration.
+const FOREIGN_KEYS: &[&str] = &[
+    // Databases.
+    "archive_mode",
+    "ignore_db_dirs",
+    "wal_level",
+    // Resource and fence agents.
+    "force_unmount",
+    "monapi",
+    "port_as_ip",
+    "start_opts",
+    // The settings of `tasuki log collect`.
+    "most_mib",
+    "sessions",
+    "together_mib",
+    // gRPC.
+    "repair",
+];
 
 /// `tasuki lab` binds this port on loopback only, so no firewall needs it.
 const LAB_RESERVATION_PORT: u16 = 29000;
@@ -42,30 +61,46 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
 /// The path and text of every page.
 fn pages() -> Vec<(PathBuf, String)> {
     let mut paths = files(&root().join("docs"), "md");
-    paths.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    paths.extend(
+        ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)),
+    );
     paths.iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
-/// Splits a page into the text outside code blocks and the text of its shell blocks.
-fn prose_and_shell(page: &str) -> (String, String) {
-    let (mut prose, mut shell) = (Vec::new(), Vec::new());
+/// The path of every source file of the product, and its text without tests and with continued strings joined.
+fn sources() -> Vec<(PathBuf, String)> {
+    let read = |path: PathBuf| {
+        let text = fs::read_to_string(&path).unwrap();
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        (path, product.split("\\\n").map(str::trim_start).collect())
+    };
+    files(&root(), "rs").into_iter().map(read).collect()
+}
+
+fn code_spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+/// Splits a page into the text outside code blocks and the text of its blocks in some languages.
+fn prose_and_blocks(page: &str, languages: &[&str]) -> (String, String) {
+    let (mut prose, mut blocks) = (Vec::new(), Vec::new());
     let mut language = None;
     for line in page.lines() {
         match (line.trim_start().strip_prefix("```"), language) {
             (Some(opened), None) => language = Some(opened),
             (Some(_), Some(_)) => language = None,
             (None, None) => prose.push(line),
-            (None, Some("sh" | "bash" | "console")) => shell.push(line),
+            (None, Some(language)) if languages.contains(&language) => blocks.push(line),
             (None, Some(_)) => {}
         }
     }
-    (prose.join("\n"), shell.join("\n"))
+    (prose.join("\n"), blocks.join("\n"))
 }
 
 /// The anchors that GitHub derives from a page's headings.
 fn anchors(page: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    let (prose, _) = prose_and_shell(page);
+    let (prose, _) = prose_and_blocks(page, &[]);
     for heading in prose.lines().filter(|line| line.starts_with('#')) {
         let mut base = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         base.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
@@ -79,11 +114,18 @@ fn anchors(page: &str) -> BTreeSet<String> {
     found
 }
 
+fn resolves(target: &Path, anchor: &str) -> bool {
+    match anchor {
+        "" => target.exists(),
+        _ => fs::read_to_string(target).is_ok_and(|text| anchors(&text).contains(anchor)),
+    }
+}
+
 #[test]
 fn relative_links_and_anchors_resolve() {
     let mut broken = Vec::new();
     for (path, page) in pages() {
-        let (prose, _) = prose_and_shell(&page);
+        let (prose, _) = prose_and_blocks(&page, &[]);
         let outside_code: String = prose.split('`').step_by(2).collect();
         for rest in outside_code.split("](").skip(1) {
             let link = rest.split(')').next().unwrap();
@@ -92,12 +134,7 @@ fn relative_links_and_anchors_resolve() {
             }
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
-            let resolves = if anchor.is_empty() {
-                target.exists()
-            } else {
-                fs::read_to_string(&target).is_ok_and(|text| anchors(&text).contains(anchor))
-            };
-            if !resolves {
+            if !resolves(&target, anchor) {
                 broken.push(format!("{}: {link}", path.display()));
             }
         }
@@ -134,26 +171,80 @@ fn unknown_argument<'a>(program: &Command, arguments: &'a str) -> Option<&'a str
     None
 }
 
+/// Every inline code span of the manual and of the source, and every line of the manual's blocks in some languages.
+fn code_lines(languages: &[&str]) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    for (path, page) in pages() {
+        let (prose, blocks) = prose_and_blocks(&page, languages);
+        let blocks = blocks.replace("\\\n", " ");
+        found.extend(code_spans(&prose).chain(blocks.lines()).map(|line| (path.clone(), line.to_owned())));
+    }
+    for (path, source) in sources() {
+        let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
+        found.extend(code.flat_map(code_spans).map(|span| (path.clone(), span.to_owned())));
+    }
+    found
+}
+
 #[test]
 fn commands_name_existing_subcommands_and_flags() {
     let mut program = CommandLine::command();
     program.build();
     let mut unknown = Vec::new();
-    for (path, page) in pages() {
-        let (prose, shell) = prose_and_shell(&page);
-        let shell = shell.replace("\\\n", " ");
-        for line in prose.split('`').skip(1).step_by(2).chain(shell.lines()) {
-            let code = line.split(" #").next().unwrap();
-            for command in code.split(['|', ';', '&', '(', ')']) {
-                let command = command.trim_start().trim_start_matches("$ ").trim_start_matches("sudo ");
-                let arguments = command.strip_prefix("tasuki ").unwrap_or_default();
-                if let Some(arg) = unknown_argument(&program, arguments) {
-                    unknown.push(format!("{}: {arg} in `{command}`", path.display()));
-                }
+    for (path, line) in code_lines(&["sh", "bash", "console"]) {
+        let code = line.split(" #").next().unwrap();
+        for command in code.split(['|', ';', '&', '(', ')']) {
+            let command = command.trim_start().trim_start_matches("$ ").trim_start_matches("sudo ");
+            let arguments = command.strip_prefix("tasuki ").unwrap_or_default();
+            if let Some(arg) = unknown_argument(&program, arguments) {
+                unknown.push(format!("{}: {arg} in `{command}`", path.display()));
             }
         }
     }
     assert!(unknown.is_empty(), "unknown subcommands or flags: {unknown:#?}");
+}
+
+#[test]
+fn assignments_name_keys_of_the_reference() {
+    let reference = fs::read_to_string(root().join("docs/configuration.md")).unwrap();
+    let (reference, _) = prose_and_blocks(&reference, &[]);
+    let is_in_key = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    let keys = code_spans(&reference).flat_map(|span| span.split(|c| !is_in_key(c)));
+    let keys: BTreeSet<&str> = keys.chain(FOREIGN_KEYS.iter().copied()).collect();
+    let mut unknown = code_lines(&["toml"]);
+    unknown.retain(|(_, line)| {
+        line.split_once(" = ").is_some_and(|(key, _)| key.chars().all(is_in_key) && !keys.contains(key))
+    });
+    assert!(unknown.is_empty(), "neither in docs/configuration.md nor in FOREIGN_KEYS: {unknown:#?}");
+}
+
+#[test]
+fn the_source_names_existing_pages() {
+    let mut broken = Vec::new();
+    for (path, source) in sources() {
+        let words = source.split(|c: char| !c.is_ascii_alphanumeric() && !"/.-_#".contains(c));
+        for link in words.filter(|word| word.starts_with("docs/") && word.contains(".md")) {
+            let link = link.trim_end_matches('.');
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            if !file.contains("TSK-nnnn") && !resolves(&root().join(file), anchor) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+#[test]
+fn every_page_is_in_an_index() {
+    let docs = root().join("docs");
+    let mut unlisted = files(&docs, "md");
+    unlisted.retain(|page| {
+        let directory = page.ancestors().find(|directory| directory.join("README.md").exists()).unwrap();
+        let link = format!("]({})", page.strip_prefix(directory).unwrap().display());
+        !page.ends_with("README.md")
+            && !fs::read_to_string(directory.join("README.md")).unwrap().contains(&link)
+    });
+    assert!(unlisted.is_empty(), "the site would lack these pages: {unlisted:#?}");
 }
 
 /// The numbers from 29000 to 29999 in a line.
@@ -171,11 +262,11 @@ fn the_port_table_lists_exactly_the_default_ports() {
         defaults.extend(constants.flat_map(ports));
     }
     defaults.remove(&LAB_RESERVATION_PORT);
-    let page = fs::read_to_string(root().join("docs/deploy.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/install/deploy.md")).unwrap();
     let rows = page.lines().skip_while(|line| !line.starts_with("| port |"));
     let listed: BTreeSet<u16> = rows.take_while(|line| line.starts_with('|')).flat_map(ports).collect();
-    assert!(!listed.is_empty(), "docs/deploy.md has no table of ports");
-    assert_eq!(listed, defaults, "docs/deploy.md (left) differs from the source (right)");
+    assert!(!listed.is_empty(), "docs/install/deploy.md has no table of ports");
+    assert_eq!(listed, defaults, "docs/install/deploy.md (left) differs from the source (right)");
 }
 
 #[test]

@@ -1,9 +1,14 @@
-//! The public interface (`tests/promises`): gRPC calls and fields, commands and flags, and configuration
-//! keys. Anything that was ever on main must stay, so the lists only grow.
+//! The public interface (`tests/promises`): gRPC calls and fields, commands and flags, configuration
+//! keys, and the kinds of events. Anything that was ever on main must stay, so the lists only grow.
 //!
 //! `UPDATE=1 cargo test -p tasuki-tests --test structure promises` adds new entries.
 
-use std::{collections::BTreeSet, env, fs, path::Path};
+mod events;
+mod keys;
+mod list;
+mod requests;
+
+use std::{collections::BTreeSet, fs, path::Path};
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use prost::Message as _;
@@ -12,35 +17,8 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 use tasuki_cli::args::CommandLine;
-use tasuki_config::Code;
 
-/// The suffix of a required entry.
-const NEEDED: &str = " needed";
-
-/// Compares the current interface with the recorded one.
-fn keeps(list: &str, now: &BTreeSet<String>) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("promises").join(list);
-    let promised: BTreeSet<String> = fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
-    // A required entry may become optional.
-    let is_kept = |line: &&String| {
-        now.contains(*line) || line.strip_suffix(NEEDED).is_some_and(|line| now.contains(line))
-    };
-    let lost: Vec<&String> = promised.iter().filter(|line| !is_kept(line)).collect();
-    assert!(lost.is_empty(), "programs rely on this, and it is gone or different: {lost:#?}");
-    let new: Vec<&String> = now.difference(&promised).collect();
-    let more_is_asked: Vec<&&String> = new
-        .iter()
-        .filter(|line| line.ends_with(NEEDED))
-        .filter(|line| line.rsplitn(3, ' ').last().is_some_and(|command| promised.contains(command)))
-        .collect();
-    assert!(more_is_asked.is_empty(), "scripts do not give this: {more_is_asked:#?}");
-    if env::var_os("UPDATE").is_some() {
-        let all: Vec<&str> = promised.union(now).map(String::as_str).collect();
-        fs::write(&file, all.join("\n") + "\n").unwrap();
-        return;
-    }
-    assert!(new.is_empty(), "new, and promised from now on (UPDATE=1 writes it into {list}): {new:#?}");
-}
+use self::list::{NEEDED, keeps};
 
 #[test]
 fn every_call_and_field_that_was_there_is_there() {
@@ -134,65 +112,49 @@ fn walk(command: &Command, path: &str, now: &mut BTreeSet<String>) {
     }
 }
 
-/// Tables within others, as `everything.toml` has none.
-const WITHIN: &str = r#"
-[cluster]
-name = "all"
-[cluster.timing]
-zzzzzzzz = 1
-[[network]]
-name = "n"
-subnet = "10.1.0.0/24"
-use = "public"
-[[server]]
-name = "kiki"
-addresses = { n = "10.1.0.1" }
-[[heartbeat]]
-kind = "lan"
-network = "n"
-[[fence]]
-name = "agent"
-kind = "agent"
-program = "fence_ipmilan"
-zzzzzzzz = 1
-[[fence]]
-name = "script"
-kind = "script"
-program = "/a"
-zzzzzzzz = 1
-[[fence]]
-name = "reservation"
-kind = "reservation"
-devices = ["/dev/sdb"]
-zzzzzzzz = 1
-[[type]]
-name = "t"
-base = "exec"
-attributes = { WORD = { kind = "string", zzzzzzzz = 1 } }
-[[group]]
-name = "g"
-servers = ["kiki"]
-[[group.resource]]
-name = "exec"
-type = "exec"
-start = "x"
-on_start_failure = { zzzzzzzz = 1 }
-on_stop_failure = { zzzzzzzz = 1 }
-limits = { zzzzzzzz = 1 }
-"#;
-
+/// `promised_output.rs` compares the pinned shapes with real output.
 #[test]
-fn every_key_of_the_configuration_that_was_there_is_there() {
-    let mut now = BTreeSet::new();
-    for text in [include_str!("../../node/config/tests/everything.toml"), WITHIN] {
-        let errors = tasuki_config::parse(text, "keys.toml").unwrap_err();
-        let unknown: Vec<_> = errors.problems().iter().filter(|one| one.code == Code::UnknownKey).collect();
-        assert_eq!(unknown.len(), text.matches("zzzzzzzz").count(), "{errors}");
-        for problem in unknown {
-            let section = problem.message.split_once(" in ").unwrap().1;
-            let keys = problem.expected.as_deref().unwrap().split('`').skip(1).step_by(2);
-            now.extend(keys.map(|key| format!("{section}: {key}")));
+fn every_command_has_a_pinned_json_shape_or_a_reason() {
+    let mut root = CommandLine::command();
+    root.build();
+    let mut commands = BTreeSet::new();
+    walk(&root, "", &mut commands);
+    commands
+        .retain(|line| !line.is_empty() && !line.split(' ').any(|word| word.starts_with(['-', '=', 'W'])));
+
+    let mut pinned = BTreeSet::new();
+    for entry in fs::read_dir(list::path("sessions")).unwrap() {
+        let file = entry.unwrap().file_name().into_string().unwrap();
+        let Some(session) = file.strip_suffix(".json.txt") else { continue };
+        assert!(
+            include_str!("promised_output.rs").contains(&format!("run(\"{session}\"")),
+            "no test checks {file}"
+        );
+        for line in list::read(&format!("sessions/{file}")) {
+            pinned.insert(line.split([':', '(']).next().unwrap().trim().to_owned());
         }
     }
-    keeps("keys.txt", &now);
+    for line in list::read("without-json.txt") {
+        let (command, _reason) = line.split_once(": ").unwrap();
+        assert!(commands.remove(command) && !pinned.contains(command), "this is out of date: {line}");
+    }
+    let missing: Vec<_> = commands.difference(&pinned).collect();
+    assert!(
+        missing.is_empty(),
+        "pin these in tests/promises/sessions, or add them to without-json.txt: {missing:#?}"
+    );
+}
+
+/// The Rust source at a path of the repository, without its tests and comments.
+fn source(path: &Path) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    if path.file_stem().is_some_and(|stem| stem == "tests") {
+        return String::new();
+    }
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().map(|entry| source(&entry.unwrap().path())).collect();
+    }
+    let text = fs::read_to_string(path).unwrap();
+    let lines = text.split("\nmod tests {").next().unwrap().split_inclusive('\n');
+    lines.filter(|line| !line.trim_start().starts_with("//")).collect()
 }

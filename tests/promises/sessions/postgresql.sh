@@ -1,0 +1,37 @@
+# shellcheck shell=bash source-path=SCRIPTDIR
+# A replicated database.
+. "$(dirname "$0")/common.sh"
+
+chmod 755 .
+install -d -o postgres -m 700 pg-{kiki,lala,mimi}
+(umask 077 && echo 'a long password' >password)
+own() {
+  # Connections would otherwise come from 127.0.0.1, which is no server's address.
+  ip address add "$2/32" dev lo
+  echo "$1 = { directory = '$PWD/pg-$1', socket_directory = '$PWD/pg-$1', parameters = { listen_addresses = '$2' } }"
+}
+configure </dev/null
+form
+configure <<END
+[[resource]]
+name = "pg"
+type = "postgresql"
+cardinality = "uniform"
+bindir = "$3"
+network = "lan"
+password_file = "$PWD/password"
+per_server = { $(own kiki 127.88.1.1), $(own lala 127.88.1.2), $(own mimi 127.88.1.3) }
+[[group]]
+name = "db"
+servers = ["kiki", "lala", "mimi"]
+resource = [{ name = "primary", type = "promoted", of = "pg" }]
+END
+tasuki config push cluster.toml --yes
+await shows '("role":"a?synchronous".*){2}' postgresql status pg
+pin postgresql status pg
+await scrape tasuki_postgresql_
+pin postgresql restart pg
+# One of them is a standby.
+pin postgresql rebuild pg --server=mimi || pin postgresql rebuild pg --server=lala
+tasuki group stop db --force
+pin postgresql promote pg --server=kiki --accept-loss
