@@ -26,6 +26,8 @@ use crate::{
 
 /// Retry interval while there is no leader, as during an election.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The longest pause between repetitions of a proposal, each of which may add an entry to the log.
+const MAX_REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Proposes a command and waits until it is applied on the leader.
 ///
@@ -90,13 +92,14 @@ pub async fn repeat_if_unclear<T, F>(mut attempt: impl FnMut() -> F) -> Result<T
 where
     F: Future<Output = Result<T, RegistryError>>,
 {
-    let began = tokio::time::Instant::now();
+    let (began, mut pause) = (tokio::time::Instant::now(), RETRY_INTERVAL);
     loop {
         match attempt().await {
             Err(RegistryError::Unclear(_)) if began.elapsed() < LIMIT => {}
             outcome => return outcome,
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(MAX_REPEAT_INTERVAL);
     }
 }
 
