@@ -96,7 +96,10 @@ fn find_handover(argv: &[&str]) -> Option<Handover> {
         return Some(Handover { command, to: "the init system" });
     }
     let (_, begins, to) = SERVICE_MANAGERS.iter().find(|(manager, ..)| *manager == name)?;
-    if arguments.iter().any(|arg| KEEP_CGROUP_OPTIONS.contains(arg)) {
+    let keeps_cgroup = |option: &str| KEEP_CGROUP_OPTIONS.contains(&option);
+    if arguments.iter().any(|arg| keeps_cgroup(arg))
+        || arguments.windows(2).any(|pair| keeps_cgroup(&pair.join("=")))
+    {
         return None;
     }
     let found = arguments
@@ -219,6 +222,7 @@ mod tests {
             "docker exec db start",
             "docker stop db",
             "podman run --cgroups=split --name db postgres",
+            "podman run --cgroups split --name db postgres",
             "pg_ctlcluster --skip-systemctl-redirect 15 main start",
             "/usr/local/bin/service-app start",
             "/opt/app/bin/ctl start",
