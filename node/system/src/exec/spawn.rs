@@ -28,7 +28,7 @@ use crate::{
     confinement::{Cell, Part},
     guard::{
         guard_pid,
-        program::{open_executable, path_of},
+        program::{check_build, find_executable, path_of},
         subreaper_executable,
     },
     process::ProcessId,
@@ -46,13 +46,14 @@ static SMALL_EXECUTABLE: OnceLock<fs::File> = OnceLock::new();
 /// # Errors
 /// If it is missing, of another build, or not the file that the guard runs. This executable then remains the trampoline.
 pub fn use_small_trampoline() -> Result<(), String> {
-    let (_, file) = open_executable(&std::env::current_exe().map_err(|error| error.to_string())?)?;
+    let (path, file) = find_executable(&std::env::current_exe().map_err(|error| error.to_string())?)?;
     // Only the guard keeps the file in memory while its disk hangs, and makes the kernel refuse to overwrite it.
     let inode = |file: io::Result<fs::Metadata>| file.ok().map(|file| (file.dev(), file.ino()));
     let running = guard_pid().and_then(|pid| inode(fs::metadata(format!("/proc/{pid}/exe"))));
     if running.is_none() || running != inode(file.metadata()) {
         return Err("the guard does not run the installed tasuki-guard".to_owned());
     }
+    check_build(&path, &file)?;
     SMALL_EXECUTABLE.get_or_init(|| file);
     Ok(())
 }

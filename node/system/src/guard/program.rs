@@ -83,13 +83,12 @@ fn build_version() -> String {
     format!("{EXECUTABLE_NAME} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
 }
 
-/// Opens the `tasuki-guard` of this build, and also returns where it is installed.
-pub(crate) fn open_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
-    let (path, file) = find_executable(tasuki)?;
+/// Runs an executable to check that it is the `tasuki-guard` of this build.
+pub(crate) fn check_build(path: &Path, file: &File) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     // Also detects an executable that cannot run, while the fallback is still possible.
     let output =
-        Command::new(path_of(&file)).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
+        Command::new(path_of(file)).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
     let output = String::from_utf8_lossy(&output.stdout);
     let output = output.lines().next().unwrap_or_default();
     if output != build_version() {
@@ -99,7 +98,7 @@ pub(crate) fn open_executable(tasuki: &Path) -> Result<(PathBuf, File), String> 
             build_version()
         ));
     }
-    Ok((path, file))
+    Ok(())
 }
 
 /// The file that was checked is then the one that runs, even during an upgrade.
@@ -109,7 +108,8 @@ pub(crate) fn path_of(executable: &File) -> String {
 
 /// Executes `tasuki-guard`. Returns only on failure.
 fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
-    let (path, file) = open_executable(tasuki)?;
+    let (path, file) = find_executable(tasuki)?;
+    check_build(&path, &file)?;
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     let args: Result<Vec<CString>, _> = std::env::args_os().map(|arg| CString::new(arg.into_vec())).collect();
     let (args, program) =
@@ -121,7 +121,7 @@ fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, Strin
     Err(failed(error.into()))
 }
 
-fn find_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
+pub(crate) fn find_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
     let dir = tasuki.parent().unwrap_or(Path::new("/"));
     for path in [dir.join(EXECUTABLE_NAME), dir.join(PACKAGED_DIR).join(EXECUTABLE_NAME)] {
         match File::open(&path) {
