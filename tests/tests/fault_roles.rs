@@ -172,7 +172,7 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     thread::sleep(Duration::from_secs(2));
     let run = cluster.lab().run_dir(first);
     fs::rename(&run, run.with_extension("deleted")).unwrap();
-    thread::sleep(Duration::from_secs(2));
+    await_true("the guard has restored the directory", || Ok(run.exists())).unwrap();
     cluster.lab().black_hole(first, &Network::ALL).unwrap();
     let takes_writes = |server| {
         let done = cluster.lab().run(server, &["timeout", "2", "redis-cli", "set", "k", "four"]).unwrap();
