@@ -328,6 +328,13 @@ pub trait ResourceAgent: Send + Sync + 'static {
     fn leftovers(&self) -> Leftovers {
         Leftovers::new()
     }
+    /// Tells the guard which of this server's shared disks the applied configuration fences by the watchdog (R37).
+    ///
+    /// # Errors
+    /// If a record cannot be written.
+    fn record_fencing(&self) -> Result<(), AgentError> {
+        Ok(())
+    }
     /// Unmounts every shared disk that this server still holds. Only for a server that has no lease (R37).
     ///
     /// # Errors

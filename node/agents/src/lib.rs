@@ -364,6 +364,10 @@ impl ResourceAgent for SystemAgent {
         self.blocked.groups()
     }
 
+    fn record_fencing(&self) -> Result<(), AgentError> {
+        self.shared_disks.rewrite_all().map_err(record_error)
+    }
+
     async fn release_shared_disks(&self) -> Result<(), AgentError> {
         self.shared_disks.clean_all().await
     }

@@ -11,7 +11,13 @@
 
 use std::time::Duration;
 
-use crate::{ids::ServerName, registry::State, time::Timestamp, timing::Timing};
+use super::fencing::is_withheld;
+use crate::{
+    ids::ServerName,
+    registry::{State, former::shared_disks_of},
+    time::Timestamp,
+    timing::Timing,
+};
 
 /// Why a watchdog cannot confirm the fencing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,8 +27,8 @@ pub enum WatchdogFenceError {
     NotKnown(ServerName),
     /// The guard of the current incarnation has not reported a watchdog.
     #[error(
-        "the guard of {0} has reported no watchdog, so nothing resets that machine if the guard dies \
-         (start it with --watchdog)"
+        "the guard of {0} has reported no watchdog, so nothing is known to reset that machine \
+         (start it with --watchdog; after a change of `fence`, the server must be reachable once)"
     )]
     NoWatchdog(ServerName),
     /// This server is not the leader, or is not withholding grants.
@@ -35,6 +41,13 @@ pub enum WatchdogFenceError {
 pub fn with_watchdog(timing: &Timing, timeout: Duration) -> Timing {
     let timing = Timing { watchdog: timing.watchdog.max(timeout), ..timing.clone() };
     Timing { clock_margin: timing.clock_margin.max(timing.least_clock_margin()), ..timing }
+}
+
+/// Whether a server may report its watchdog. [`reset_by`] counts from the end of its lease, so the guard must have
+/// learnt before then which shared disks the watchdog fences (R37).
+#[must_use]
+pub fn may_report_watchdog(state: &State, server: &ServerName, holds_lease: bool) -> bool {
+    (holds_lease && !is_withheld(state, server)) || shared_disks_of(state, server).is_empty()
 }
 
 /// When a server has certainly stopped or been reset. `until` is its latest lease expiry in the leader's

@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    path::PathBuf,
 };
 
 use super::{
@@ -267,6 +268,17 @@ fn assigned_after(entry: &GroupEntry) -> Revision {
         return entry.ownership.modified;
     }
     entry.report.as_ref().map_or(entry.ownership.created, |report| report.modified)
+}
+
+/// The shared disks that a server may have mounted: those of its groups, in any kept version of the configuration.
+pub(crate) fn shared_disks_of(state: &State, server: &ServerName) -> BTreeSet<PathBuf> {
+    let owned = state.groups.iter().filter(|(_, entry)| entry.ownership.value.owner.as_ref() == Some(server));
+    owned
+        .flat_map(|(group, _)| {
+            state.versions.iter().flat_map(move |version| members(state, &version.config, group))
+        })
+        .filter_map(|(_, kind)| kind.on(server).mounted_device())
+        .collect()
 }
 
 /// The resources of a group or an instance in one version of the configuration.

@@ -17,6 +17,7 @@ use tasuki_core::{
     membership::{
         boot::{self, NewBoot},
         fencing::is_withheld,
+        reset::may_report_watchdog,
         view::PeerView,
     },
     planted::{self, Planted},
@@ -39,7 +40,7 @@ use crate::{
 
 #[derive(Debug)]
 pub enum PresenceMsg {
-    /// The registry has changed.
+    /// The registry has changed, or the lease has begun or ended.
     Look,
     /// The result of registering this incarnation.
     Presented(Incarnation, Result<(), RegistryError>),
@@ -70,7 +71,7 @@ pub struct State {
     no_lease_since: Option<Timestamp>,
     /// The incarnation and start time (by its own clock) of each server that is up.
     start_times: StartTimes,
-    _follow: [TaskGuard; 2],
+    _follow: [TaskGuard; 3],
 }
 
 /// How long a leaving server waits for the others to report that they have stopped.
@@ -101,6 +102,7 @@ impl Actor for PresenceActor {
         slot.set(me.clone());
         let follow = [
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
+            TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || PresenceMsg::Look),
             TaskGuard::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
         ];
         let began = start_times(&context.state());
@@ -217,7 +219,7 @@ impl State {
             Leave::Stays => {
                 self.set_after_stop(None);
                 self.no_lease_since = None;
-                self.report_watchdog(me, &presence);
+                self.report_watchdog(me, &registry, &presence);
             }
             Leave::Waits(action) => {
                 self.set_after_stop(Some(action));
@@ -263,17 +265,26 @@ impl State {
     }
 
     /// R10: watchdog fencing requires that this incarnation's guard is known to have armed one.
-    fn report_watchdog(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
+    fn report_watchdog(&mut self, me: &ActorRef<PresenceMsg>, registry: &Registry, presence: &Presence) {
         let watchdog = self.context.ports.guard.watchdog();
         let Some(timeout) = watchdog.filter(|_| watchdog != presence.watchdog && !self.reporting) else {
             return;
         };
-        self.reporting = true;
-        let (server, incarnation) = (self.context.me().clone(), presence.incarnation);
         let (context, me) = (self.context.clone(), me.clone());
+        let (server, incarnation) = (context.me().clone(), presence.incarnation);
+        if let Err(error) = context.ports.agent.record_fencing() {
+            return tracing::warn!(%error, "cannot report the watchdog yet");
+        }
+        if !may_report_watchdog(registry, &server, context.holds_lease()) {
+            return;
+        }
+        self.reporting = true;
+        // R37: the report must not outlast the fencing that was just recorded.
+        let read = [Key::Settings, Key::ServerConfig(server.clone())]
+            .map(|key| (key.clone(), registry.revision_of(&key)));
         task::spawn(async move {
             let command = Command::WatchdogArmed { server: server.clone(), incarnation, timeout };
-            if let Err(error) = propose(&context, Author::Server(server), command, None, Vec::new()).await {
+            if let Err(error) = propose(&context, Author::Server(server), command, None, read.into()).await {
                 tracing::info!(%error, "cannot report the watchdog yet");
             }
             let _ = me.cast(PresenceMsg::Told); // the actor may have ended

@@ -219,9 +219,12 @@ impl Claims {
         }
     }
 
-    fn rewrite_all(&self) -> io::Result<()> {
+    pub(crate) fn rewrite_all(&self) -> io::Result<()> {
         let node = self.lock();
         self.records.all()?.into_iter().try_for_each(|mut it| {
+            if node.is_none() {
+                return Err(io::Error::other("the node is still starting"));
+            }
             update_fencing(&node, &mut it.content);
             self.records.write(&it.group, &it.resource, it.epoch, it.content)
         })

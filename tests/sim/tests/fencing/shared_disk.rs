@@ -10,6 +10,10 @@ use super::*;
 
 /// The disk is mounted on kiki. `fence` replaces the power switch.
 async fn with_disk(fence: Option<FenceKind>) -> TestCluster {
+    formed(config_with_disk(fence)).await
+}
+
+fn config_with_disk(fence: Option<FenceKind>) -> ClusterConfig {
     let mut config = with_fences(&[&["fence"]]);
     let kind = &mut config.settings.fences.get_mut(&"fence".into()).unwrap().kind;
     *kind = fence.unwrap_or(kind.clone());
@@ -19,7 +23,7 @@ async fn with_disk(fence: Option<FenceKind>) -> TestCluster {
     let mut disk = ResourceConfig::of(ResourceKind::Typed(typed));
     disk.on_stop_failure.last = FinalAction::Stop;
     config.groups.get_mut(&"web".into()).unwrap().resources.insert("disk".into(), disk);
-    formed(config).await
+    config
 }
 
 fn reasons_to_stop() -> [Command; 2] {
@@ -100,5 +104,44 @@ async fn after_a_maintenance_a_disk_restarts_its_group_only_if_it_is_still_down(
         // The count is also an upper bound, so leave time for a needless restart.
         tokio::time::sleep(long_wait()).await;
         assert_eq!(machine.starts(), starts);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn r37_an_added_watchdog_confirms_only_an_owner_that_knows_of_it() {
+    let is_reported = |state: &State| state.presence(&kiki()).is_some_and(|it| it.watchdog.is_some());
+    for is_cut_off_before in [true, false] {
+        let cluster = with_disk(None).await;
+        cluster.power().break_device("fence");
+        cluster.machine(&kiki()).arm_watchdog(DETECT);
+        cluster
+            .until("the watchdog is known", |state| {
+                is_reported(state) && state.level() >= Level::WATCHDOG_REPORTS
+            })
+            .await;
+        if is_cut_off_before {
+            cluster.isolate(&[kiki()]);
+            cluster.until("the fencing has failed", |state| is(state, &FencingState::Failed)).await;
+        }
+        let before = cluster.newest().config_revision();
+        propose(&cluster, Command::SetConfig { config: config_with_disk(Some(FenceKind::Watchdog)) }).await;
+        if is_cut_off_before {
+            let is_refused = |state: &State| {
+                let errors = fencing(state).into_iter().flat_map(|it| &it.tries);
+                errors.filter_map(|it| it.error.as_ref()).any(|why| why.contains("reported no watchdog"))
+            };
+            cluster
+                .until("the watchdog is tried", |state| is_refused(state) || is(state, &by(&["fence"])))
+                .await;
+            assert_eq!(cluster.newest().groups[&"web".into()].ownership.value.owner, Some(kiki()));
+        } else {
+            cluster
+                .until("kiki reports it again", |state| {
+                    state.config_revision() > before && is_reported(state)
+                })
+                .await;
+            cluster.isolate(&[kiki()]);
+            cluster.until_online("web", &cluster.others(&kiki())).await;
+        }
     }
 }

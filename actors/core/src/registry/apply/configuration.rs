@@ -80,6 +80,7 @@ impl Change<'_> {
         if config.settings.timing.automatic && !self.state.sets_detect() && self.state.knob.take().is_some() {
             self.touch(Key::Knob);
         }
+        self.withdraw_watchdog_reports(config);
         self.record_version(config, text, author);
         self.set_catalogue(config);
         self.set_monitors(config);

@@ -2,13 +2,16 @@
 
 use super::Change;
 use crate::{
+    config::ClusterConfig,
     ids::{FenceName, Incarnation, ServerName},
     membership::tie_break::Record,
     reason::Reason,
     registry::{
-        Key, Refusal,
+        Key, Level, Refusal,
         fencing::{FenceTry, Fencing, FencingState, TRIES_LIMIT, TieBreakNote},
+        former::shared_disks_of,
     },
+    types::relies_on_watchdog,
 };
 
 impl Change<'_> {
@@ -138,6 +141,27 @@ impl Change<'_> {
         let surplus = fencing.tries.len().saturating_sub(TRIES_LIMIT);
         fencing.tries.drain(..surplus);
         self.set_fencing(server, fencing);
+    }
+
+    /// R37: a guard lets its machine be reset for a disk only while it knows that its watchdog is the fence. Where
+    /// `config` is about to change that, the watchdog confirms nothing until its server has reported it again.
+    pub(super) fn withdraw_watchdog_reports(&mut self, config: &ClusterConfig) {
+        if self.state.level() < Level::WATCHDOG_REPORTS {
+            return;
+        }
+        for (server, new) in &config.servers {
+            let state = &*self.state;
+            let (Some(settings), Some(old)) = (&state.settings, state.servers.get(server)) else { continue };
+            let is_outdated = state.presence(server).is_some_and(|presence| presence.watchdog.is_some())
+                && shared_disks_of(state, server).iter().any(|disk| {
+                    relies_on_watchdog(&settings.value, &old.config.value.fencing, disk)
+                        != relies_on_watchdog(&config.settings, &new.fencing, disk)
+                });
+            if is_outdated && let Some(bound) = state.lease_bound(server) {
+                self.change_presence(server, |presence| presence.watchdog = None);
+                self.set_lease_bound(server, bound);
+            }
+        }
     }
 
     fn proves_off(&self, device: &FenceName) -> bool {

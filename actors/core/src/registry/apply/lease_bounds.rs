@@ -53,7 +53,7 @@ impl Change<'_> {
         self.state.lease_bounds.retain(|server, earlier| servers.get(server) != Some(&earlier.since));
     }
 
-    fn set_lease_bound(&mut self, server: &ServerName, bound: LeaseBound) {
+    pub(super) fn set_lease_bound(&mut self, server: &ServerName, bound: LeaseBound) {
         if self.state.timing().is_some_and(|present| LeaseBound::of(&present).covers(bound)) {
             self.state.lease_bounds.remove(server);
         } else {

@@ -246,12 +246,16 @@ impl Fixture {
 
     /// Raises the cluster to the newest feature level.
     fn raise_to_newest_level(&mut self) {
+        self.raise_to(KNOWN);
+    }
+
+    fn raise_to(&mut self, level: Level) {
         for server in ["kiki", "lala", "momo"] {
             let server = ServerName::from(server);
             let incarnation = self.state.presence(&server).unwrap().incarnation;
             self.ok(Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") });
         }
-        self.ok(Command::RaiseLevel { level: KNOWN });
+        self.ok(Command::RaiseLevel { level });
     }
 
     fn start(&mut self, server: &str, incarnation: u64, boot: &str) {

@@ -75,11 +75,13 @@ impl Level {
     pub const OFFLINE_REBUILD: Self = Self(27);
     /// The key `acknowledge` of a mirrored disk.
     pub const WRITE_CACHE: Self = Self(28);
+    /// A push that changes what a server's watchdog must fence withdraws that server's report of it.
+    pub const WATCHDOG_REPORTS: Self = Self(29);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::WRITE_CACHE;
+pub const KNOWN: Level = Level::WATCHDOG_REPORTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -52,7 +52,7 @@ pub struct Presence {
     pub mode: ServerMode,
     /// Why it is not up.
     pub down_because: Option<Reason>,
-    /// The timeout of the watchdog that this incarnation's guard has armed.
+    /// The timeout of the watchdog that this incarnation's guard has armed. A push can withdraw it (R37).
     #[serde(default)]
     pub watchdog: Option<Duration>,
     /// The version and feature level that this incarnation announced.

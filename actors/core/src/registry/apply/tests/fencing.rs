@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::{
-    config::{FenceConfig, FenceKind},
+    config::{FenceConfig, FenceKind, TypedConfig, Value},
     ids::{FenceName, ServerName},
     membership::{
         fencing::{Fences, FencingTask, duties},
-        reset::{WatchdogFenceError, reset_by, with_watchdog},
+        reset::{WatchdogFenceError, may_report_watchdog, reset_by, with_watchdog},
         tie_break::{Mode, Record},
     },
     registry::fencing::{Fencing, FencingState},
@@ -165,6 +165,62 @@ fn only_the_leader_fences_and_no_server_fences_itself() {
     assert_eq!(duties(&fixture.state, &lala, true), [fence]);
     fixture.ok(failed(1));
     assert!(matches!(duties(&fixture.state, &lala, true)[..], [FencingTask::AskAgain { .. }]));
+}
+
+/// Like [`with_device`]. kiki has reported a watchdog, and `group` has a shared disk.
+fn with_disk_in(group: &str, level: Level) -> Fixture {
+    let mut fixture = with_device();
+    fixture.raise_to(level);
+    let values = [("device", "/dev/sdb"), ("mount", "/srv")]
+        .map(|(key, path)| (key.into(), Value::String(path.into())));
+    let disk = ResourceKind::Typed(TypedConfig {
+        name: "disk".into(),
+        values: values.into(),
+        per_server: BTreeMap::new(),
+    });
+    fixture.configure(|config| {
+        config
+            .groups
+            .get_mut(&group.into())
+            .unwrap()
+            .resources
+            .insert("disk".into(), ResourceConfig::of(disk));
+    });
+    let timeout = Duration::from_secs(2);
+    fixture.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(1), timeout });
+    fixture
+}
+
+#[test]
+fn r37_a_push_withdraws_a_watchdog_only_if_that_becomes_the_fence_of_a_disk() {
+    let confirms_after = |mut fixture: Fixture, kind: FenceKind| {
+        let bound = fixture.state.lease_bound(&"kiki".into());
+        fixture.configure(|config| config.settings.fences.get_mut(&"ipmi".into()).unwrap().kind = kind);
+        assert_eq!(fixture.state.lease_bound(&"kiki".into()), bound);
+        reset_by(&fixture.state, &"kiki".into(), Some(Timestamp(0))).is_ok()
+    };
+    let mut owner = with_disk_in("web", KNOWN);
+    assert!(!confirms_after(owner.clone(), FenceKind::Watchdog));
+    assert!(confirms_after(owner.clone(), FenceKind::Script { program: "/bin/other".into() }));
+    assert!(confirms_after(with_disk_in("mail", KNOWN), FenceKind::Watchdog), "kiki owns no disk");
+    assert!(
+        confirms_after(with_disk_in("web", Level::WRITE_CACHE), FenceKind::Watchdog),
+        "as on older members"
+    );
+    owner.configure(|config| config.groups.get_mut(&web()).unwrap().resources.clear());
+    assert!(!confirms_after(owner, FenceKind::Watchdog), "a removed disk may still be mounted");
+}
+
+#[test]
+fn r37_the_owner_of_a_disk_reports_its_watchdog_only_under_a_lease() {
+    let answers = |fixture: &Fixture| {
+        [true, false].map(|holds_lease| may_report_watchdog(&fixture.state, &"kiki".into(), holds_lease))
+    };
+    assert_eq!(answers(&with_disk_in("mail", KNOWN)), [true, true]);
+    let mut owner = with_disk_in("web", KNOWN);
+    assert_eq!(answers(&owner), [true, false]);
+    owner.ok(request(1));
+    assert_eq!(answers(&owner), [false, false]);
 }
 
 /// R5, R10: only a watchdog reported by the current incarnation's guard counts.
