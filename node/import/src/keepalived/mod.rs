@@ -56,6 +56,8 @@ struct Converter<'a> {
     /// `script_user` of `global_defs`.
     script_user: Option<&'a str>,
     addresses: BTreeSet<IpAddr>,
+    /// See [`notify::master_test`].
+    master_test: Option<String>,
     /// Values that keepalived would not accept either.
     invalid: Vec<Remark>,
 }
@@ -65,8 +67,14 @@ pub(crate) fn convert(source: &Source, model: &mut Model) -> Result<(), ImportEr
     let file = Statement { at: source.line(0), words: vec![source.name.clone()], block };
     let groups = groups(&file, model)?;
     let script_user = global(&file, "script_user").map(|user| user.word(1));
-    let mut converter =
-        Converter { model, file: &file, script_user, addresses: BTreeSet::new(), invalid: Vec::new() };
+    let mut converter = Converter {
+        model,
+        file: &file,
+        script_user,
+        addresses: BTreeSet::new(),
+        master_test: None,
+        invalid: Vec::new(),
+    };
     converter.convert(&groups)?;
     if converter.invalid.is_empty() {
         leftovers::report(&file, converter.model);
@@ -154,10 +162,19 @@ impl<'a> Converter<'a> {
         let has_master = groups.iter().any(Group::starts_as_master);
         let mut trackers = Trackers::new(self.file);
         let (mut all_uniform, mut with_scripts) = (Vec::new(), Vec::new());
-        for group in groups {
-            let mut resources = self.addresses_and_routes(group);
+        let addresses: Vec<_> = groups.iter().map(|group| self.addresses_and_routes(group)).collect();
+        self.master_test = notify::master_test(groups, &addresses);
+        for (group, mut resources) in groups.iter().zip(addresses) {
             let scripts = self.notify_scripts(group);
             let has_scripts = !(scripts.members.is_empty() && scripts.uniform.is_empty());
+            if resources.is_empty() && !scripts.members.is_empty() && !scripts.uniform.is_empty() {
+                let text = format!(
+                    "{} has no address that shows its master. Stop it before you add or restart a [[resource]], \
+                     which would demote that server",
+                    group.name
+                );
+                self.model.note(group.at().clone(), text);
+            }
             resources.extend(scripts.members);
             if resources.is_empty() {
                 let text = format!("{} has no address and no notify script", group.name);

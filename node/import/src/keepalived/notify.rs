@@ -26,18 +26,40 @@ impl Call<'_> {
     }
 
     /// keepalived ignores the exit code, and a script often fails where it has nothing to undo.
-    fn ignoring_failure(&self) -> String {
-        in_shell(&format!("{} || true", self.line()))
+    fn ignoring_failure(&self, prelude: Option<String>) -> String {
+        in_shell(&format!("{}{} || true", prelude.unwrap_or_default(), self.line()))
     }
 }
 
 const STATES: [&str; 4] = ["MASTER", "BACKUP", "FAULT", "STOP"];
 
+/// A shell test for whether this server is master of any group with scripts, since those may drive one service. It fails
+/// on a booting server, where these groups wait for the uniform resources. `addresses` has the members of each group.
+pub(super) fn master_test(groups: &[Group<'_>], addresses: &[Vec<Section>]) -> Option<String> {
+    let has_scripts = |block: &Statement| {
+        block.find("notify").is_some() || STATES.iter().any(|state| block.find(&keyword(state)).is_some())
+    };
+    let with_scripts = groups.iter().zip(addresses).filter(|(group, _)| group.blocks().any(has_scripts));
+    let queries: Vec<String> = with_scripts.filter_map(|(_, own)| address_query(own.first()?)).collect();
+    (!queries.is_empty()).then(|| format!("[ -n \"$({})\" ]", queries.join("; ")))
+}
+
+/// Prints a floating address if its interface has it. With direct routing, a backup has it too, on `lo`.
+fn address_query(section: &Section) -> Option<String> {
+    let device = section.get("device").and_then(|label| label.as_str()?.split(':').next());
+    let device = device.map(|name| format!(" dev {name}")).unwrap_or_default();
+    Some(format!("ip -o address show to {}{device}", section.get("address")?.as_str()?))
+}
+
+fn keyword(state: &str) -> String {
+    format!("notify_{}", state.to_lowercase())
+}
+
 impl<'a> Converter<'a> {
     pub(super) fn notify_scripts(&mut self, group: &Group<'a>) -> Scripts {
         let mut scripts = Scripts::default();
         for block in group.blocks() {
-            let named = STATES.map(|state| self.call(block, &format!("notify_{}", state.to_lowercase())));
+            let named = STATES.map(|state| self.call(block, &keyword(state)));
             let generic = STATES.map(|state| self.generic_call(block, state));
             for [master, backup, fault, stop] in [named, generic] {
                 if let Some(service) = self.service(block, master.as_ref(), backup.as_ref()) {
@@ -139,11 +161,15 @@ impl<'a> Converter<'a> {
         stop: Option<&Call<'a>>,
     ) -> Option<Section> {
         let first = backup.or(stop)?;
-        let stop = stop.filter(|stop| self.shares_user(stop, first)).map(Call::ignoring_failure);
-        let section = self.program(block, first, "backup", backup.map(Call::ignoring_failure), stop);
+        let stop = stop.filter(|stop| self.shares_user(stop, first));
+        let skip = self.master_test.as_ref().map(|test| format!("{test} && exit"));
+        let at_restart = skip.as_ref().map(|skip| format!("case $CLP_FACTOR in *RESTART) {skip};; esac; "));
+        let start = backup.map(|call| call.ignoring_failure(skip.map(|skip| skip + "; ")));
+        let stop = stop.map(|call| call.ignoring_failure(at_restart));
+        let section = self.program(block, first, "backup", start, stop);
         let text = "like keepalived, each server runs the script for BACKUP when it starts, and that for STOP when it \
-                    stops. While keepalived still runs, give each [[resource]] `auto_start = \"never\"`. Stop a running \
-                    group before a push that adds one, which would demote its master";
+                    stops. While keepalived still runs, give each [[resource]] `auto_start = \"never\"`. Its commands \
+                    recognise a master by its address, with `ip`: keep them in step with the groups";
         self.model.note(first.script.at.clone(), text);
         Some(Section { header: "[[resource]]", ..section }.with("cardinality", "uniform"))
     }

@@ -96,7 +96,16 @@ fn a_sync_group_is_one_group_with_its_scripts() {
 
 /// The output of a command of the result, which must succeed.
 fn run(command: &Value, factor: &str) -> String {
-    let words = shell_words::split(command.as_str().unwrap()).unwrap();
+    run_holding("", command, factor)
+}
+
+/// The same on a server that has one address, `ADDRESS dev INTERFACE`.
+fn run_holding(address: &str, command: &Value, factor: &str) -> String {
+    let mut words = shell_words::split(command.as_str().unwrap()).unwrap();
+    if words[0] == "sh" {
+        let ip = format!("ip() {{ echo '-o address show to {address}' | grep -Fwe \"$*\"; }}; ");
+        words[2].insert_str(0, &ip);
+    }
     let output = Command::new(&words[0]).args(&words[1..]).env("CLP_FACTOR", factor).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap().trim().replace('\n', ", ")
@@ -118,6 +127,27 @@ fn each_state_has_its_script() {
         assert_eq!(file["group"][0]["start_dependencies"], value("'hard(a-backup) pullup(a-backup)'"));
         assert_eq!([&member["only_configures"], &everywhere["only_configures"]], [&value("true"); 2]);
     }
+}
+
+#[test]
+fn a_push_or_a_restart_does_not_demote_a_master() {
+    let text = instance("a", 1, "notify echo").replace("/24", "/24 label eth0:a")
+        + &instance("b", 2, "notify_master /opt/up")
+        + &instance("c", 3, "");
+    let (_, file) = complete(&text);
+    let (backup, stop) = ("INSTANCE a BACKUP 100", "INSTANCE a STOP 100");
+    for (held, expected) in [
+        ("10.1.0.1 dev eth0", ["", "", stop]),
+        ("10.1.0.2 dev eth0", ["", "", stop]),
+        ("10.1.0.3 dev eth0", [backup, stop, stop]),
+        ("10.1.0.1 dev lo", [backup, stop, stop]),
+    ] {
+        let calls = [("start", ""), ("stop", "RESOURCERESTART"), ("stop", "SERVERSHUTDOWN")];
+        let output = calls.map(|(key, factor)| run_holding(held, &file["resource"][0][key], factor));
+        assert_eq!(output, expected, "{held}");
+    }
+    let (imported, _) = complete(&format!("vrrp_instance bare {{\nnotify echo\n}}\n{text}"));
+    assert_lists(&imported.notes, 1, "no address that shows its master");
 }
 
 #[test]
