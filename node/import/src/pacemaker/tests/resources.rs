@@ -257,6 +257,8 @@ fn a_management_controller_fences_only_the_server_that_it_is_known_to_be_in() {
         ("fence_ipmilan", ""),
         ("fence_ilo5_ssh", "pcmk_host_list=kiki,lala"),
         ("fence_own", "pcmk_host_argument=none"),
+        ("fence_own", ""),
+        ("fence_virsh", "pcmk_host_argument=ip"),
     ] {
         let text = cib(&[&devices(agent, more)], &[], "");
         let open = import_with(&[("cib.xml", &text)], FLAGS);
@@ -280,6 +282,54 @@ fn a_management_controller_fences_only_the_server_that_it_is_known_to_be_in() {
     for (agent, more) in [("fence_virsh", ""), ("fence_ilo_moonshot", ""), ("fence_ipmilan", "port_as_ip=1")]
     {
         expect(&import(&[&devices(agent, more)], &[], ""), "lala", &["fence = [['one'], ['two']]"]);
+    }
+}
+
+#[test]
+fn an_unknown_agent_fences_the_servers_that_the_cib_or_the_operator_states() {
+    let topology = "<fencing-topology><fencing-level target='kiki' index='1' devices='own'/>\
+                    <fencing-level target='lala' index='1' devices='own'/></fencing-topology>";
+    for (more, rest, answer) in
+        [("pcmk_host_list=kiki,lala", "", ""), ("", topology, ""), ("", "", " --set own.server=all")]
+    {
+        let text = cib(&[&primitive("own", "stonith:fence_own", more), &dummies("a")], &[], rest);
+        let imported = import_with(&[("cib.xml", &text)], &format!("{FLAGS}{answer}"));
+        expect(&imported, "kiki", &["fence = 'own'"]);
+        expect(&imported, "lala", &["fence = 'own'"]);
+    }
+}
+
+#[test]
+fn a_controller_goes_to_no_server_outside_its_host_list() {
+    let rest = "<nodes><node uname='kiki'/><node uname='lala'/><node uname='mimi'/></nodes>\
+                <fencing-topology><fencing-level target='mimi' index='1' devices='bmc'/></fencing-topology>";
+    let device = primitive("bmc", "stonith:fence_ipmilan", "ip=bmc.example pcmk_host_list=kiki,lala");
+    let text = cib(&[&device, &dummies("a")], &[], rest);
+    let answered = |server: &str| {
+        let flags = format!("{FLAGS} --server mimi=10.1.0.87 --set bmc.server={server}");
+        testing::import(&[("cib.xml", &text)], &flags)
+    };
+    let imported = answered("lala").unwrap();
+    expect(&imported, "lala", &["fence = 'bmc'"]);
+    expect(&imported, "mimi", &["!fence"]);
+    for wrong in ["mimi", "all"] {
+        assert_eq!(answered(wrong).unwrap_err().code, "TSK-1981");
+    }
+}
+
+#[test]
+fn a_host_argument_is_converted_or_reported() {
+    let imported = |agent: &str, argument: &str| {
+        let more = format!("pcmk_host_map=kiki:a;lala:b pcmk_host_argument={argument}");
+        import(&[&primitive("own", &format!("stonith:{agent}"), &more), &dummies("a")], &[], "")
+    };
+    let ports = "ports = { kiki = 'a', lala = 'b' }";
+    expect(&imported("fence_ipmilan", "ip"), "own", &["parameters = { port_as_ip = '1' }", ports]);
+    expect(&imported("fence_own", "plug"), "own", &["!parameters", ports]);
+    expect(&imported("fence_mpath", "key devices=/dev/sdc"), "own", &["kind = 'reservation'"]);
+    for left_out in [imported("fence_own", "ip"), imported("fence_ipmilan", "ipport")] {
+        expect(&left_out, "kiki", &["!fence"]);
+        expect_remarks(&left_out.unsupported, &["`pcmk_host_argument`"]);
     }
 }
 
