@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     section::{
-        cluster, exec, fence, group, heartbeat, mirror_disk, monitor, network, policies, pool, resource,
-        server, table::Key, votes, web, witness,
+        cluster, exec, fence, group, heartbeat, metrics, mirror_disk, monitor, network, policies, pool,
+        resource, server, table::Key, votes, web, witness,
     },
     write::text::value,
 };
@@ -381,6 +381,7 @@ pub fn reference_fields(module: &str) -> Vec<Field> {
         "fence" => rows(&fence::KEYS, Some(fence::defaults())),
         "group" => rows(&group::KEYS, Some(group::defaults())),
         "heartbeat" => rows(&heartbeat::KEYS, None),
+        "metrics" => rows(&metrics::KEYS, Some(metrics::DEFAULTS)),
         "mirror_disk" => rows(&mirror_disk::KEYS, Some(mirror_disk::defaults())),
         "monitor" => rows(&monitor::KEYS, Some(monitor::defaults(false))),
         "network" => rows(&network::KEYS, None),

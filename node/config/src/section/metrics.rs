@@ -1,22 +1,29 @@
 //! `[metrics]`: every server answers Prometheus at `/metrics`, over plain HTTP and without a login. An empty section
 //! enables it; see [metrics.md](observe/metrics.md).
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `port` | The TCP port | 29005 |
-//! | `network` | Listen only on the server's address in this network | all networks |
+
+use std::sync::LazyLock;
 
 use tasuki_core::{
     config::{METRICS_PORT, MetricsConfig},
     ids::NetworkName,
 };
 
-use crate::{check::mirrors::WEB_PORT, draft::Draft, problem::Code, reader::Section, write::TomlSection};
+use super::table::{self, Key, PORT, key, text};
+use crate::{check::mirrors::WEB_PORT, draft::Draft, form::Input, problem::Code, reader::Section};
+
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<MetricsConfig>>> = LazyLock::new(|| vec![
+    key!(MetricsConfig.port, PORT, "The TCP port.").default("29005"),
+    Key::<MetricsConfig>::special("network", Input::Text, "Listen only on the server's address in this network.")
+        .default("all networks").with_writer(|metrics| text(metrics.network.as_ref()?)),
+]);
+pub(crate) const DEFAULTS: MetricsConfig = MetricsConfig { port: METRICS_PORT, network: None };
 
 pub(crate) fn read(mut section: Section<'_>, draft: &Draft) -> MetricsConfig {
     section.what = "[metrics]".to_owned();
-    let port = section.integer("port", 1..=u32::from(u16::MAX));
-    let port = port.and_then(|port| u16::try_from(port.into_inner()).ok()).unwrap_or(METRICS_PORT);
+    let mut config = DEFAULTS;
+    table::read(&section, KEYS.iter(), &mut config);
+    let port = config.port;
     let is_api = draft.cluster.as_ref().is_some_and(|cluster| cluster.settings.port == port);
     if is_api || port == WEB_PORT {
         let user = if is_api { "the cluster API" } else { "the web manager" };
@@ -31,12 +38,5 @@ pub(crate) fn read(mut section: Section<'_>, draft: &Draft) -> MetricsConfig {
     let networks: Vec<(&str, &str)> = names.map(|name| (name, name)).collect();
     let network = section.choice("network", &networks).map(|name| NetworkName::new(name.into_inner()));
     section.finish();
-    MetricsConfig { port, network }
-}
-
-pub(crate) fn write(metrics: &MetricsConfig) -> TomlSection {
-    let mut section = TomlSection::new("[metrics]");
-    section.pair_unless_default(&METRICS_PORT.to_string(), "port", metrics.port.to_string());
-    section.optional_text("network", metrics.network.as_ref().map_or("", NetworkName::as_str));
-    section
+    MetricsConfig { network, ..config }
 }

@@ -22,7 +22,7 @@ use tasuki_core::{
 pub(crate) use toml_section::{Item, TomlSection};
 
 use crate::section::{
-    group, monitor, pool,
+    group, metrics, monitor, pool,
     rules::{PREFER, REQUIRE},
     table::{self, Key},
 };
@@ -60,8 +60,10 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let type_defaults = resource::defaults_by_type(&tree);
     let mut sections = settings::to_sections(config);
     sections.extend(notify::to_sections(&config.settings.notify));
-    sections.extend(config.settings.telemetry.metrics.as_ref().map(crate::section::metrics::write));
-    sections.extend(config.settings.telemetry.traces.as_ref().map(crate::section::traces::write));
+    let (metrics, traces) = (&config.settings.telemetry.metrics, &config.settings.telemetry.traces);
+    sections
+        .extend(metrics.iter().map(|it| unnamed("[metrics]", &metrics::KEYS, it, Some(&metrics::DEFAULTS))));
+    sections.extend(traces.iter().map(crate::section::traces::write));
     sections.extend(config.types.iter().map(|(name, config)| types::to_section(name, config)));
     sections.extend(
         config
@@ -99,6 +101,12 @@ fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
 fn named<T>(header: &'static str, name: &str, keys: &[Key<T>], from: &T, defaults: &T) -> TomlSection {
     let mut section = TomlSection::named(header, name);
     table::write(&mut section, keys, from, Some(defaults));
+    section
+}
+
+fn unnamed<T>(header: &'static str, keys: &[Key<T>], from: &T, defaults: Option<&T>) -> TomlSection {
+    let mut section = TomlSection::new(header);
+    table::write(&mut section, keys, from, defaults);
     section
 }
 

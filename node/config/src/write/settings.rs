@@ -2,7 +2,7 @@
 
 use tasuki_core::config::{ClusterConfig, Role, Votes};
 
-use super::{TomlSection, named};
+use super::{TomlSection, named, unnamed};
 use crate::{
     assemble::default_tie_break,
     section::{cluster, fence, heartbeat, network, server, table, votes, witness},
@@ -26,22 +26,14 @@ pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     {
         sections.push(named("[[witness]]", name.as_str(), &witness::KEYS, witness, &witness::defaults()));
     }
-    for path in &settings.heartbeats {
-        let mut section = TomlSection::new("[[heartbeat]]");
-        table::write(&mut section, &heartbeat::KEYS, path, None);
-        sections.push(section);
-    }
+    sections
+        .extend(settings.heartbeats.iter().map(|it| unnamed("[[heartbeat]]", &heartbeat::KEYS, it, None)));
     for (name, fence) in &settings.fences {
         sections.push(named("[[fence]]", name.as_str(), &fence::KEYS, fence, &fence::defaults()));
     }
     let tie_break = default_tie_break(&config.servers, &settings.votes.files);
-    let mut section = TomlSection::new("[votes]");
-    table::write(
-        &mut section,
-        &votes::KEYS,
-        &settings.votes,
-        Some(&Votes { tie_break, ..votes::defaults() }),
-    );
+    let defaults = Votes { tie_break, ..votes::defaults() };
+    let section = unnamed("[votes]", &votes::KEYS, &settings.votes, Some(&defaults));
     sections.extend((!section.lines.is_empty()).then_some(section));
     sections
 }
