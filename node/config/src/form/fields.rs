@@ -15,7 +15,7 @@ use super::{
 use crate::{
     section::{
         cluster, exec, fence, group, heartbeat, metrics, mirror_disk, monitor, network, policies, pool,
-        resource, server, table::Key, votes, web, witness,
+        resource, server, table::Key, traces, votes, web, witness,
     },
     write::text::value,
 };
@@ -387,6 +387,7 @@ pub fn reference_fields(module: &str) -> Vec<Field> {
         "network" => rows(&network::KEYS, None),
         "pool" => rows(&pool::KEYS, Some(pool::defaults())),
         "server" => rows(&server::KEYS, Some(server::defaults(0))),
+        "traces" => rows(&traces::KEYS, None),
         "votes" => rows(&votes::KEYS, Some(votes::defaults())),
         "web" => rows(&web::KEYS, None),
         "witness" => rows(&witness::KEYS, Some(witness::defaults())),

@@ -1,28 +1,28 @@
 //! `[traces]`: sends a trace of each failover to an OpenTelemetry collector; see [metrics.md](observe/metrics.md#traces).
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `url` | The collector's OTLP/HTTP endpoint, such as `"http://10.1.0.5:4318"`. Without a path, `/v1/traces` is used. `https://` needs feature level 21 | required |
 
-use std::net::Ipv6Addr;
+use std::{net::Ipv6Addr, sync::LazyLock};
 
 use tasuki_core::config::TracesConfig;
 
-use crate::{problem::Code, reader::Section, write::TomlSection};
+use super::table::{self, Key, TEXT, key};
+use crate::{problem::Code, reader::Section};
+
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<TracesConfig>>> = LazyLock::new(|| vec![
+    key!(TracesConfig.url, TEXT, "The collector's OTLP/HTTP endpoint, such as `\"http://10.1.0.5:4318\"`. Without a path, `/v1/traces` is used. `https://` needs feature level 21.")
+        .required("url = \"http://HOST:4318\""),
+]);
 
 pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
     section.what = "[traces]".to_owned();
-    section.require("url", "url = \"http://HOST:4318\"");
-    let url = section.string("url");
-    if let Some(url) = url.as_ref().filter(|url| !is_plain_url(url.get_ref())) {
+    let mut config = TracesConfig { url: String::new() };
+    let has_url = table::read(&section, KEYS.iter(), &mut config).contains(&"url");
+    if has_url && !is_plain_url(&config.url) {
         // The value is not repeated, because it may contain a password.
+        let message = format!("{} is not a plain HTTP or HTTPS URL", section.label("url"));
         let problem = section
             .reading
-            .problem(
-                Code::BadValue,
-                &url.span(),
-                format!("{} is not a plain HTTP or HTTPS URL", section.label("url")),
-            )
+            .problem(Code::BadValue, &section.value_span("url"), message)
             .expected(
                 "\"http://HOST:PORT\" or \"https://HOST:PORT\" with an optional path, and without a login",
             )
@@ -30,13 +30,7 @@ pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
         section.reading.add(problem);
     }
     section.finish();
-    Some(TracesConfig { url: url?.into_inner() })
-}
-
-pub(crate) fn write(traces: &TracesConfig) -> TomlSection {
-    let mut section = TomlSection::new("[traces]");
-    section.text("url", &traces.url);
-    section
+    has_url.then_some(config)
 }
 
 fn is_plain_url(url: &str) -> bool {

@@ -25,6 +25,7 @@ use crate::section::{
     group, metrics, monitor, pool,
     rules::{PREFER, REQUIRE},
     table::{self, Key},
+    traces,
 };
 
 /// The configuration as a file.
@@ -63,7 +64,7 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let (metrics, traces) = (&config.settings.telemetry.metrics, &config.settings.telemetry.traces);
     sections
         .extend(metrics.iter().map(|it| unnamed("[metrics]", &metrics::KEYS, it, Some(&metrics::DEFAULTS))));
-    sections.extend(traces.iter().map(crate::section::traces::write));
+    sections.extend(traces.iter().map(|it| unnamed("[traces]", &traces::KEYS, it, None)));
     sections.extend(config.types.iter().map(|(name, config)| types::to_section(name, config)));
     sections.extend(
         config
