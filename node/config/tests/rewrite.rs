@@ -228,3 +228,18 @@ fn the_web_managers_group_follows_the_servers_and_keeps_its_short_form() {
     assert_eq!(web_address("WebManager", &means(&theirs).groups[&"WebManager".into()]), None);
     assert!(parse(&format!("{theirs}\n[web]\nfloating_ip = \"10.1.0.80\"\n"), "both").is_err());
 }
+
+#[test]
+fn a_new_server_gets_the_default_fence_but_not_that_of_other_servers() {
+    let addresses = [("public", [10, 1, 0, 88]), ("interconnect", [192, 168, 0, 4])];
+    let addresses = addresses.map(|(network, address)| (network.into(), IpAddr::from(address))).into();
+    let new = NewServer { name: "nana".to_owned(), addresses, ..NewServer::default() };
+    for (header, levels) in [("[cluster]\n", 1), ("[[server]]\n", 0)] {
+        let own = OWN.replace(header, &format!("{header}fence = \"pdu\"\n"))
+            + "\n[[fence]]\nname = \"pdu\"\nkind = \"agent\"\nprogram = \"fence_apc\"\n";
+        let before = means(&own);
+        let after = new.add_to(&before, &own).unwrap();
+        assert_eq!(after.servers[&"nana".into()].fencing.len(), levels);
+        assert!(rewrite(&own, &before, &after).unwrap().contains(&format!("{header}fence")));
+    }
+}

@@ -6,6 +6,7 @@ use tasuki_core::{
     config::{ClusterConfig, Role, ServerConfig, WEB_GROUP, removal::RemovalBlocker, web_address},
     ids::{NetworkName, ServerName},
 };
+use toml_edit::DocumentMut;
 
 use crate::{
     parse_unnumbered,
@@ -26,11 +27,26 @@ pub struct NewServer {
     pub domain: Option<String>,
 }
 
-/// Adds a server, with a number above all others.
+impl NewServer {
+    /// Like [`edit_server_add`], with the default fencing device, which only the `text` of `config` has.
+    ///
+    /// # Errors
+    /// The result is invalid.
+    pub fn add_to(&self, config: &ClusterConfig, text: &str) -> Result<ClusterConfig, ConfigErrors> {
+        let file = text.parse::<DocumentMut>().ok();
+        add(config, self, file.as_ref().and_then(|file| file.get("cluster")?.get("fence")?.as_str()))
+    }
+}
+
+/// Adds a server, with a number above all others and no fencing device.
 ///
 /// # Errors
 /// The result is invalid.
 pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<ClusterConfig, ConfigErrors> {
+    add(config, new, None)
+}
+
+fn add(config: &ClusterConfig, new: &NewServer, fence: Option<&str>) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server add";
     let name = ServerName::new(new.name.as_str());
     if config.servers.contains_key(&name) {
@@ -50,7 +66,7 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
         addresses: new.addresses.clone(),
         role: Role::Server,
         domain: new.domain.clone(),
-        fencing: Vec::new(),
+        fencing: fence.into_iter().map(|device| vec![device.into()]).collect(),
     };
     let mut edited = config.clone();
     // The web manager's group may run on every server.
