@@ -109,7 +109,9 @@ impl App {
         if let Some(push) = self.already_configured(dry_run, has_it).await? {
             return Ok(push);
         }
-        self.edit(by, dry_run, |_| Ok(()), |config| tasuki_config::edit_server_add(config, &new)).await
+        let last = self.node.read().await?.versions.back().and_then(|version| version.text.clone());
+        let text = last.as_deref().unwrap_or_default();
+        self.edit(by, dry_run, |_| Ok(()), |config| new.add_to(config, text)).await
     }
 
     /// Removes a server permanently from Raft, the registry and the configuration. A server that is up is
