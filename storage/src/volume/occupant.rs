@@ -81,6 +81,24 @@ pub fn occupants(path: &Path) -> Vec<Occupant> {
     occupants
 }
 
+/// The entry of `/etc/fstab` that mounts a block device without being asked to.
+#[must_use]
+pub fn automatic_mount(path: &Path) -> Option<Occupant> {
+    let device = Device::from_path(path)?;
+    in_fstab(&automatic_entries(&read_or_empty("/etc/fstab")), |name| {
+        resolve_fstab_device(name).and_then(|path| Device::from_path(&path)) == Some(device)
+    })
+}
+
+fn automatic_entries(fstab: &str) -> String {
+    let is_automatic = |line: &&str| {
+        let options = line.split_whitespace().nth(3).unwrap_or_default();
+        options.split(',').rfind(|option| matches!(*option, "auto" | "noauto")) != Some("noauto")
+            || options.contains("x-systemd.automount")
+    };
+    fstab.split_inclusive('\n').filter(is_automatic).collect()
+}
+
 /// A block device by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Device(u64);
@@ -214,6 +232,20 @@ mod tests {
             mount_points(mounts, |device| device == wanted).collect::<Vec<_>>(),
             [Path::new("/mnt 2")]
         );
+    }
+
+    #[test]
+    fn only_noauto_keeps_an_entry_of_fstab_from_being_mounted() {
+        for (options, is_mounted) in [
+            ("", true),
+            ("nofail", true),
+            ("ro,noauto", false),
+            ("noauto,auto", true),
+            ("noauto,x-systemd.automount", true),
+        ] {
+            let entries = automatic_entries(&format!("/dev/sdb /srv ext4 {options}\n"));
+            assert_eq!(in_fstab(&entries, |_| true).is_some(), is_mounted, "{options}");
+        }
     }
 
     #[test]

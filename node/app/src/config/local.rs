@@ -9,13 +9,14 @@ use futures::{
 };
 use tasuki_core::{
     config::{
-        ClusterConfig, GroupConfig, HeartbeatPath, ServerConfig,
+        ClusterConfig, GroupConfig, HeartbeatPath, OnStray, ServerConfig,
         instances::{resource_of, units},
     },
     group::changes::local::LocalPush,
     ids::{GroupName, ResourceName, ServerName},
     registry::State,
 };
+use tasuki_storage::volume::occupant::automatic_mount;
 
 use super::LOCAL_FAULT;
 use crate::{
@@ -28,6 +29,7 @@ use crate::{
 /// Each probe of an address holds two sockets.
 const MAX_PROBES: usize = 64;
 const STORED_REMEDY: &str = "the push does not cause this; correct it before that server has to take over";
+const FSTAB_REMEDY: &str = "remove that entry, or give it `noauto` and no automount";
 const UNCERTAIN_REMEDY: &str =
     "the agent may only miss a dependency that does not run there; test it with `tasuki group move`";
 
@@ -57,6 +59,7 @@ impl App {
         };
 
         let (unchanged, uncertain) = (push.unchanged(), push.without_dependencies_here());
+        let in_fstab = disks_in_fstab(&mine);
         let mut problems = missing_scripts(&mine, &self.scripts);
         if let Some(stored) = stored.filter(|_| !problems.is_empty()) {
             let kept = unchanged_part(mine, &stored, &unchanged);
@@ -76,6 +79,13 @@ impl App {
                     warnings.push(warning(&found.message, STORED_REMEDY))
                 }
                 _ => problems.push(found.message),
+            }
+        }
+        for (name, message) in in_fstab {
+            if unchanged.contains(&name) {
+                warnings.push(warning(&message, FSTAB_REMEDY));
+            } else {
+                problems.push(format!("{message}; {FSTAB_REMEDY}"));
             }
         }
         problems.extend(unmet);
@@ -120,6 +130,21 @@ fn unchanged_part(
             && users.all(|(server, _)| stored.servers.get(server).is_some_and(uses_it))
     });
     mine
+}
+
+/// The shared disks that this server would mount at boot, whoever owns them (R37).
+fn disks_in_fstab(mine: &ClusterConfig) -> Vec<(ResourceName, String)> {
+    let movable = mine.groups.values().filter(|unit| {
+        unit.servers.len() > 1 && unit.instance.as_ref().is_none_or(|instance| instance.bound.is_none())
+    });
+    movable
+        .flat_map(|unit| &unit.resources)
+        .filter(|(_, resource)| resource.on_stray != Some(OnStray::Ignore))
+        .filter_map(|(name, resource)| {
+            let entry = automatic_mount(&resource.kind.mounted_device()?)?;
+            Some((name.clone(), format!("disk {name} could be mounted on two servers at once: {entry}")))
+        })
+        .collect()
 }
 
 /// A running group fails as a whole if an added address cannot start.
