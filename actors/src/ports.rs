@@ -292,6 +292,16 @@ pub trait ResourceAgent: Send + Sync + 'static {
     async fn is_running_unmanaged(&self, _request: &ResourceRequest) -> Result<bool, AgentError> {
         Ok(false)
     }
+
+    /// Whether a resource's shared disk is mounted here, but not by Tasuki. Never touches the disk. A mount that
+    /// `was_found` before counts until the kernel has ended it, also after a lazy unmount.
+    async fn has_foreign_mount(
+        &self,
+        _request: &ResourceRequest,
+        _was_found: bool,
+    ) -> Result<bool, AgentError> {
+        Ok(false)
+    }
     /// Stops an instance that this server did not start.
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.stop(request).await

@@ -170,6 +170,33 @@ stop_timeout = "6s"
     writer.wait_for(SOME, LIMIT).unwrap();
     let first = active();
     outside.await_holder(first);
+
+    // A mount by hand, on another server and on the next owner. Tasuki waits, and leaves it alone.
+    let group = |verb: &str, more: &[&str]| {
+        let done = cluster
+            .tasuki(first, &[&["group", verb, tasuki_tests::hosts::GROUP][..], more].concat())
+            .unwrap();
+        assert!(done.status.success(), "{done:?}");
+    };
+    group("stop", &[]);
+    await_true("the unmount", || Ok(outside.holder.lock().unwrap().is_none())).unwrap();
+    let (by_hand, began) = ((first + 2) % 3, Instant::now());
+    let script = format!("mkdir -p {mounted}; mount {} {mounted}", disks[by_hand].path().display());
+    assert!(cluster.lab().run(by_hand, &["sh", "-ec", &script]).unwrap().status.success());
+    for (verb, option, owner, code) in
+        [("start", "--on", first, "TSK-1520"), ("move", "--to", by_hand, "TSK-1522")]
+    {
+        group(verb, &[option, SERVERS[owner], "--no-wait", "--force"]);
+        let named = await_true("the check to name the mount", || {
+            let check = cluster.tasuki(first, &["check"])?;
+            let finding = format!("{code}: disk runs on {}", SERVERS[by_hand]);
+            Ok(check.status.code() == Some(2) && String::from_utf8_lossy(&check.stdout).contains(&finding))
+        });
+        named.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
+    }
+    assert!(cluster.lab().run(by_hand, &["umount", &mounted]).unwrap().status.success());
+    assert_eq!(assert_recovered("unmounted by hand", began), by_hand);
+
     let began = Instant::now();
     cluster.move_to((first + 1) % 3).unwrap();
     assert_eq!(assert_recovered("moved", began), (first + 1) % 3);

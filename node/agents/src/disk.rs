@@ -165,6 +165,34 @@ impl Agent for SharedDisks {
     }
 }
 
+/// Opens no device: that could hang, and an exclusive open could make a mount fail. Only this server's mount table
+/// raises a finding, because containers share their superblocks.
+pub(super) async fn has_foreign_mount(
+    claims: &Claims,
+    request: &ResourceRequest,
+    was_found: bool,
+) -> Result<bool, AgentError> {
+    let Some(DiskClaim { device, .. }) = claims::claim_of(request) else { return Ok(false) };
+    let is_claimed = || {
+        claims.all().map(|all| {
+            all.iter().filter(|it| !it.content.is_passive).any(|it| {
+                it.content.device == device
+                    || (&it.group, &it.resource) == (&request.group, &request.resource)
+            })
+        })
+    };
+    // Before and after, because a stop or a start may run meanwhile.
+    if is_claimed()? {
+        return Ok(false);
+    }
+    let path = device.clone();
+    let is_mounted = blocking(move || {
+        let Ok(file_system) = FileSystem::on(&path) else { return Ok(false) };
+        Ok(mounts::is_listed(&file_system)? || was_found && mounts::has_superblock(&file_system))
+    });
+    Ok(is_mounted.await.map_err(|error| failed("TSK-1813", error))? && !is_claimed()?)
+}
+
 fn disk_config(request: &ResourceRequest) -> Result<&TypedConfig, AgentError> {
     let ResourceKind::Typed(typed) = &request.kind else { return Err(unsupported_type(request)) };
     Ok(typed)

@@ -319,6 +319,14 @@ impl ResourceAgent for SystemAgent {
         }
     }
 
+    async fn has_foreign_mount(
+        &self,
+        request: &ResourceRequest,
+        was_found: bool,
+    ) -> Result<bool, AgentError> {
+        disk::has_foreign_mount(&self.shared_disks, request, was_found).await
+    }
+
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.agent_for(request)?.stop_unmanaged(request).await
     }

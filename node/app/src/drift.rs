@@ -1,7 +1,7 @@
 //! Shows strays, and resources that run outside Tasuki's control, in the status.
 
 use tasuki_core::{
-    group::containment::SHARED_DAEMONS,
+    group::{containment::SHARED_DAEMONS, foreign_mounts::scanned_disk},
     registry::{
         State,
         drift::{Drift, DriftFinding},
@@ -21,7 +21,7 @@ pub(crate) fn warnings(state: &State) -> Vec<String> {
     for kind in [Drift::Stray, Drift::Unconfined, Drift::PossibleStray, Drift::NoProcess] {
         let mut found = all.iter().filter(|found| found.drift == kind);
         let listed = found.by_ref().take(MAX_LISTED);
-        lines.extend(listed.map(|found| format!("{}: {found}; {}", kind.code(), remedy(found))));
+        lines.extend(listed.map(|found| format!("{}: {found}; {}", kind.code(), remedy(state, found))));
         match found.count() {
             0 => {}
             more => lines.push(format!("{}: and {more} more", kind.code())),
@@ -41,8 +41,14 @@ pub(crate) fn is_critical(warning: &str) -> bool {
     [Drift::Stray, Drift::Unconfined].iter().any(|drift| warning.starts_with(drift.code()))
 }
 
-fn remedy(found: &DriftFinding<'_>) -> &'static str {
+fn remedy(state: &State, found: &DriftFinding<'_>) -> &'static str {
+    let is_disk = scanned_disk(state, found.group, found.resource, found.server).is_some();
+    let is_up = state.presence(found.server).is_some_and(|presence| presence.up);
     match found.drift {
+        Drift::Stray if !is_up => {
+            "unmount it and start Tasuki there, or run `tasuki fence confirm` if that server is off"
+        }
+        Drift::Stray | Drift::Unconfined if is_disk => "unmount it there, and keep it out of /etc/fstab",
         Drift::Stray => "stop it there",
         Drift::PossibleStray => "stop it there, or set on_stray = \"ignore\" if the check is not local",
         Drift::Unconfined => "stop it by hand, and Tasuki starts it; a container needs a `stop` command",
@@ -56,7 +62,8 @@ pub(crate) fn add_to_group(state: &State, mut status: GroupStatus) -> GroupStatu
     let name = status.name.clone();
     for found in state.drift_of(&name) {
         let is_waiting = status.state == GroupState::OnlinePending && status.target == Target::Online;
-        if found.drift == Drift::Stray && is_waiting {
+        let is_disk = scanned_disk(state, found.group, found.resource, found.server).is_some();
+        if (found.drift == Drift::Stray || is_disk) && is_waiting {
             status.reason = Some(format!("waits: {found}"));
         }
         let Some(resource) = status.resources.iter_mut().find(|one| one.name == *found.resource) else {

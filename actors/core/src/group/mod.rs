@@ -7,6 +7,7 @@ pub mod confinement;
 pub mod containment;
 pub mod end_points;
 pub mod environment;
+pub mod foreign_mounts;
 pub mod isolation;
 pub mod lifecycle;
 pub mod notifications;

@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use super::order::GroupOrder;
+use super::{
+    foreign_mounts::{MountAnswers, MountScan, scanned_disk},
+    order::GroupOrder,
+};
 use crate::{
     config::{GroupConfig, OnStray, ResourceConfig, ResourceKind, TypedConfig},
     ids::{GroupName, ResourceName, Revision, ServerName},
@@ -128,7 +131,7 @@ fn holds(entry: &GroupEntry, server: &ServerName) -> bool {
     ownership.owner.as_ref().or(ownership.retained_on()) == Some(server)
 }
 
-fn config_revision(entry: &GroupEntry) -> Revision {
+pub(super) fn config_revision(entry: &GroupEntry) -> Revision {
     entry.config.as_ref().map_or(Revision(0), |config| config.modified)
 }
 
@@ -189,12 +192,22 @@ struct Watch {
 pub struct StraySearch {
     server: ServerName,
     groups: BTreeMap<GroupName, Watch>,
+    mounts: MountScan,
 }
 
 impl StraySearch {
     #[must_use]
     pub fn new(server: ServerName) -> Self {
-        Self { server, groups: BTreeMap::new() }
+        Self { server, groups: BTreeMap::new(), mounts: MountScan::default() }
+    }
+
+    /// The shared disks that are due for a scan. If there are any, answer with [`Self::on_scanned`].
+    pub fn poll_disks(&mut self, state: &State, now: Timestamp) -> Vec<(GroupName, ResourceName)> {
+        self.mounts.poll(state, &self.server, now)
+    }
+
+    pub fn on_scanned(&mut self, answers: MountAnswers) {
+        self.mounts.on_scanned(answers);
     }
 
     /// Follows the registry and returns the jobs that are due. Each must be answered with [`Self::on_probed`].
@@ -208,10 +221,12 @@ impl StraySearch {
                 continue;
             };
             let mut watch = known.remove(group).unwrap_or_else(|| {
-                // An earlier node's findings stand until they are disproved.
+                // An earlier node's findings stand until they are disproved. The scan keeps those of disks.
                 let found = state.drift.get(server).and_then(|report| report.found.get(group));
                 let mut found = found.cloned().unwrap_or_default();
-                found.retain(|_, drift| drift.is_stray());
+                found.retain(|name, drift| {
+                    drift.is_stray() && scanned_disk(state, group, name, server).is_none()
+                });
                 Watch { found, ..Watch::default() }
             });
             watch.follow(entry, config, last_change(state, entry).max(joined), server, now);
@@ -304,7 +319,8 @@ impl StraySearch {
         });
         let owned =
             owned.iter().map(|((group, resource), drift)| ((state.current_name(group), resource), *drift));
-        let found: BTreeMap<(&GroupName, &ResourceName), Drift> = strays.chain(owned).collect();
+        let found: BTreeMap<(&GroupName, &ResourceName), Drift> =
+            strays.chain(owned).chain(self.mounts.found(state, &self.server)).collect();
         let new =
             found.iter().filter(|((group, resource), drift)| report.of(group, resource) != Some(**drift));
         let new = new.map(|((group, resource), drift)| ((*group).clone(), (*resource).clone(), Some(*drift)));
@@ -316,8 +332,14 @@ impl StraySearch {
         if changes.len() < MAX_CHANGES && state.cluster_mode() != ClusterMode::Suspended {
             let skipped = self.groups.iter().filter(|(_, watch)| watch.is_unprobed);
             unprobed = skipped.map(|(group, _)| group.clone()).collect();
-            if self.groups.values().all(|watch| !watch.is_first || watch.is_unprobed) {
-                probed = self.groups.values().map(|watch| watch.asked).fold(probed, Revision::max);
+            if self.mounts.is_current()
+                && self.groups.values().all(|watch| !watch.is_first || watch.is_unprobed)
+            {
+                probed = self
+                    .groups
+                    .values()
+                    .map(|watch| watch.asked)
+                    .fold(probed.max(self.mounts.asked), Revision::max);
             }
         }
         let differs = !changes.is_empty() || probed != report.probed || unprobed != report.unprobed;

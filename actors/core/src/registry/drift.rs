@@ -10,9 +10,14 @@ use serde::{Deserialize, Serialize};
 pub use super::state::drift::{Drift, DriftReport};
 use super::{
     Command, Level, State,
+    fencing::FencingState,
     state::{GroupEntry, ResourceState},
 };
-use crate::ids::{GroupName, ResourceName, Revision, ServerName};
+use crate::{
+    group::foreign_mounts::scanned_disk,
+    ids::{GroupName, ResourceName, Revision, ServerName},
+    types::DISK,
+};
 
 /// A change to a server's [`DriftReport`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,15 +93,27 @@ impl State {
     }
 
     /// The findings about a group that still apply. Those of a server that is down do not: it cannot withdraw them.
+    /// But its mount of a shared disk counts until it is fenced (R37).
     pub fn drift_of<'a>(&'a self, group: &'a GroupName) -> impl Iterator<Item = DriftFinding<'a>> {
         let reports = self.drift.iter().filter_map(move |(server, report)| {
             let found = report.found.get(group)?;
             let owns = self.groups.get(group)?.ownership.value.owner.as_ref() == Some(server);
-            self.presence(server)?.up.then_some((server, found, owns))
+            Some((server, found, owns, self.presence(server)?.up))
         });
-        reports.flat_map(move |(server, found, owns)| {
-            let found = found.iter().filter(move |(_, drift)| drift.is_stray() != owns);
-            found.map(move |(resource, drift)| DriftFinding { server, group, resource, drift: *drift })
+        reports.flat_map(move |(server, found, owns, is_up)| {
+            found.iter().filter_map(move |(resource, drift)| {
+                let disk = scanned_disk(self, group, resource, server);
+                // A mount stays when the ownership changes.
+                let drift = match disk.filter(|disk| disk.kind.type_name() == DISK) {
+                    Some(_) if owns => Drift::Unconfined,
+                    Some(_) => Drift::Stray,
+                    None => *drift,
+                };
+                let fencing = self.servers.get(server)?.fencing.as_ref().map(|it| &it.value.state);
+                let may_write = disk.is_some() && !matches!(fencing, Some(FencingState::Confirmed { .. }));
+                let applies = (is_up || may_write) && drift.is_stray() != owns;
+                applies.then_some(DriftFinding { server, group, resource, drift })
+            })
         })
     }
 

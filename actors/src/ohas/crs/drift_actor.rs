@@ -8,14 +8,17 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    group::strays::{
-        ProbeAnswers, ProbeJob, StraySearch, is_probed, lookalike_drift, may_probe, runs_in_other_group,
+    group::{
+        foreign_mounts::{MountAnswers, is_reported},
+        strays::{
+            ProbeAnswers, ProbeJob, StraySearch, is_probed, lookalike_drift, may_probe, runs_in_other_group,
+        },
     },
     ids::{GroupName, ResourceName, Revision},
     registry::{Author, Command, State as Registry, drift::Drift, state::ClusterMode},
 };
 use tokio::{
-    sync::{Notify, Semaphore},
+    sync::{Notify, Semaphore, oneshot},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -51,6 +54,8 @@ pub struct State {
     search: StraySearch,
     slots: Arc<Semaphore>,
     jobs: JoinSet<()>,
+    /// The answers of the scan for foreign mounts that is in progress.
+    scan: Option<oneshot::Receiver<MountAnswers>>,
     wake: Arc<Notify>,
     /// The revision that the registry must have reached before the next report; `None` while one is in flight.
     reported: Option<Revision>,
@@ -77,6 +82,7 @@ impl Actor for DriftActor {
             drift,
             slots: Arc::new(Semaphore::new(MAX_CONCURRENT_PROBES)),
             jobs: JoinSet::new(),
+            scan: None,
             wake,
             reported: Some(Revision(0)),
             unmanaged: Default::default(),
@@ -113,6 +119,31 @@ impl Actor for DriftActor {
 }
 
 impl State {
+    fn scan_disks(&mut self, registry: &Arc<Registry>) {
+        if let Some(answers) = self.scan.as_mut().and_then(|scan| scan.try_recv().ok()) {
+            self.scan = None;
+            self.search.on_scanned(answers);
+        }
+        let disks = self.search.poll_disks(registry, self.context.ports.clock.now());
+        if disks.is_empty() {
+            return;
+        }
+        let (context, registry, wake) = (self.context.clone(), registry.clone(), self.wake.clone());
+        let (done, scan) = oneshot::channel();
+        self.scan = Some(scan);
+        self.jobs.spawn(async move {
+            let mut answers = MountAnswers::new();
+            for (group, resource) in disks {
+                let Some(request) = stray_request(&context, &registry, &group, &resource) else { continue };
+                let was_found = is_reported(&registry, &group, &resource, context.me());
+                let answer = context.ports.agent.has_foreign_mount(&request, was_found).await;
+                answers.extend(answer.ok().map(|is_mounted| ((group, resource), is_mounted)));
+            }
+            let _ = done.send(answers); // the actor may have ended
+            wake.notify_one();
+        });
+    }
+
     fn pass(&mut self, me: &ActorRef<DriftMsg>) {
         // In this order: a lease proves that the registry has caught up (R4).
         let holds_lease = self.context.holds_lease() && !self.context.is_isolated();
@@ -134,6 +165,7 @@ impl State {
         if !holds_lease {
             return;
         }
+        self.scan_disks(&registry);
         for job in self.search.poll(&registry, self.context.ports.clock.now()) {
             let (context, drift, slots, me) =
                 (self.context.clone(), self.drift.clone(), self.slots.clone(), me.clone());

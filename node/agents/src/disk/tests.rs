@@ -175,3 +175,22 @@ async fn a_failed_mount_leaves_nothing_and_an_unmount_is_noticed() {
     let reason = ended.await.unwrap();
     assert!(reason.contains("is not mounted at"), "{reason}");
 }
+
+#[tokio::test]
+async fn r37_only_a_mount_by_hand_is_foreign_and_it_outlasts_a_lazy_unmount() {
+    let Some(bench) = bench() else { return };
+    let request = bench.request(&[]);
+    let is_found =
+        async |was_found: bool| has_foreign_mount(&bench.disks.claims, &request, was_found).await.unwrap();
+    let _ended = bench.disks.start(&request, &mut Vec::new()).await.unwrap();
+    assert!(!is_found(true).await, "its own mount");
+    bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
+    assert!(!is_found(true).await);
+    bench.sh("mkdir other; mount $DEVICE other");
+    bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
+    assert!(is_found(false).await);
+    let _in_use = fs::File::open(bench.dir.path().join("other")).unwrap();
+    bench.sh("umount --lazy other");
+    assert!(is_found(true).await);
+    assert!(!is_found(false).await, "it could be the mount of another container");
+}

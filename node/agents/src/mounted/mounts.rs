@@ -118,6 +118,30 @@ pub fn anywhere(file_system: &FileSystem) -> Option<PathBuf> {
         .map(|entry| entry.point)
 }
 
+/// Whether the mount table lists a file system. Unlike [`anywhere`], it does not ask a Btrfs, whose disk may hang.
+pub fn is_listed(file_system: &FileSystem) -> io::Result<bool> {
+    let number = file_system.number();
+    Ok(MountTable::open()?.entries()?.iter().any(|entry| match file_system.btrfs_uuid() {
+        Some(uuid) => {
+            entry.kind == "btrfs"
+                && FileSystem::on(&entry.source).is_ok_and(|it| it.btrfs_uuid() == Some(uuid))
+        }
+        None => Some(entry.number) == number,
+    }))
+}
+
+/// Whether the kernel runs an ext, XFS or Btrfs file system, in any namespace or in none.
+pub fn has_superblock(file_system: &FileSystem) -> bool {
+    let link =
+        |number: u64| format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
+    let device = file_system.number().and_then(|number| fs::read_link(link(number)).ok());
+    let name = device.as_deref().and_then(Path::file_name);
+    file_system.btrfs_uuid().is_some()
+        || name.is_some_and(|name| {
+            ["/sys/fs/ext4", "/sys/fs/xfs"].iter().any(|all| Path::new(all).join(name).exists())
+        })
+}
+
 fn mount_of(file_system: &FileSystem, dir: &Path) -> io::Result<Option<MountEntry>> {
     let table = MountTable::open()?;
     Ok(table.listed_at(dir)?.filter(|entry| table.is_mount_of(entry, file_system)))

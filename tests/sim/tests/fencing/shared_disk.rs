@@ -116,7 +116,7 @@ async fn r37_an_added_watchdog_confirms_only_an_owner_that_knows_of_it() {
         cluster.machine(&kiki()).arm_watchdog(DETECT);
         cluster
             .until("the watchdog is known", |state| {
-                is_reported(state) && state.level() >= Level::WATCHDOG_REPORTS
+                is_reported(state) && state.level() >= Level::SHARED_DISKS
             })
             .await;
         if is_cut_off_before {

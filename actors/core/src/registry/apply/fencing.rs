@@ -146,7 +146,7 @@ impl Change<'_> {
     /// R37: a guard lets its machine be reset for a disk only while it knows that its watchdog is the fence. Where
     /// `config` is about to change that, the watchdog confirms nothing until its server has reported it again.
     pub(super) fn withdraw_watchdog_reports(&mut self, config: &ClusterConfig) {
-        if self.state.level() < Level::WATCHDOG_REPORTS {
+        if self.state.level() < Level::SHARED_DISKS {
             return;
         }
         for (server, new) in &config.servers {

@@ -75,13 +75,14 @@ impl Level {
     pub const OFFLINE_REBUILD: Self = Self(27);
     /// The key `acknowledge` of a mirrored disk.
     pub const WRITE_CACHE: Self = Self(28);
-    /// A push that changes what a server's watchdog must fence withdraws that server's report of it.
-    pub const WATCHDOG_REPORTS: Self = Self(29);
+    /// A push that changes what a server's watchdog must fence withdraws that server's report of it. Every server reports
+    /// a scan for foreign mounts when a shared disk gets an owner.
+    pub const SHARED_DISKS: Self = Self(29);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::WATCHDOG_REPORTS;
+pub const KNOWN: Level = Level::SHARED_DISKS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::OnStray,
-    group::strays::{awaits_probes, is_failover, is_probed, runs_in_other_group},
+    group::{
+        foreign_mounts::{awaited_scans, is_reported, scanned_disk},
+        strays::{awaits_probes, is_failover, is_probed, runs_in_other_group},
+    },
     ids::{GroupName, ResourceName},
     registry::State,
-    types::Call,
+    types::{Call, DISK},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::drift::{LocalDrift, stray_request};
+use super::drift::{LocalDrift, MAX_PROBE_WAIT, stray_request};
 use crate::{
     context::Context,
     ports::{AgentError, ResourceRequest},
@@ -34,16 +37,25 @@ pub(super) async fn pass(
     is_first: bool,
 ) -> Result<(), AgentError> {
     let ResourceRequest { group, resource, .. } = request;
-    // A failover acts on what is known, and runs no probe of its own.
+    // A failover acts on what is known, and waits only for the scans for a shared disk.
     let is_urgent = is_first && is_failover(&context.state(), &context.current_name(group));
     let (mut interval, mut excused, mut told) = (POLL_INTERVALS.0, Vec::new(), None);
+    let (began, mut was_mounted) = (Instant::now(), false);
     loop {
+        let is_mounted = is_mounted_here(context, request, was_mounted).await;
         let registry = context.state();
         let group = &registry.current_name(group).clone();
+        if is_mounted && !was_mounted {
+            let text =
+                format!("{resource} waits: TSK-1522: it is already mounted on {}; unmount it", context.me());
+            context.tell("resource-waits", format!("group/{group}"), text);
+            was_mounted = true;
+        }
         let strays = registry.strays_against(group, resource);
         let stray = strays.into_iter().find(|stray| !excused.contains(stray.resource));
         if let Some(stray) = stray.filter(|stray| told.as_ref() != Some(stray.resource)) {
-            if also_runs_here(context, &registry, group, stray.resource).await {
+            let is_disk = scanned_disk(&registry, group, stray.resource, stray.server).is_some();
+            if !is_disk && also_runs_here(context, &registry, group, stray.resource).await {
                 excused.push(stray.resource.clone());
                 continue;
             }
@@ -52,8 +64,14 @@ pub(super) async fn pass(
         }
         let outstanding = !is_urgent && awaits_probes(&registry, group, context.me(), is_first);
         // An administrator who removes the stray during a maintenance expects nothing to start.
-        let is_paused = told.is_some() && registry.is_unmanaged(group);
-        if !drift.waits_for_probes(group, outstanding) && stray.is_none() && !is_paused {
+        let is_paused = (told.is_some() || was_mounted) && registry.is_unmanaged(group);
+        let silent = awaited_scans(&registry, group, resource);
+        let is_free = !is_mounted && (silent.is_empty() || began.elapsed() >= MAX_PROBE_WAIT);
+        if !drift.waits_for_probes(group, outstanding) && stray.is_none() && !is_paused && is_free {
+            for server in silent {
+                let text = format!("{resource}: {server} has not reported whether it has the disk mounted");
+                context.tell("resource-warning", format!("group/{group}"), text);
+            }
             break;
         }
         drop(registry);
@@ -64,6 +82,16 @@ pub(super) async fn pass(
     let is_known =
         context.state().drift.get(context.me()).is_some_and(|mine| mine.of(group, resource).is_some());
     if is_urgent && !is_known { Ok(()) } else { stop_local_instance(context, request).await }
+}
+
+/// The start of a `disk` would fail on a foreign mount, and its cleanup would unmount that.
+async fn is_mounted_here(context: &Context, request: &ResourceRequest, was_mounted: bool) -> bool {
+    if request.kind.type_name() != DISK {
+        return false;
+    }
+    let group = context.current_name(&request.group);
+    let was_found = was_mounted || is_reported(&context.state(), &group, &request.resource, context.me());
+    context.ports.agent.has_foreign_mount(request, was_found).await.unwrap_or(was_found)
 }
 
 fn on_stray(registry: &State, group: &GroupName, resource: &ResourceName) -> Option<OnStray> {

@@ -2,8 +2,11 @@
 
 use super::*;
 use crate::{
-    config::{CheckConfig, OnStray},
-    group::strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes},
+    config::{CheckConfig, OnStray, TypedConfig, Value},
+    group::{
+        foreign_mounts::awaited_scans,
+        strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes},
+    },
     placement::plan::{Input, decide},
     registry::drift::Drift,
     time::Timestamp,
@@ -59,6 +62,33 @@ impl Momo {
             self.cluster.ok(Command::ReportDrift { server: "momo".into(), update });
         }
         jobs
+    }
+
+    /// `app` is a shared disk.
+    fn with_disk() -> Self {
+        let mut momo = Self::new(None);
+        momo.cluster.configure_web(|web| {
+            let values = [("device", "/dev/sdb"), ("mount", "/srv")]
+                .map(|(key, path)| (key.into(), Value::String(path.into())));
+            let typed =
+                TypedConfig { name: "disk".into(), values: values.into(), per_server: BTreeMap::new() };
+            web.resources.insert("app".into(), ResourceConfig::of(ResourceKind::Typed(typed)));
+        });
+        momo
+    }
+
+    /// Answers a scan if one is due, and commits the report.
+    fn scans(&mut self, is_mounted: bool) -> bool {
+        let is_due = !self.search.poll_disks(&self.cluster.state, self.now).is_empty();
+        if is_due {
+            self.search.on_scanned(BTreeMap::from([((web(), "app".into()), is_mounted)]));
+        }
+        assert_eq!(self.after(Duration::ZERO, None), [], "a disk is neither probed nor stopped");
+        is_due
+    }
+
+    fn owes_scan(&self) -> bool {
+        awaited_scans(&self.cluster.state, &web(), &"app".into()).iter().any(|it| it.as_str() == "momo")
     }
 
     fn probes(&mut self, runs: bool) -> bool {
@@ -218,4 +248,42 @@ fn nothing_about_strays_is_written_below_its_level() {
     let mut config = cluster.state.config().unwrap();
     config.groups.get_mut(&web()).unwrap().resources.insert("app".into(), checked(Some(OnStray::Stop)));
     assert!(matches!(cluster.refused(Command::SetConfig { config }), Refusal::NotYet { .. }));
+}
+
+#[test]
+fn r37_a_new_owner_waits_for_a_scan_that_began_after_its_assignment() {
+    let mut momo = Momo::with_disk();
+    assert_eq!(momo.search.poll_disks(&momo.cluster.state, momo.now).len(), 1);
+    momo.cluster.assign("web", "kiki", 1);
+    assert!(!momo.scans(false) && momo.owes_scan(), "the earlier one still runs");
+    momo.search.on_scanned(BTreeMap::new());
+    momo.after(Duration::ZERO, None);
+    assert!(momo.owes_scan() && momo.scans(true) && !momo.owes_scan());
+    assert_eq!(momo.found(), [Drift::Stray]);
+    momo.after(SECOND * 2, None);
+    assert!(momo.scans(false) && momo.found().is_empty());
+}
+
+#[test]
+fn r37_a_foreign_mount_counts_until_its_server_is_fenced() {
+    let mut momo = Momo::with_disk();
+    assert!(momo.scans(true));
+    let incarnation = Incarnation(1);
+    momo.cluster.ok(Command::ServerStopped { server: "momo".into(), incarnation });
+    momo.cluster.assign("web", "kiki", 1);
+    assert_eq!((momo.found(), momo.owes_scan()), (vec![Drift::Stray], false));
+    momo.cluster.ok(Command::ServerFenced { server: "momo".into(), incarnation, by: Vec::new() });
+    assert!(momo.found().is_empty());
+}
+
+#[test]
+fn no_scan_is_awaited_from_an_older_node_or_from_outside_the_group() {
+    let mut momo = Momo::with_disk();
+    momo.cluster.assign("web", "kiki", 1);
+    let level = momo.cluster.state.level.take();
+    assert!(!momo.owes_scan());
+    momo.cluster.state.level = level;
+    assert!(momo.owes_scan() && momo.scans(true));
+    momo.cluster.configure_web(|web| web.servers.retain(|server| server.as_str() != "momo"));
+    assert!(!momo.owes_scan() && !momo.scans(true) && momo.found().is_empty());
 }
