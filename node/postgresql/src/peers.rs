@@ -116,8 +116,7 @@ pub(crate) fn ask(
     Err(error)
 }
 
-/// Also creates the slot through which this server would stream from there.
-fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: Duration) -> Result<Peer> {
+fn run_script(parameters: &Parameters, address: IpAddr, script: &str, limit: Duration) -> Result<String> {
     // A WAL sender is available even when clients have used up `max_connections`.
     let conninfo = format!("{} replication=database", parameters.conninfo(address));
     // Only a superuser may set the others.
@@ -126,24 +125,40 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
     psql.args(["-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", &conninfo])
         .env("PGOPTIONS", options)
         .stdin(Stdio::piped());
-    let create_slot = parameters.standby_slot().map(|slot| {
-        format!(
-            "SELECT count(pg_create_physical_replication_slot('{slot}')) AS created \
-             WHERE '{slot}' NOT IN (SELECT slot_name FROM pg_replication_slots) \\gset\n"
-        )
-    });
-    let (script, mut child) = (create_slot.unwrap_or_default() + SCRIPT, spawn(&mut psql)?);
+    let mut child = spawn(&mut psql)?;
     let _its_exit_says_more = child.stdin.take().map(|mut input| input.write_all(script.as_bytes()));
     let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
-    let output = thread::scope(|scope| {
+    thread::scope(|scope| {
         let reader = scope.spawn(|| finish("psql", child));
         if !until(limit, || reader.is_finished()) {
             let _it_may_have_just_ended = nix::sys::signal::kill(pid, nix::sys::signal::SIGKILL);
             return Err(Error::Failed(format!("{address} does not answer")));
         }
         reader.join().unwrap_or_else(|_| fail("psql could not be read"))
+    })
+}
+
+/// A history file in the form of [`files::read`]; `None` if the peer lacks it.
+pub(crate) fn history_file(parameters: &Parameters, peer: &Peer, timeline: u32) -> Result<Option<String>> {
+    let script = format!(
+        "SELECT coalesce(json_agg(get_byte(file, n) ORDER BY n), 'null') \
+         FROM pg_read_binary_file('pg_wal/{timeline:08X}.history', 0, 100000000, true) file, \
+         generate_series(0, length(file) - 1) n;"
+    );
+    let bytes: Option<Vec<u8>> = json(&run_script(parameters, peer.address, &script, FOR_REJOIN.1)?)?;
+    Ok(bytes.map(|bytes| bytes.into_iter().map(char::from).collect()))
+}
+
+/// Also creates the slot through which this server would stream from there.
+fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: Duration) -> Result<Peer> {
+    let create_slot = parameters.standby_slot().map(|slot| {
+        format!(
+            "SELECT count(pg_create_physical_replication_slot('{slot}')) AS created \
+             WHERE '{slot}' NOT IN (SELECT slot_name FROM pg_replication_slots) \\gset\n"
+        )
     });
-    let answer: Answer = json(&output?)?;
+    let script = create_slot.unwrap_or_default() + SCRIPT;
+    let answer: Answer = json(&run_script(parameters, address, &script, limit)?)?;
     let oldest = Position::of_segment(&format!("00000000{}", answer.oldest), answer.segment_bytes);
     let (Some(lsn), Some(oldest)) = (Lsn::parse(&answer.lsn), oldest) else {
         return fail("it reports no position");

@@ -150,7 +150,7 @@ fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
 
 /// Streams from a standby that is ahead, under a name that no commit waits for.
 fn catch_up(postgres: &mut Postgres<'_>, peer: &Peer, end: Position) -> Result<Observation> {
-    postgres.follow(peer.address, 0)?;
+    postgres.follow(peer, 0)?;
     let (mut received, mut stalled) = (None, Stopwatch::default());
     while received < Some(end) {
         thread::sleep(POLL_INTERVAL);

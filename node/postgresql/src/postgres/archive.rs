@@ -8,8 +8,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{InData, Postgres, process::is_placeholder};
-use crate::{Result, files, parameters::Parameters, programs::run};
+use tasuki_core::postgresql::wal::{History, Lsn, Position};
+
+use super::{
+    InData, Postgres,
+    process::{SKIPPED, is_placeholder},
+};
+use crate::{
+    Result, fail, files,
+    parameters::Parameters,
+    peers::{self, Peer},
+    programs::run,
+};
+
+/// How many consecutive skipped timelines a restore passes beyond those that the cluster has recorded.
+const MAX_UNRECORDED_GAP: u32 = 8;
 
 fn spool(parameters: &Parameters) -> PathBuf {
     parameters.directory.join("unarchived")
@@ -42,25 +55,115 @@ impl Postgres<'_> {
         Ok(())
     }
 
-    /// For a promoted server. A restore looks for timelines only up to the first that has no history file. PostgreSQL's
-    /// archiver is not given these, because the archive may have a real one of that name.
+    /// A restore looks for timelines only up to the first that has no history file. PostgreSQL's archiver is not given
+    /// these unchecked, because the archive may have a real one of that name.
     pub fn set_aside_skipped_timelines(&self, timelines: Range<u32>) -> Result<()> {
         let files = timelines.map(|timeline| self.history_file(timeline));
         let skipped: Vec<PathBuf> = files.filter(|file| is_placeholder(file)).collect();
-        if skipped.is_empty() {
-            return Ok(());
-        }
-        let configured =
-            self.parameters.configured(&["archive_mode", "archive_command", "restore_command"])?;
-        if configured["archive_mode"] != "off" && configured.values().all(|value| !value.is_empty()) {
+        if !skipped.is_empty() && self.parameters.configured_value("archive_mode")? != "off" {
             skipped.iter().try_for_each(|file| files::copy_into(file, &spool(self.parameters)))?;
         }
         Ok(())
     }
 
-    pub fn unarchived(&self) -> usize {
-        leftovers(self.parameters).len()
+    /// A mistake in the configuration files must not keep a running standby from following.
+    pub fn archives_as_standby(&self) -> bool {
+        self.parameters.configured_value("archive_mode").is_ok_and(|mode| mode == "always")
     }
+
+    /// With `archive_mode = always`, a standby archives each history file that it fetches, even a placeholder. It
+    /// fetches only those that it lacks.
+    pub(super) fn prefetch_history(&self, peer: &Peer) -> Result<()> {
+        let history = &peer.upstream.history;
+        let missing_after = |own: u32| {
+            (own + 1..=history.end.timeline).filter(move |timeline| !self.history_file(*timeline).exists())
+        };
+        let is_skipped = |timeline: u32| history.end_of(timeline).is_none();
+        if !missing_after(1).any(is_skipped) || !self.archives_as_standby() {
+            return Ok(());
+        }
+        let own = self.last_checkpoint()?.timeline;
+        if !missing_after(own).any(is_skipped) {
+            return Ok(());
+        }
+        // The newest comes first, so that recovery never takes a placeholder for the latest timeline.
+        for timeline in missing_after(own).rev() {
+            let Some(text) = peers::history_file(self.parameters, peer, timeline)? else { break };
+            files::write(&self.history_file(timeline), &text)?;
+            if text == SKIPPED {
+                self.set_aside_skipped_timelines(timeline..timeline + 1)?;
+            } else {
+                notify_archiver(self.parameters, &history_name(timeline))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets a restore pass the skipped timelines that the archive lacks: recovery also looks for history files in
+    /// `pg_wal`. `reserved` is the cluster's newest timeline.
+    pub fn bridge_skipped_timelines(&self, reserved: u32) -> Result<()> {
+        self.apply_settings()?;
+        let archive = Archive::new(self.parameters)?;
+        if self.parameters.configured_value("recovery_target_timeline")? != "latest" {
+            return Ok(());
+        }
+        let backup = self.last_checkpoint()?;
+        let (mut found, mut timeline) = (backup.timeline, backup.timeline);
+        while timeline < reserved.max(found.saturating_add(MAX_UNRECORDED_GAP + 1)) {
+            timeline += 1;
+            let Some(text) = archive.history(timeline, &self.history_file(timeline)) else { continue };
+            // Only a descendant of the backup proves which timelines a restore does not need.
+            let history = History::new(Position { timeline, lsn: Lsn(0) }, &text);
+            if !history.contains(backup) {
+                continue;
+            }
+            let gap = found + 1..timeline;
+            if !gap.is_empty() && gap.clone().all(|skipped| history.end_of(skipped).is_none()) {
+                files::write(&self.history_file(timeline), &text)?;
+                for file in gap.rev().map(|skipped| self.history_file(skipped)).filter(|file| !file.exists())
+                {
+                    files::write(&file, SKIPPED)?;
+                }
+            }
+            found = timeline;
+        }
+        Ok(())
+    }
+
+    fn last_checkpoint(&self) -> Result<Position> {
+        let control = self.parameters.control(&self.parameters.data)?;
+        let timeline = control.number("Latest checkpoint's TimeLineID").unwrap_or(1);
+        Ok(Position { timeline, lsn: control.lsn("Latest checkpoint location") })
+    }
+
+    /// What the status says about `unarchived/`; nothing if that is empty.
+    pub fn archive_remarks(&self) -> String {
+        let (skipped, wal): (Vec<_>, Vec<_>) = leftovers(self.parameters).into_iter().partition(|name| {
+            timeline_of(name).is_some() && is_placeholder(&spool(self.parameters).join(name))
+        });
+        let wal = (!wal.is_empty()).then(|| "; it has WAL left to archive".to_owned());
+        let skipped = skipped.first().map(|name| format!("; the archive may lack {name} (TSK-1969)"));
+        wal.into_iter().chain(skipped).collect()
+    }
+}
+
+fn history_name(timeline: u32) -> String {
+    format!("{timeline:08X}.history")
+}
+
+fn timeline_of(name: &str) -> Option<u32> {
+    u32::from_str_radix(name.strip_suffix(".history")?, 16).ok()
+}
+
+/// Gives a file in `pg_wal` to PostgreSQL's archiver, once. That looks for it within a minute.
+fn notify_archiver(parameters: &Parameters, name: &str) -> Result<()> {
+    let status = parameters.data.join("pg_wal/archive_status");
+    let [ready, done] = ["ready", "done"].map(|state| status.join(format!("{name}.{state}")));
+    if !ready.exists() && !done.exists() {
+        fs::create_dir_all(&status).map_err(files::at(&status))?;
+        files::write(&ready, "")?;
+    }
+    Ok(())
 }
 
 fn leftovers(parameters: &Parameters) -> Vec<String> {
@@ -72,10 +175,8 @@ fn leftovers(parameters: &Parameters) -> Vec<String> {
 
 /// Runs `archive_command` for each file, however long it takes. One that fails does not hold back the others.
 pub(crate) fn archive_leftovers(parameters: &Parameters) -> Result<()> {
-    let archive =
-        Archive { parameters, commands: parameters.configured(&["archive_command", "restore_command"])? };
-    let pending =
-        leftovers(parameters).into_iter().filter(|_| !archive.commands["archive_command"].is_empty());
+    let archive = Archive::new(parameters)?;
+    let pending = leftovers(parameters).into_iter();
     pending.map(|name| archive.hand_over(&name)).collect::<Vec<_>>().into_iter().collect()
 }
 
@@ -84,12 +185,16 @@ struct Archive<'a> {
     commands: BTreeMap<String, String>,
 }
 
-impl Archive<'_> {
+impl<'a> Archive<'a> {
+    fn new(parameters: &'a Parameters) -> Result<Self> {
+        Ok(Self { parameters, commands: parameters.configured(&["archive_command", "restore_command"])? })
+    }
+
     /// Removes a file from `unarchived/` once the archive needs it no more.
     fn hand_over(&self, name: &str) -> Result<()> {
         let path = spool(self.parameters).join(name);
         let store = || self.run("archive_command", name, &path);
-        match name.strip_suffix(".history").and_then(|number| u32::from_str_radix(number, 16).ok()) {
+        match timeline_of(name) {
             None => store()?,
             // The archive may refuse to replace a placeholder.
             Some(timeline) if !is_placeholder(&path) => {
@@ -102,6 +207,13 @@ impl Archive<'_> {
                     if !self.has_history(timeline.saturating_add(1)) || self.has_history(timeline) {
                         return Ok(());
                     }
+                    // Only PostgreSQL can call a library. Version 14 does not know the setting.
+                    if self.parameters.configured_value("archive_library").is_ok_and(|it| !it.is_empty()) {
+                        if self.parameters.data.join("pg_wal").join(name).exists() {
+                            notify_archiver(self.parameters, name)?;
+                        }
+                        return Ok(());
+                    }
                     store()?;
                 }
             }
@@ -110,13 +222,22 @@ impl Archive<'_> {
     }
 
     fn has_history(&self, timeline: u32) -> bool {
-        let copy = files::with_suffix(&spool(self.parameters).join("fetched"), files::UNFINISHED);
-        let name = format!("{timeline:08X}.history");
+        self.history(timeline, &spool(self.parameters).join("fetched")).is_some()
+    }
+
+    /// Fetches a history file, through a temporary file that is named after `beside`.
+    fn history(&self, timeline: u32, beside: &Path) -> Option<String> {
+        let (name, copy) = (history_name(timeline), files::with_suffix(beside, files::UNFINISHED));
         let is_fetched = files::remove(&copy).is_ok() && self.run("restore_command", &name, &copy).is_ok();
-        fs::remove_file(copy).is_ok() && is_fetched
+        let text = files::read(&copy);
+        fs::remove_file(copy).ok()?;
+        text.ok()?.filter(|_| is_fetched)
     }
 
     fn run(&self, setting: &str, name: &str, path: &Path) -> Result<()> {
+        if self.commands[setting].is_empty() {
+            return fail(format!("{setting} is not set"));
+        }
         let expand = |part: &str| part.replace("%p", &path.to_string_lossy()).replace("%f", name);
         let line = self.commands[setting].split("%%").map(expand).collect::<Vec<_>>().join("%");
         let mut shell = self.parameters.command("/bin/sh");

@@ -13,7 +13,7 @@ use tasuki_core::{
 };
 
 use super::Postgres;
-use crate::{Error, Result, connection::first, files, registry::Members};
+use crate::{Error, Result, connection::first, files, peers::Peer, registry::Members};
 
 /// Holds the settings of the cluster's file.
 pub(super) const SETTINGS_FILE: &str = "tasuki.conf";
@@ -60,9 +60,10 @@ impl Postgres<'_> {
     }
 
     /// Streams from a server under a name that commits of `term` wait for.
-    pub fn follow(&mut self, address: IpAddr, term: u64) -> Result<()> {
+    pub fn follow(&mut self, peer: &Peer, term: u64) -> Result<()> {
+        self.prefetch_history(peer)?;
         let name = application_name(&self.parameters.server, term);
-        let conninfo = format!("{} application_name={name}", self.parameters.conninfo(address));
+        let conninfo = format!("{} application_name={name}", self.parameters.conninfo(peer.address));
         match self.configure(&[(CONNINFO, &conninfo)]) {
             Err(Error::NotReady) => {
                 self.stop_for_restart()?;

@@ -5,7 +5,7 @@
 //! | `data/` | the database, with the files of [`InData`] |
 //! | `data.tasuki-new/` | an unfinished `initdb` or base backup |
 //! | `kept/TIME-WHAT/` | whatever a rewind or a base backup replaced; never deleted by the agent |
-//! | `unarchived/` | WAL that a former primary has yet to archive |
+//! | `unarchived/` | WAL that a former primary has yet to archive, and placeholders of skipped timelines |
 //! | `log/`, `pgpass`, and the files of [`Marker`] | |
 
 mod archive;

@@ -30,7 +30,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size at which `start.log` replaces `start.log.old`, at the next start.
 const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The content of the history file of a timeline that a promotion has skipped.
-const SKIPPED: &str = "# Skipped by Tasuki, because another promotion may have used this timeline.\n";
+pub(super) const SKIPPED: &str =
+    "# Skipped by Tasuki, because another promotion may have used this timeline.\n";
 
 impl Postgres<'_> {
     pub fn postmaster(&self) -> Option<Pid> {

@@ -376,10 +376,11 @@ impl Instance<'_> {
     fn remarks(&mut self) -> String {
         let mut remarks = self.settings.1.clone();
         self.archiving.take();
-        if self.postgres.unarchived() > 0 && self.postgres.has_data() {
+        let unarchived = self.postgres.archive_remarks();
+        if !unarchived.is_empty() && self.postgres.has_data() {
             let parameters = self.parameters.clone();
             self.archiving.begin(SLOW_INTERVAL, move || archive_leftovers(&parameters));
-            remarks += "; it has WAL left to archive";
+            remarks += &unarchived;
         }
         remarks
     }

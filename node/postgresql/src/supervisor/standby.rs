@@ -126,6 +126,21 @@ impl Follower {
             let seen = instance.postgres.observe()?;
             return self.rebuild(instance, record, &seen, &peer, REQUESTED);
         }
+        // Its former primary may have skipped a timeline since, whose placeholder it would fetch and archive.
+        if let Some(record) = record
+            && instance.postgres.postmaster().is_none()
+            && instance.postgres.followed(record.term)?.is_none()
+            && instance.postgres.archives_as_standby()
+        {
+            instance.postgres.detach()?;
+        }
+        if instance.postgres.file(InData::RecoverySignal).exists() {
+            instance.report("starting, searching the archive for timelines");
+            let reserved = record.and_then(|record| record.timeline).unwrap_or(0);
+            if let Err(error) = instance.postgres.bridge_skipped_timelines(reserved) {
+                return start_status(Err(error));
+            }
+        }
         start(instance, None)
     }
 
@@ -194,7 +209,7 @@ impl Follower {
         if self.switchover.1.is_due()
             && let Some(Ok(peer)) = self.ask_primary(instance, record, RETRY_DELAY)
         {
-            instance.postgres.follow(peer.address, record.term)?;
+            instance.postgres.follow(&peer, record.term)?;
         }
         Ok(format!(" at {address}"))
     }
@@ -267,13 +282,13 @@ impl Follower {
             Step::Wait(_)
                 if followed.is_some_and(|address| address != primary.address) && seen.standby.is_some() =>
             {
-                postgres.follow(primary.address, record.term)?;
+                postgres.follow(primary, record.term)?;
                 Ok("connecting".to_owned())
             }
             Step::Wait(why) => Ok(why.to_owned()),
             Step::Ask(why) => Ok(why),
             Step::Follow => {
-                postgres.follow(primary.address, record.term)?;
+                postgres.follow(primary, record.term)?;
                 if followed.is_none() {
                     instance.hurry();
                 }
@@ -281,7 +296,7 @@ impl Follower {
             }
             Step::Restore => {
                 postgres.stop_for_restart()?;
-                postgres.follow(primary.address, record.term)?;
+                postgres.follow(primary, record.term)?;
                 (self.reads_archive, self.has_tried_archive) = (true, true);
                 start(instance, Some(timeline)).map(|_| "reading WAL from the archive".to_owned())
             }
@@ -295,7 +310,7 @@ impl Follower {
                     .postgres
                     .rewind(primary, fork, seen.replayed)
                     .inspect_err(|_| self.has_failed_rewind = true)?;
-                instance.postgres.follow(primary.address, record.term)?;
+                instance.postgres.follow(primary, record.term)?;
                 start(instance, None)
             }
             Step::Rebuild(why) => self.rebuild(instance, record, seen, primary, &why),
@@ -350,9 +365,11 @@ impl Follower {
             }
         }
         files::remove(&request)?;
-        instance.postgres.follow(primary.address, record.term)?;
+        // A backup needs the archive for its first start, even if the primary has stopped answering.
+        let following = instance.postgres.follow(primary, record.term);
         (self.has_fresh_copy, self.reads_archive) = (method == Method::BaseBackup, method == Method::Command);
-        start(instance, self.reads_archive.then_some(primary.upstream.history.end.timeline))
+        let status = start(instance, self.reads_archive.then_some(primary.upstream.history.end.timeline))?;
+        following.map(|()| status)
     }
 }
 
@@ -386,6 +403,10 @@ fn start(instance: &mut Instance<'_>, archive: Option<u32>) -> Result<String> {
         None => postgres.start(),
     });
     instance.hurry();
+    start_status(started)
+}
+
+fn start_status(started: Result<()>) -> Result<String> {
     match started {
         Err(Error::Failed(why)) => Ok(format!("{FAILED}PostgreSQL cannot start: {why} (TSK-1966)")),
         started => started.map(|()| "starting".to_owned()),
