@@ -79,23 +79,29 @@ fn the_archive_has_no_gap_and_serves_a_late_standby_and_a_restore() {
 }
 
 /// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
+/// Returns the next primary.
+fn interrupt_promotion(stage: &mut Stage, failing: usize) -> usize {
+    let hold = format!("cp pg_wal/*.history {}; sleep 600", stage.directory(failing).display());
+    stage.sql(failing, &format!("ALTER SYSTEM SET recovery_end_command = '{hold}'; SELECT pg_reload_conf()"));
+    stage.tasuki(&format!("group move db --to {} --no-wait", SERVERS[failing]));
+    until("the end of its recovery", || stage.sh(failing, "ls").contains(".history"));
+    stage.power_off(failing);
+    let primary = stage.await_commit();
+    assert_ne!(primary, failing);
+    assert_eq!(stage.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), "00000004");
+    primary
+}
+
 #[test]
 fn r54_an_interrupted_promotion_leaves_the_others_eligible_on_a_timeline_that_a_restore_finds() {
     let Some(mut stage) = Stage::form() else { return };
     let archive = stage.shared_directory("archive");
     stage.begin(&archive_settings(&archive));
     let old = stage.primary();
-    let [failing, next] = Stage::others(old);
+    let [failing, _] = Stage::others(old);
     stage.sh(old, "pg_basebackup -c fast -D backup");
     let directory = stage.directory(failing);
-    let hold = format!("cp pg_wal/*.history {}; sleep 600", directory.display());
-    stage.sql(failing, &format!("ALTER SYSTEM SET recovery_end_command = '{hold}'; SELECT pg_reload_conf()"));
-    stage.tasuki(&format!("group move db --to {} --no-wait", SERVERS[failing]));
-    until("the end of its recovery", || stage.sh(failing, "ls").contains(".history"));
-    stage.power_off(failing);
-    let primary = stage.await_commit();
-    assert!([old, next].contains(&primary));
-    assert_eq!(stage.sql(primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"), "00000004");
+    interrupt_promotion(&mut stage, failing);
     until("the skipped timeline in the archive", || archive.join("00000003.history").exists());
     stage.power_on(failing);
     stage.check_rows();
@@ -105,6 +111,76 @@ fn r54_an_interrupted_promotion_leaves_the_others_eligible_on_a_timeline_that_a_
     delete_rows_and_unpack_backup(&stage, &archive, old);
     stage.tasuki("resource start pg");
     promote_restore(&stage, old);
+}
+
+#[test]
+fn a_skipped_timeline_that_cannot_be_archived_is_reported_and_a_restore_passes_it() {
+    let Some(mut stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    let restore = format!("cp {}/%f %p", archive.display());
+    stage.begin(&archive_settings(&archive).replace(&format!(", restore_command = \"{restore}\""), ""));
+    let old = stage.primary();
+    let [failing, _] = Stage::others(old);
+    stage.sh(old, "pg_basebackup -c fast -D backup");
+    stage.sh(old, &format!("echo \"restore_command = '{restore}'\" >>backup/postgresql.auto.conf"));
+    let primary = interrupt_promotion(&mut stage, failing);
+    stage.await_status(primary, "the archive may lack 00000003.history (TSK-1969)");
+    // Neither server may close the gap.
+    stage.sh(primary, "rm unarchived/00000003.history");
+    fs::remove_file(stage.directory(failing).join("data/pg_wal/archive_status/00000003.history.ready"))
+        .unwrap();
+    stage.power_on(failing);
+    stage.check_rows();
+
+    delete_rows_and_unpack_backup(&stage, &archive, old);
+    assert!(!archive.join("00000003.history").exists());
+    stage.tasuki("resource start pg");
+    promote_restore(&stage, old);
+}
+
+#[test]
+fn an_archive_library_receives_a_skipped_timeline() {
+    let Some(mut stage) = Stage::form() else { return };
+    let archive = stage.shared_directory("archive");
+    let path = archive.display();
+    stage.begin(&format!("parameters = {{ archive_mode = \"on\", restore_command = \"cp {path}/%f %p\" }}"));
+    if stage.sql(0, "SELECT count(*) FROM pg_settings WHERE name = 'archive_library'") == "0" {
+        return println!("skipped, because this PostgreSQL has no archive_library");
+    }
+    let library = format!("archive_library = basic_archive\nbasic_archive.archive_directory = '{path}'");
+    for server in ALL {
+        stage.sh(server, &format!("echo \"{library}\" >>data/postgresql.conf"));
+        stage.sql(server, "SELECT pg_reload_conf()");
+    }
+    let [failing, _] = Stage::others(stage.primary());
+    let primary = interrupt_promotion(&mut stage, failing);
+    until("the skipped timeline in the archive", || {
+        // That wakes the archiver.
+        stage.sql(primary, "SELECT pg_reload_conf()");
+        archive.join("00000003.history").exists()
+    });
+}
+
+#[test]
+fn a_standby_archives_a_new_timeline_but_no_placeholder_over_a_real_history() {
+    let Some(mut stage) = Stage::form() else { return };
+    // Each server has an archive of its own.
+    stage.begin(
+        "parameters = { archive_mode = \"always\", restore_command = \"cp ../archive/%f %p\", \
+         archive_command = \"mkdir -p ../archive && cp %p ../archive/%f\" }",
+    );
+    let [failing, _] = Stage::others(stage.primary());
+    let archives = ALL.map(|server| stage.directory(server).join("archive"));
+    for server in Stage::others(failing) {
+        stage.sh(server, "mkdir -p archive && printf real >archive/00000003.history");
+    }
+    interrupt_promotion(&mut stage, failing);
+    for server in Stage::others(failing) {
+        until("the new timeline in the archive", || archives[server].join("00000004.history").exists());
+        let unarchived = stage.directory(server).join("unarchived");
+        until("nothing left to archive", || fs::read_dir(&unarchived).is_ok_and(|files| files.count() == 0));
+        assert_eq!(fs::read_to_string(archives[server].join("00000003.history")).unwrap(), "real");
+    }
 }
 
 #[test]
