@@ -342,7 +342,7 @@ pub trait ResourceAgent: Send + Sync + 'static {
     ///
     /// # Errors
     /// If a record cannot be written.
-    fn record_fencing(&self) -> Result<(), AgentError> {
+    async fn record_fencing(&self) -> Result<(), AgentError> {
         Ok(())
     }
     /// Unmounts every shared disk that this server still holds. Only for a server that has no lease (R37).

@@ -372,8 +372,9 @@ impl ResourceAgent for SystemAgent {
         self.blocked.groups()
     }
 
-    fn record_fencing(&self) -> Result<(), AgentError> {
-        self.shared_disks.rewrite_all().map_err(record_error)
+    async fn record_fencing(&self) -> Result<(), AgentError> {
+        let claims = self.shared_disks.clone();
+        mounted::blocking(move || claims.rewrite_all()).await.map_err(record_error)
     }
 
     async fn release_shared_disks(&self) -> Result<(), AgentError> {

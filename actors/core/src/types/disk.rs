@@ -177,7 +177,7 @@ fn is_protected(given: &ValidationContext<'_>, server: &ServerName, device: &Pat
 }
 
 /// Whether one of a server's fencing levels has nothing but its watchdog to cut off its writes to a disk. Its guard must
-/// then let the machine be reset if it still holds that disk after its lease.
+/// then let the machine be reset if it still holds that disk after its lease. `apply` uses this, so a change needs a level.
 #[must_use]
 pub fn relies_on_watchdog(settings: &ClusterSettings, levels: &[Vec<FenceName>], device: &Path) -> bool {
     levels.iter().any(|level| {

@@ -272,19 +272,27 @@ impl State {
         };
         let (context, me) = (self.context.clone(), me.clone());
         let (server, incarnation) = (context.me().clone(), presence.incarnation);
-        if let Err(error) = context.ports.agent.record_fencing() {
-            return tracing::warn!(%error, "cannot report the watchdog yet");
-        }
         if !may_report_watchdog(registry, &server, context.holds_lease()) {
             return;
         }
         self.reporting = true;
-        // R37: the report must not outlast the fencing that was just recorded.
+        // R37: the report must not outlast the fencing that the guard is told of.
         let read = [Key::Settings, Key::ServerConfig(server.clone())]
             .map(|key| (key.clone(), registry.revision_of(&key)));
         task::spawn(async move {
-            let command = Command::WatchdogArmed { server: server.clone(), incarnation, timeout };
-            if let Err(error) = propose(&context, Author::Server(server), command, None, read.into()).await {
+            let report = async {
+                let recorded =
+                    tokio::time::timeout(context.timing().detect, context.ports.agent.record_fencing()).await;
+                recorded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+                if !may_report_watchdog(&context.state(), &server, context.holds_lease()) {
+                    return Err("the lease has ended".to_owned());
+                }
+                let command = Command::WatchdogArmed { server: server.clone(), incarnation, timeout };
+                propose(&context, Author::Server(server), command, None, read.into())
+                    .await
+                    .map_err(|error| error.to_string())
+            };
+            if let Err(error) = report.await {
                 tracing::info!(%error, "cannot report the watchdog yet");
             }
             let _ = me.cast(PresenceMsg::Told); // the actor may have ended
