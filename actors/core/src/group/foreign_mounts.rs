@@ -9,6 +9,7 @@ use super::strays::{config_revision, may_probe};
 use crate::{
     config::{OnStray, ResourceConfig},
     ids::{GroupName, ResourceName, Revision, ServerName},
+    membership::fencing::is_withheld,
     registry::{
         Level, State,
         drift::Drift,
@@ -31,10 +32,14 @@ pub fn scanned_disk<'a>(
     resource: &ResourceName,
     server: &ServerName,
 ) -> Option<&'a ResourceConfig> {
-    let config = &state.groups.get(group)?.config.as_ref()?.value;
+    let entry = state.groups.get(group)?;
+    let config = &entry.config.as_ref()?.value;
     let disk = config.resources.get(resource).filter(|it| is_shared_disk(it, server))?;
     let is_bound = config.instance.as_ref().is_some_and(|instance| instance.bound.is_some());
-    (!is_bound && disk.on_stray != Some(OnStray::Ignore) && config.servers.contains(server)).then_some(disk)
+    let is_searched = !is_bound && disk.on_stray != Some(OnStray::Ignore) && config.servers.contains(server);
+    let blocks_own_start =
+        disk.kind.type_name() == DISK && entry.ownership.value.owner.as_ref() == Some(server);
+    (is_searched || blocks_own_start).then_some(disk)
 }
 
 fn is_shared_disk(resource: &ResourceConfig, server: &ServerName) -> bool {
@@ -55,7 +60,9 @@ pub fn awaited_scans<'a>(
     let Some(entry) = state.groups.get(group).filter(|_| are_reported) else { return Vec::new() };
     let is_awaited = |server: &&ServerName| {
         let probed = state.drift.get(*server).map_or(Revision(0), |report| report.probed);
-        is_scanned(state, group, resource, server) && probed < asked(state, entry, server)
+        is_scanned(state, group, resource, server)
+            && probed < asked(state, entry, server)
+            && !is_withheld(state, server)
     };
     entry.config.iter().flat_map(|config| &config.value.servers).filter(is_awaited).collect()
 }
@@ -111,6 +118,7 @@ impl MountScan {
                 }
             }
         }
+        self.answers.retain(|disk, _| self.disks.contains(disk));
         if self.disks != earlier {
             self.due = now;
         }

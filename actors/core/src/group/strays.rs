@@ -330,10 +330,14 @@ impl StraySearch {
 
         let (mut probed, mut unprobed) = (report.probed, report.unprobed.clone());
         if changes.len() < MAX_CHANGES && state.cluster_mode() != ClusterMode::Suspended {
-            let skipped = self.groups.iter().filter(|(_, watch)| watch.is_unprobed);
+            // The owner of a shared disk waits for the scan, which a slow probe must not hold back.
+            let is_scan_owed = self.mounts.asked > report.probed;
+            let skipped = self.groups.iter().filter(|(group, watch)| {
+                watch.is_unprobed || watch.is_first && (is_scan_owed || report.unprobed.contains(*group))
+            });
             unprobed = skipped.map(|(group, _)| group.clone()).collect();
             if self.mounts.is_current()
-                && self.groups.values().all(|watch| !watch.is_first || watch.is_unprobed)
+                && self.groups.iter().all(|(group, watch)| !watch.is_first || unprobed.contains(group))
             {
                 probed = self
                     .groups

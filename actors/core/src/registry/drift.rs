@@ -16,7 +16,7 @@ use super::{
 use crate::{
     group::foreign_mounts::scanned_disk,
     ids::{GroupName, ResourceName, Revision, ServerName},
-    types::DISK,
+    types::{DISK, relies_on_watchdog},
 };
 
 /// A change to a server's [`DriftReport`].
@@ -92,6 +92,15 @@ impl State {
         is_due.then_some(Command::Note { name, server, value, until_reboot: true })
     }
 
+    /// A watchdog does not count, because a guard lets its machine be reset only for Tasuki's own mounts.
+    fn is_foreign_mount_fenced(&self, server: &ServerName, device: &std::path::Path) -> bool {
+        let fencing = self.servers.get(server).and_then(|entry| Some(&entry.fencing.as_ref()?.value.state));
+        let (Some(FencingState::Confirmed { by }), Some(settings)) = (fencing, &self.settings) else {
+            return false;
+        };
+        !relies_on_watchdog(&settings.value, std::slice::from_ref(by), device)
+    }
+
     /// The findings about a group that still apply. Those of a server that is down do not: it cannot withdraw them.
     /// But its mount of a shared disk counts until it is fenced (R37).
     pub fn drift_of<'a>(&'a self, group: &'a GroupName) -> impl Iterator<Item = DriftFinding<'a>> {
@@ -109,8 +118,8 @@ impl State {
                     Some(_) => Drift::Stray,
                     None => *drift,
                 };
-                let fencing = self.servers.get(server)?.fencing.as_ref().map(|it| &it.value.state);
-                let may_write = disk.is_some() && !matches!(fencing, Some(FencingState::Confirmed { .. }));
+                let device = disk.and_then(|disk| disk.kind.on(server).mounted_device());
+                let may_write = device.is_some_and(|device| !self.is_foreign_mount_fenced(server, &device));
                 let applies = (is_up || may_write) && drift.is_stray() != owns;
                 applies.then_some(DriftFinding { server, group, resource, drift })
             })

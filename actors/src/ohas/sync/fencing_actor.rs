@@ -29,7 +29,7 @@ use super::{
 use crate::{
     context::Context,
     follow::TaskGuard,
-    ohas::registry::presence_actor::transfer_leadership,
+    ohas::{crs::agents::drift::remaining_foreign_mount, registry::presence_actor::transfer_leadership},
     ports::{FenceAction, FenceAttempt},
     propose::{propose, read},
     status::RegistryError,
@@ -449,6 +449,9 @@ async fn unfence(
     if !devices.is_empty() && is_unfence_due(context, &registry) {
         let released = context.ports.agent.release_shared_disks().await;
         released.map_err(|why| format!("TSK-1737: {me} stays fenced while it holds a shared disk: {why}"))?;
+        if let Some(disk) = remaining_foreign_mount(context, &registry).await {
+            return Err(format!("TSK-1737: {me} stays fenced while {disk} is mounted there; unmount it"));
+        }
     }
     for device in devices {
         let registered = run_action(context, lease, device, FenceAction::On, &me).await;

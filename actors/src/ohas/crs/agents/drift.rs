@@ -7,7 +7,10 @@ use std::{
 };
 
 use tasuki_core::{
-    group::environment::{CallContext, variables},
+    group::{
+        environment::{CallContext, variables},
+        foreign_mounts::scanned_disk,
+    },
     ids::{GroupName, ResourceName},
     placement::dependency::addresses_of,
     registry::{
@@ -72,6 +75,22 @@ impl LocalDrift {
         }
         since.elapsed() < MAX_PROBE_WAIT
     }
+}
+
+/// A shared disk whose reported foreign mount on this server has not provably ended. Without a lease, the server cannot
+/// withdraw that report.
+pub(crate) async fn remaining_foreign_mount(context: &Context, registry: &State) -> Option<ResourceName> {
+    for (group, found) in &registry.drift.get(context.me())?.found {
+        for resource in found.keys() {
+            if scanned_disk(registry, group, resource, context.me()).is_some()
+                && let Some(request) = stray_request(context, registry, group, resource)
+                && context.ports.agent.has_foreign_mount(&request, true).await.unwrap_or(true)
+            {
+                return Some(resource.clone());
+            }
+        }
+    }
+    None
 }
 
 /// The request with which this server probes or stops an instance that it did not start.

@@ -3,7 +3,7 @@
 pub mod check;
 mod cleanup;
 mod confinement;
-pub(super) mod drift;
+pub(crate) mod drift;
 mod notify;
 pub mod resource_actor;
 mod start_gate;

@@ -65,7 +65,7 @@ pub(super) async fn pass(
         let outstanding = !is_urgent && awaits_probes(&registry, group, context.me(), is_first);
         // An administrator who removes the stray during a maintenance expects nothing to start.
         let is_paused = (told.is_some() || was_mounted) && registry.is_unmanaged(group);
-        let silent = awaited_scans(&registry, group, resource);
+        let silent = if is_first { awaited_scans(&registry, group, resource) } else { Vec::new() };
         let is_free = !is_mounted && (silent.is_empty() || began.elapsed() >= MAX_PROBE_WAIT);
         if !drift.waits_for_probes(group, outstanding) && stray.is_none() && !is_paused && is_free {
             for server in silent {

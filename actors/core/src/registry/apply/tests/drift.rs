@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    config::{CheckConfig, OnStray, TypedConfig, Value},
+    config::{CheckConfig, FenceConfig, FenceKind, OnStray, TypedConfig, Value},
     group::{
         foreign_mounts::awaited_scans,
         strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes},
@@ -272,6 +272,17 @@ fn r37_a_foreign_mount_counts_until_its_server_is_fenced() {
     momo.cluster.ok(Command::ServerStopped { server: "momo".into(), incarnation });
     momo.cluster.assign("web", "kiki", 1);
     assert_eq!((momo.found(), momo.owes_scan()), (vec![Drift::Stray], false));
+    let dog = FenceConfig {
+        comment: String::new(),
+        kind: FenceKind::Watchdog,
+        ports: BTreeMap::new(),
+        timeout: SECOND,
+        retries: 0,
+        delay: Duration::ZERO,
+    };
+    momo.cluster.configure(|config| config.settings.fences = [("dog".into(), dog)].into());
+    momo.cluster.ok(Command::ServerFenced { server: "momo".into(), incarnation, by: vec!["dog".into()] });
+    assert_eq!(momo.found(), [Drift::Stray], "its guard has kept petting");
     momo.cluster.ok(Command::ServerFenced { server: "momo".into(), incarnation, by: Vec::new() });
     assert!(momo.found().is_empty());
 }
@@ -286,4 +297,27 @@ fn no_scan_is_awaited_from_an_older_node_or_from_outside_the_group() {
     assert!(momo.owes_scan() && momo.scans(true));
     momo.cluster.configure_web(|web| web.servers.retain(|server| server.as_str() != "momo"));
     assert!(!momo.owes_scan() && !momo.scans(true) && momo.found().is_empty());
+}
+
+#[test]
+fn no_scan_is_awaited_from_a_server_that_is_being_fenced() {
+    let mut momo = Momo::with_disk();
+    momo.cluster.assign("web", "kiki", 1);
+    assert!(momo.owes_scan());
+    momo.cluster.ok(Command::RequestFence {
+        server: "momo".into(),
+        incarnation: Incarnation(1),
+        because: "it is silent".into(),
+    });
+    assert!(!momo.owes_scan());
+}
+
+#[test]
+fn a_slow_probe_does_not_hold_back_a_scan() {
+    let mut momo = Momo::with_disk();
+    momo.cluster.configure_web(|web| web.resources.extend([("slow".into(), checked(None))]));
+    momo.cluster.assign("web", "kiki", 1);
+    assert_eq!(momo.search.poll(&momo.cluster.state, momo.now).len(), 1);
+    assert!(momo.scans(false) && !momo.owes_scan());
+    assert!(momo.cluster.state.drift[&"momo".into()].unprobed.contains(&web()));
 }
