@@ -125,6 +125,9 @@ fn pages_of_four_hundred_resources_are_seen_soon() {
 
 /// Why this host cannot run a mirrored disk, if it cannot.
 fn missing_for_mirror() -> Option<String> {
+    if !nix::unistd::geteuid().is_root() {
+        return Some("a mirrored disk needs root".to_owned());
+    }
     let missing = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
     let mkfs = Command::new("mkfs.ext4").arg("-V").output().is_err();
     missing("/dev/fuse")

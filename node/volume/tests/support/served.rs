@@ -30,6 +30,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The test's directory, with a file system image in it. `None`, with a notice, if devices are unavailable.
 pub fn folder() -> Option<TempDir> {
+    if !nix::unistd::geteuid().is_root() {
+        println!("skipped, because devices need root");
+        return None;
+    }
     let backends = probe();
     let candidate = backends.iter().find(|candidate| candidate.backend == DeviceBackend::Loop)?;
     if let Some(why) = &candidate.missing {
