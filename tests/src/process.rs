@@ -7,7 +7,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::{
         linux::net::SocketAddrExt as _,
-        unix::{self, net::UnixDatagram},
+        unix::{self, fs::MetadataExt as _, net::UnixDatagram},
     },
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
@@ -248,7 +248,24 @@ impl Drop for Server {
         // Errors cannot be reported from `drop`.
         let _ = self.stop();
         network::remove_groups_of(&self.data);
+        let _ = crate::hosts::await_true("the end of its resources", || Ok(kill_marked(&self.data)? == 0));
     }
+}
+
+/// Kills and counts the processes that have the mark of this data directory. Without cgroups they would outlive a
+/// killed guard, and a later server whose directory reuses the inode would take them for its own.
+fn kill_marked(data: &Path) -> io::Result<usize> {
+    let dir = fs::metadata(data)?;
+    let mark = format!("TASUKI_RESOURCE={:x}-{:x}/", dir.dev(), dir.ino());
+    let mut killed = 0;
+    for entry in fs::read_dir("/proc")?.flatten() {
+        let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else { continue };
+        let environment = fs::read(entry.path().join("environ")).unwrap_or_default();
+        if environment.split(|byte| *byte == 0).any(|variable| variable.starts_with(mark.as_bytes())) {
+            killed += usize::from(kill(Pid::from_raw(pid), Signal::SIGKILL).is_ok());
+        }
+    }
+    Ok(killed)
 }
 
 /// Three servers on one loopback subnet.

@@ -6,6 +6,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use tasuki_system::{confinement::MARK, layout::Layout};
 use tasuki_tests::{
     hosts::{await_some, await_true, program},
     process::{Server, Trio, succeeded},
@@ -151,4 +152,22 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
         Ok(server.log().lines().find(|line| line.contains("there is no tasuki-guard")).map(str::to_owned))
     });
     println!("{}", log_line.unwrap());
+}
+
+#[test]
+fn without_cgroups_a_dropped_server_leaves_only_the_programs_of_others() {
+    let mut trio = Trio::new().unwrap();
+    let [mut own, mut other] = [0, 1].map(|server| {
+        let data = trio.servers[server].data();
+        let mark = format!("{}/g/r", Layout::open(data, &data.join("run")).unwrap().instance());
+        let child = Command::new("sleep").arg("600").env(MARK, mark).spawn().unwrap();
+        let environment = format!("/proc/{}/environ", child.id());
+        await_true("its mark", || Ok(has(Path::new(&environment), MARK))).unwrap();
+        child
+    });
+    drop(trio.servers.remove(0));
+    await_true("its end", || Ok(own.try_wait()?.is_some())).unwrap();
+    assert_eq!(other.try_wait().unwrap(), None);
+    drop(trio);
+    other.wait().unwrap();
 }
