@@ -145,7 +145,7 @@ pub(crate) fn history_file(parameters: &Parameters, peer: &Peer, timeline: u32) 
          FROM pg_read_binary_file('pg_wal/{timeline:08X}.history', 0, 100000000, true) file, \
          generate_series(0, length(file) - 1) n;"
     );
-    let bytes: Option<Vec<u8>> = json(&run_script(parameters, peer.address, &script, FOR_REJOIN.1)?)?;
+    let bytes: Option<Vec<u8>> = json(&run_script(parameters, peer.address, &script, FOR_PROMOTION.1)?)?;
     Ok(bytes.map(|bytes| bytes.into_iter().map(char::from).collect()))
 }
 

@@ -203,18 +203,27 @@ impl<'a> Archive<'a> {
             // A placeholder must not replace a real file, nor be the last one, at which a restore would fail. A failed
             // fetch may also mean that the archive is unreachable, so it is repeated after one that has succeeded.
             Some(timeline) => {
+                let wal = self.parameters.data.join("pg_wal");
+                let is_in_wal = is_placeholder(&wal.join(name));
                 if !self.has_history(timeline) {
                     if !self.has_history(timeline.saturating_add(1)) || self.has_history(timeline) {
                         return Ok(());
                     }
                     // Only PostgreSQL can call a library. Version 14 does not know the setting.
                     if self.parameters.configured_value("archive_library").is_ok_and(|it| !it.is_empty()) {
-                        if self.parameters.data.join("pg_wal").join(name).exists() {
+                        // On a standby without an archiver, the request would outlive this check.
+                        let is_standby = self.parameters.data.join("standby.signal").exists();
+                        if is_in_wal
+                            && (!is_standby || self.parameters.configured_value("archive_mode")? == "always")
+                        {
                             notify_archiver(self.parameters, name)?;
                         }
                         return Ok(());
                     }
                     store()?;
+                } else if is_in_wal {
+                    // A library that refuses to replace a file would block all archiving.
+                    files::remove(&wal.join(format!("archive_status/{name}.ready")))?;
                 }
             }
         }

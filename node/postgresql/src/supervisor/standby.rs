@@ -130,6 +130,7 @@ impl Follower {
         if let Some(record) = record
             && instance.postgres.postmaster().is_none()
             && instance.postgres.followed(record.term)?.is_none()
+            && record.timeline.is_none_or(|newest| newest > instance.postgres.highest_timeline() + 1)
             && instance.postgres.archives_as_standby()
         {
             instance.postgres.detach()?;
