@@ -56,7 +56,7 @@ struct Converter<'a> {
     /// `script_user` of `global_defs`.
     script_user: Option<&'a str>,
     addresses: BTreeSet<IpAddr>,
-    /// See [`notify::master_test`].
+    /// The [`notify::master_test`] of the group that is being converted.
     master_test: Option<String>,
     /// Values that keepalived would not accept either.
     invalid: Vec<Remark>,
@@ -162,9 +162,9 @@ impl<'a> Converter<'a> {
         let has_master = groups.iter().any(Group::starts_as_master);
         let mut trackers = Trackers::new(self.file);
         let (mut all_uniform, mut with_scripts) = (Vec::new(), Vec::new());
-        let addresses: Vec<_> = groups.iter().map(|group| self.addresses_and_routes(group)).collect();
-        self.master_test = notify::master_test(groups, &addresses);
-        for (group, mut resources) in groups.iter().zip(addresses) {
+        for group in groups {
+            let mut resources = self.addresses_and_routes(group);
+            self.master_test = resources.first().and_then(notify::master_test);
             let scripts = self.notify_scripts(group);
             let has_scripts = !(scripts.members.is_empty() && scripts.uniform.is_empty());
             if resources.is_empty() && !scripts.members.is_empty() && !scripts.uniform.is_empty() {

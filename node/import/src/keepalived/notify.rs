@@ -33,22 +33,12 @@ impl Call<'_> {
 
 const STATES: [&str; 4] = ["MASTER", "BACKUP", "FAULT", "STOP"];
 
-/// A shell test for whether this server is master of any group with scripts, since those may drive one service. It fails
-/// on a booting server, where these groups wait for the uniform resources. `addresses` has the members of each group.
-pub(super) fn master_test(groups: &[Group<'_>], addresses: &[Vec<Section>]) -> Option<String> {
-    let has_scripts = |block: &Statement| {
-        block.find("notify").is_some() || STATES.iter().any(|state| block.find(&keyword(state)).is_some())
-    };
-    let with_scripts = groups.iter().zip(addresses).filter(|(group, _)| group.blocks().any(has_scripts));
-    let queries: Vec<String> = with_scripts.filter_map(|(_, own)| address_query(own.first()?)).collect();
-    (!queries.is_empty()).then(|| format!("[ -n \"$({})\" ]", queries.join("; ")))
-}
-
-/// Prints a floating address if its interface has it. With direct routing, a backup has it too, on `lo`.
-fn address_query(section: &Section) -> Option<String> {
-    let device = section.get("device").and_then(|label| label.as_str()?.split(':').next());
-    let device = device.map(|name| format!(" dev {name}")).unwrap_or_default();
-    Some(format!("ip -o address show to {}{device}", section.get("address")?.as_str()?))
+/// A shell test for whether this server has a floating address, and so is its master. It fails on a booting server, where
+/// the group waits for the uniform resources. With direct routing, a backup has the address too, on `lo`.
+pub(super) fn master_test(address: &Section) -> Option<String> {
+    let device = address.get("device").and_then(|label| label.as_str()?.split(':').next());
+    let filter = device.map_or_else(|| "| grep -vw lo".to_owned(), |name| format!("dev {name}"));
+    Some(format!("[ -n \"$(ip -o address show to {} {filter})\" ]", address.get("address")?.as_str()?))
 }
 
 fn keyword(state: &str) -> String {
@@ -169,7 +159,8 @@ impl<'a> Converter<'a> {
         let section = self.program(block, first, "backup", start, stop);
         let text = "like keepalived, each server runs the script for BACKUP when it starts, and that for STOP when it \
                     stops. While keepalived still runs, give each [[resource]] `auto_start = \"never\"`. Its commands \
-                    recognise a master by its address, with `ip`: keep them in step with the groups";
+                    recognise a master by its address, with `ip`: keep them in step with its group. Stop groups that \
+                    share one service before you add or restart it";
         self.model.note(first.script.at.clone(), text);
         Some(Section { header: "[[resource]]", ..section }.with("cardinality", "uniform"))
     }

@@ -132,14 +132,12 @@ fn each_state_has_its_script() {
 #[test]
 fn a_push_or_a_restart_does_not_demote_a_master() {
     let text = instance("a", 1, "notify echo").replace("/24", "/24 label eth0:a")
-        + &instance("b", 2, "notify_master /opt/up")
-        + &instance("c", 3, "");
+        + &instance("b", 2, "notify_master /opt/up");
     let (_, file) = complete(&text);
     let (backup, stop) = ("INSTANCE a BACKUP 100", "INSTANCE a STOP 100");
     for (held, expected) in [
         ("10.1.0.1 dev eth0", ["", "", stop]),
-        ("10.1.0.2 dev eth0", ["", "", stop]),
-        ("10.1.0.3 dev eth0", [backup, stop, stop]),
+        ("10.1.0.2 dev eth0", [backup, stop, stop]),
         ("10.1.0.1 dev lo", [backup, stop, stop]),
     ] {
         let calls = [("start", ""), ("stop", "RESOURCERESTART"), ("stop", "SERVERSHUTDOWN")];

@@ -152,6 +152,9 @@ fn selection(primitive: &Primitive<'_>) -> Option<Selection> {
         Some("none") => Some(Selection::Fixed),
         _ if REPLACED.contains(&agent) => Some(Selection::ByPlug),
         Some("ip" | "ipaddr") if takes_address => Some(Selection::ByAddress),
+        Some(key @ ("domain" | "uuid")) if is_in("virt xvm vmware_soap") && !has(key) => {
+            Some(Selection::ByPlug)
+        }
         // Pacemaker does not overwrite a configured value.
         Some(key) => {
             primitive.parameter(key).is_some_and(|value| value != "dynamic").then_some(Selection::Fixed)
