@@ -1,6 +1,10 @@
 //! Work behind Tasuki's back.
 
-use super::{Action, Context, Kind::Operation};
+use super::{
+    ANY_SERVER, Action, Context,
+    Kind::{LossOfData, Operation},
+    groups::start,
+};
 use crate::{
     bystanders::in_lasting_shell,
     history::Impact,
@@ -19,6 +23,10 @@ pub const ACTIONS: &[Action] = &[
     Action::new("move-held-disk", Operation, move_held_disk)
         .variants(&["overlay", "socket", "sandbox"])
         .only(mounts_disk),
+    // Nothing protects a disk that another step starts while it is being mounted by hand.
+    Action::new("mount-by-hand", LossOfData, mount_by_hand)
+        .on(ANY_SERVER)
+        .only(|layout, _| layout.shared_mount().is_some()),
     Action::new("fsfreeze", Operation, fsfreeze).only(|layout, _| layout.data_mount().is_some()),
     Action::new("alter-system", Operation, alter_system)
         .at_once()
@@ -92,6 +100,19 @@ fn move_held_disk(step: &Context<'_>) {
     };
     let relocate = format!("sleep 0.5; tasuki group move {} --no-wait", step.group);
     step.here(&format!("mountpoint -q {mount} || exit; ({relocate}) & {holder}"));
+}
+
+/// An administrator inspects a shared disk, and starts its group before unmounting it.
+fn mount_by_hand(step: &Context<'_>) {
+    step.on_group(Impact::Restarts);
+    step.on_group(Impact::Unmanaged);
+    if step.admin(&format!("tasuki group stop {} --force --timeout 40s", step.group)) {
+        step.here("blockdev --flushbufs /dev/sdb2 && mount /dev/sdb2 /srv");
+    }
+    step.admin(&format!("tasuki group start {} --force --no-wait", step.group));
+    step.hold();
+    step.here("! mountpoint -q /srv || umount /srv");
+    step.insist(&start(step.group));
 }
 
 /// As a backup tool does around a snapshot.
