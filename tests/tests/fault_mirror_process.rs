@@ -41,6 +41,11 @@ fn r46_the_mirror_process_ends_with_self_fencing_and_with_its_guard_and_is_repla
     let writer = Writer::start(cluster.lab().clone(), cluster.target());
     done(stage.await_lines(&writer, SOME));
 
+    assert_eq!(
+        thread_heaps(&done(cluster.mirror_process(0))),
+        0,
+        "each would keep its peak, in locked memory"
+    );
     rotate_keys(&stage, &writer);
     restarts_the_service(&stage, &writer, "mirror process killed", |_, mirror| {
         mirror.signal(Signal::SIGKILL)
@@ -56,6 +61,14 @@ fn r46_the_mirror_process_ends_with_self_fencing_and_with_its_guard_and_is_repla
         cluster.await_guard_end(active)?;
         cluster.start_guard(active)
     });
+}
+
+/// Counts glibc's further heaps, by the reserved rest of their 64 MiB.
+fn thread_heaps(process: &Process) -> usize {
+    let maps = done(std::fs::read_to_string(format!("/proc/{}/maps", process.pid)));
+    let reserved = maps.lines().filter_map(|line| line.split_once(" ---p ")?.0.split_once('-'));
+    let address = |hex: &str| u64::from_str_radix(hex, 16).unwrap();
+    reserved.filter(|(start, end)| address(end) - address(start) > 16 << 20).count()
 }
 
 /// Asserts that `fault`, which gets the active server and its mirror process, ends that process and the

@@ -33,6 +33,8 @@ pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnO
     // Before the first thread, which inherits it. Two servers that are primary for each other could otherwise wait
     // for each other in memory reclaim.
     let io_flusher = tasuki_volume::device::mark_process_as_io_flusher();
+    // A disk gets new threads whenever it is opened.
+    scheduling::share_one_heap();
     let _log = start_log();
     if let Err(error) = io_flusher {
         tracing::warn!(%error, "cannot set PR_SET_IO_FLUSHER, which needs CAP_SYS_RESOURCE; a lack of memory may stall I/O");

@@ -81,8 +81,16 @@ pub fn keep_touched_memory() -> bool {
 /// Makes the allocator return each large block to the kernel. By default glibc stops that after the first one, and each
 /// thread that has written a snapshot keeps its buffers, locked, for ever.
 pub fn return_large_blocks() {
+    // Setting the threshold, even to its initial value, ends its automatic adjustment (mallopt(3)).
     #[cfg(target_env = "gnu")]
-    kernel::fix_mmap_threshold();
+    kernel::set_malloc_option(nix::libc::M_MMAP_THRESHOLD, 128 << 10);
+}
+
+/// Makes later threads allocate from one heap. By default glibc has eight per core, and each keeps the peak of the threads
+/// that have used it.
+pub fn share_one_heap() {
+    #[cfg(target_env = "gnu")]
+    kernel::set_malloc_option(nix::libc::M_ARENA_MAX, 1);
 }
 
 /// Raises this thread's CPU share, if permitted. New threads and children do not inherit it. The thread runs
@@ -191,11 +199,10 @@ mod kernel {
         unsafe { signal(Signal::SIGXCPU, SigHandler::Handler(demote)) }.map(drop)
     }
 
-    /// Setting the threshold, even to its initial value, ends its automatic adjustment (mallopt(3)).
     #[cfg(target_env = "gnu")]
-    pub(super) fn fix_mmap_threshold() {
+    pub(super) fn set_malloc_option(option: libc::c_int, value: libc::c_int) {
         // SAFETY: the call takes no pointer, and existing blocks stay valid.
-        unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10) };
+        unsafe { libc::mallopt(option, value) };
     }
 
     /// Sets this thread's policy. Its children inherit neither that nor a negative nice value.
