@@ -6,12 +6,13 @@ use super::{Checker, Exception, Finding, seconds};
 use crate::{
     history::{Event, History, Impact, Millis, Report, Round, reports},
     layout::{Service, TAKEOVER},
+    plan::Step,
 };
 
 pub const CHECKER: Checker = Checker {
     name: "truthful",
     check,
-    exceptions: &[PLANNED, UNCHECKED, SAVED_TIME, OWN_RETRIES, RIDE_THROUGH, RETAINED, OPEN_FILES],
+    exceptions: &[PLANNED, UNCHECKED, SAVED_TIME, OWN_RETRIES, RIDE_THROUGH, RETAINED, OPEN_FILES, INJECTED],
 };
 
 pub(super) const PLANNED: Exception = Exception {
@@ -45,6 +46,11 @@ const OPEN_FILES: Exception = Exception {
     page: "observe/incidents.md",
     sentence: "A group counts as down once its disk is unmounted, although its programs may still use their open files.",
 };
+const INJECTED: Exception = Exception {
+    page: "operate/daily-tasks.md",
+    sentence: "The injected failure lasts until the target has restarted, or for one `interval` (5 s at least), and \
+               counts like a real one.",
+};
 
 /// For a client's timeout, an election and a busy host.
 const SLACK: Millis = 4_000;
@@ -60,6 +66,7 @@ fn check(history: &History) -> Vec<Finding> {
                     false_alarm(service, &outages, at, report)
                         .filter(|_| at + SLACK < history.end())
                         .map(|it| it.allow(RETAINED, is_retained(round, service)))
+                        .map(|it| it.allow(INJECTED, has_injected_failure(history, round, service)))
                         .map(|it| it.allow(OPEN_FILES, has_action(history, round, &["unmount"]))),
                 );
                 findings.extend(online_without_power(history, service, at, report));
@@ -70,9 +77,18 @@ fn check(history: &History) -> Vec<Finding> {
     findings
 }
 
+/// The service keeps running if the monitor's recovery has used up its attempts.
+fn has_injected_failure(history: &History, round: Round<'_>, service: &Service) -> bool {
+    steps(history, round)
+        .any(|step| step.action == "monitor" && step.how == "fail" && step.group == service.group)
+}
+
 fn has_action(history: &History, round: Round<'_>, actions: &[&str]) -> bool {
-    let steps = round.number.checked_sub(1).and_then(|index| history.plan.rounds.get(index));
-    steps.into_iter().flatten().any(|step| actions.contains(&step.action.as_str()))
+    steps(history, round).any(|step| actions.contains(&step.action.as_str()))
+}
+
+fn steps<'a>(history: &'a History, round: Round<'_>) -> impl Iterator<Item = &'a Step> {
+    round.number.checked_sub(1).and_then(|index| history.plan.rounds.get(index)).into_iter().flatten()
 }
 
 /// Whether the service's only server may have lost its lease.
