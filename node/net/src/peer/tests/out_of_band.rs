@@ -263,7 +263,7 @@ fn disk(dir: &Path, content: &[u8]) -> PathBuf {
 #[tokio::test]
 async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
     let cluster = Cluster::new();
-    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let device_path = disk(dir.path(), b"");
     let path = HeartbeatPath::Disk { device: device_path.clone() };
     let mut kiki = End::new(cluster.kiki(), path.clone());
@@ -288,7 +288,7 @@ async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
 #[tokio::test]
 async fn a_disk_that_holds_something_else_is_left_alone() {
     let cluster = Cluster::new();
-    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let mut content = vec![0; 1 << 20];
     content[5000..5011].copy_from_slice(b"my database");
     let device_path = disk(dir.path(), &content);
