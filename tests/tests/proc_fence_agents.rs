@@ -5,14 +5,14 @@ use std::{
     net::SocketAddr,
     os::unix::fs::{PermissionsExt, symlink},
     path::Path,
-    process::Output,
+    process::{Command, Output},
     time::Duration,
 };
 
 use nix::sys::signal::{Signal, kill};
 use tasuki_tests::{
     client::{Client, Pace},
-    hosts::{GROUP, LIMIT, await_some},
+    hosts::{GROUP, LIMIT, await_some, program},
     process::{Trio, succeeded, web},
 };
 
@@ -169,7 +169,12 @@ fn unusable_devices_are_refused_before_there_is_a_cluster() {
     let trio = Trio::new().unwrap();
     let check = |device: &str| run_with(&trio, &["config", "check"], &config(&trio, device));
     let device = manual(&trio);
-    let accepted = succeeded(&check(&device)).unwrap();
+    let file = trio.file("changed.toml", &config(&trio, &device)).unwrap();
+    let without_sbin = Command::new(program().unwrap())
+        .args(["config", "check", &file])
+        .env("PATH", "/usr/bin:/bin")
+        .output();
+    let accepted = succeeded(&without_sbin.unwrap()).unwrap();
     assert!(!accepted.contains("fencing device"), "{accepted}");
     let wrong = config(&trio, &with_one_address(&device));
     fails_with(&run_with(&trio, &["cluster", "init", "--server", "mimi", "--config"], &wrong), &["TSK-1033"]);

@@ -3,7 +3,9 @@
 
 use std::{
     collections::BTreeSet,
-    env, fmt,
+    env,
+    ffi::OsStr,
+    fmt,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
@@ -85,7 +87,11 @@ fn check(
         let Some(program) = command.first() else { continue };
         // An owner with its own `PATH` may find other programs.
         let finds = |name: &str| own_path.contains(&owner) || find_program(name, base).is_ok();
-        let runs = find_program(program, base).and_then(|path| interpreter::check(&path, finds));
+        // A node also looks for a fence agent in the system's directories, which a user's `PATH` may lack.
+        let is_agent_name = matches!(owner, Owner::Fence(_)) && !program.contains('/');
+        let found = find_program(program, base)
+            .or_else(|error| search_path(DEFAULT_PATH, program).filter(|_| is_agent_name).ok_or(error));
+        let runs = found.and_then(|path| interpreter::check(&path, finds));
         if let Err(mut wrong) = runs {
             if let Some(path) = existing_split_path(command, base) {
                 wrong.remedy = format!("quote the path, which has a space: '{path}'");
@@ -172,17 +178,18 @@ fn find_program(program: &str, base: &Path) -> Result<PathBuf, ProgramError> {
         return check_executable(&path).map(|()| path);
     }
     let search = env::var_os("PATH").filter(|path| !path.is_empty()).unwrap_or_else(|| DEFAULT_PATH.into());
-    env::split_paths(&search)
-        .map(|dir| dir.join(program))
-        .find(|path| check_executable(path).is_ok())
-        .ok_or_else(|| {
-            let remedy = if base.join(program).exists() {
-                format!("write \"./{program}\" for the file next to the configuration")
-            } else {
-                "install it, or give its path".to_owned()
-            };
-            ProgramError { found: format!("no program `{program}` in PATH"), remedy }
-        })
+    search_path(search, program).ok_or_else(|| {
+        let remedy = if base.join(program).exists() {
+            format!("write \"./{program}\" for the file next to the configuration")
+        } else {
+            "install it, or give its path".to_owned()
+        };
+        ProgramError { found: format!("no program `{program}` in PATH"), remedy }
+    })
+}
+
+fn search_path(directories: impl AsRef<OsStr>, program: &str) -> Option<PathBuf> {
+    env::split_paths(&directories).map(|dir| dir.join(program)).find(|path| check_executable(path).is_ok())
 }
 
 /// The path of an existing file that the command line split at its spaces.
