@@ -17,15 +17,19 @@ fn number(variable: &str, default: u64) -> u64 {
     env::var(variable).ok().map_or(default, |text| text.parse().unwrap())
 }
 
+/// Faults after which a process must start again before the lease expires. These servers have neither watchdog nor fence.
+const RESTARTS: [Fault; 2] = [Fault::NodeKilled, Fault::GuardKilled];
+
 #[test]
 fn a_service_survives_every_fault() {
-    suffer(|fault| *fault != Fault::NodeKilled);
+    suffer(|fault| !RESTARTS.contains(fault));
 }
 
-/// In the stage `timing`, because a node that starts beside other clusters can take longer than the lease.
+/// In the stage `timing`: beside other clusters, a starting node and this test, which plays init, can wait longer than
+/// the lease for a processor.
 #[test]
-fn a_killed_node_is_replaced_within_its_lease() {
-    suffer(|fault| *fault == Fault::NodeKilled);
+fn a_killed_node_or_guard_is_replaced_within_its_lease() {
+    suffer(|fault| RESTARTS.contains(fault));
 }
 
 /// One cluster takes the faults in turn, which also tests that it recovers fully each time.
