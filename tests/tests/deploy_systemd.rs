@@ -239,6 +239,8 @@ fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
     assert!(shown.contains("sleepy 100000"), "{shown}");
 
     let guard = || machine.sh("systemctl show -p MainPID --value tasuki").unwrap();
+    assert_eq!(machine.sh("systemctl show -p Nice --value tasuki").unwrap(), "-15", "of a starting guard");
+    assert_eq!(machine.sh(&format!("cut -d ' ' -f 19 /proc/{program}/stat")).unwrap(), "0", "its nice value");
     let killed = guard();
     machine.sh(&format!("kill -KILL {killed}")).unwrap();
     machine.until("another guard", || !["0", &killed].contains(&guard().as_str()));

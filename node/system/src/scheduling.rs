@@ -18,7 +18,7 @@ use nix::{
     },
     unistd::{geteuid, getpid, getsid},
 };
-use rustix::process::{self, Rlimit, setpriority_process};
+use rustix::process::{self, Rlimit, getpriority_process, setpriority_process};
 
 /// 28 times the weight of an ordinary thread.
 const THREAD_NICE: i32 = -15;
@@ -54,6 +54,15 @@ pub fn prefer_in_time() -> GrantedPriority {
     // The highest priority, so that no program of root's can delay lease expiry.
     let real_time = [MAX_REAL_TIME_PRIORITY, MIN_REAL_TIME_PRIORITY].into_iter().any(set_real_time);
     GrantedPriority { real_time, locked_memory: lock_memory() }
+}
+
+/// Keeps children from inheriting the negative nice value with which init starts the guard. A guard with real-time
+/// priority gives that value up, so that a demotion leaves an ordinary process.
+pub(crate) fn end_guard_start(real_time: bool) {
+    let is_raised = getpriority_process(None).is_ok_and(i32::is_negative);
+    if is_raised && (real_time || kernel::schedule(Policy::Ordinary).is_err()) {
+        let _lowering_is_always_permitted = setpriority_process(None, 0);
+    }
 }
 
 /// Raises the CPU share of this process's session, if it leads one, and returns whether it does. Resources
@@ -236,6 +245,26 @@ mod tests {
             reset_oom_score(file.path()).unwrap();
             assert_eq!(fs::read_to_string(file.path()).unwrap(), kept);
         }
+    }
+
+    #[test]
+    fn no_program_inherits_the_nice_value_that_a_guard_starts_with() {
+        if !std::thread::spawn(thread_in_time).join().unwrap() {
+            return println!("skipped, because a negative nice value is not permitted here");
+        }
+        let own_and_inherited = |nice, real_time| {
+            let guard = std::thread::spawn(move || {
+                setpriority_process(None, nice).unwrap();
+                end_guard_start(real_time);
+                let printed = std::process::Command::new("nice").output().unwrap().stdout;
+                let inherited: i32 = String::from_utf8(printed).unwrap().trim().parse().unwrap();
+                (getpriority_process(None).unwrap(), inherited)
+            });
+            guard.join().unwrap()
+        };
+        assert_eq!(own_and_inherited(-15, false), (-15, 0));
+        assert_eq!(own_and_inherited(-15, true), (0, 0));
+        assert_eq!(own_and_inherited(5, false), (5, 5), "an administrator's lower priority stays");
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub struct ClusterOptions {
     pub group: String,
     /// The command line of a service that replaces the demo service. The floating IP address is appended.
     pub service: Option<String>,
-    /// The nice value of the guards.
+    /// The nice value with which the guards start; by default that of `tasuki.service`.
     pub nice: i32,
     /// The feature level at which members are held until [`super::Cluster::run_as`].
     pub hold: Option<u32>,
@@ -65,7 +65,7 @@ impl ClusterOptions {
     pub fn with_detect(detect: Duration) -> io::Result<Self> {
         let (servers, groups) = (SERVERS.len(), Groups::One);
         let (cluster, group) = (String::new(), String::new());
-        let (program, service, nice, hold) = (program()?, None, 0, None);
+        let (program, service, nice, hold) = (program()?, None, -15, None);
         let (automatic, least) = (false, LEAST);
         Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
     }
