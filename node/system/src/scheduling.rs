@@ -58,7 +58,7 @@ pub fn prefer_in_time() -> GrantedPriority {
 
 /// Keeps children from inheriting the negative nice value with which init starts the guard. A guard with real-time
 /// priority gives that value up, so that a demotion leaves an ordinary process.
-pub(crate) fn end_guard_start(real_time: bool) {
+pub(crate) fn keep_nice_from_children(real_time: bool) {
     let is_raised = getpriority_process(None).is_ok_and(i32::is_negative);
     if is_raised && (real_time || kernel::schedule(Policy::Ordinary).is_err()) {
         let _lowering_is_always_permitted = setpriority_process(None, 0);
@@ -255,7 +255,7 @@ mod tests {
         let own_and_inherited = |nice, real_time| {
             let guard = std::thread::spawn(move || {
                 setpriority_process(None, nice).unwrap();
-                end_guard_start(real_time);
+                keep_nice_from_children(real_time);
                 let printed = std::process::Command::new("nice").output().unwrap().stdout;
                 let inherited: i32 = String::from_utf8(printed).unwrap().trim().parse().unwrap();
                 (getpriority_process(None).unwrap(), inherited)

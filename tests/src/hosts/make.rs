@@ -60,12 +60,18 @@ pub enum Groups {
     OnEveryServer,
 }
 
+fn nice_of_the_unit() -> io::Result<i32> {
+    let unit = include_str!("../../../deploy/systemd/tasuki.service");
+    let nice = unit.lines().find_map(|line| line.strip_prefix("Nice=")?.parse().ok());
+    nice.ok_or_else(|| io::Error::other("tasuki.service has no Nice="))
+}
+
 impl ClusterOptions {
     /// Uses the binary that was built with this test or benchmark. Fails if it is missing.
     pub fn with_detect(detect: Duration) -> io::Result<Self> {
         let (servers, groups) = (SERVERS.len(), Groups::One);
         let (cluster, group) = (String::new(), String::new());
-        let (program, service, nice, hold) = (program()?, None, -15, None);
+        let (program, service, nice, hold) = (program()?, None, nice_of_the_unit()?, None);
         let (automatic, least) = (false, LEAST);
         Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
     }

@@ -204,7 +204,7 @@ impl Guard {
     fn start(&mut self) {
         scheduling::limit_real_time();
         let achieved = scheduling::prefer_in_time();
-        scheduling::end_guard_start(achieved.real_time);
+        scheduling::keep_nice_from_children(achieved.real_time);
         let oom_protected = scheduling::protect_from_oom_killer(scheduling::GUARD_OOM_SCORE);
         if let Err(error) = scheduling::session_in_time() {
             tracing::debug!(%error, "cannot raise the session's CPU share");
