@@ -152,7 +152,11 @@ fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, S
     setrlimit(Resource::Memlock, usual).map_err(|error| failed("locked memory", &error))?;
 
     if let Some(nice) = args.nice {
-        setpriority_process(None, nice).map_err(|error| failed(&format!("nice value {nice}"), &error))?;
+        match setpriority_process(None, nice) {
+            // An unprivileged node under `nice` cannot return to ordinary priority.
+            Err(rustix::io::Errno::ACCESS) if nice >= 0 => {}
+            result => result.map_err(|error| failed(&format!("nice value {nice}"), &error))?,
+        }
     }
 
     if let Some(files) = args.open_files {
