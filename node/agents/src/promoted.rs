@@ -68,7 +68,7 @@ impl Promotions {
     ) -> Result<(), AgentError> {
         let Some(record) = self.commands.read(group, resource).map_err(record_error)? else { return Ok(()) };
         let exit = async {
-            while record.content.open().is_some() {
+            while record.content.is_alive() {
                 sleep(POLL_INTERVAL).await;
             }
         };

@@ -30,7 +30,7 @@ use crate::process::{self, ProcessId};
 /// The supervisor is a child subreaper, so it stays alive for as long as a descendant does: the next attempt finds
 /// them through it.
 fn kill_tree(supervisor: ProcessId, deadline: Timestamp) -> io::Result<Vec<ProcessId>> {
-    if supervisor.open().is_none() {
+    if !supervisor.is_alive() {
         return Ok(Vec::new());
     }
     // Otherwise it would report the death of the command as an ordinary exit status.

@@ -10,7 +10,13 @@ use std::{
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::{
+    io::Errno,
+    process::{
+        Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, pidfd_open, pidfd_send_signal, test_kill_process,
+        waitid,
+    },
+};
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::Timestamp;
 
@@ -52,7 +58,16 @@ impl ProcessId {
         Timestamp(self.start_time.saturating_mul(TICK_NS))
     }
 
-    /// A pidfd of exactly this process, if it is alive.
+    /// False only if it has certainly ended.
+    #[must_use]
+    pub fn is_alive(&self) -> bool {
+        match try_stat(self.pid) {
+            Ok(now) => now.is_some_and(|now| now.id == *self && !now.ended),
+            Err(_) => Pid::from_raw(self.pid).is_some_and(may_run),
+        }
+    }
+
+    /// A pidfd of exactly this process, if it is alive. `None` does not prove an exit, because descriptors can run out.
     #[must_use]
     pub fn open(&self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::NONBLOCK).ok()?;
@@ -84,10 +99,38 @@ impl ProcessId {
     }
 }
 
-/// Reads one process's stat. `None` when it is gone.
+/// Reads one process's stat. `None` when it is gone or cannot be read.
 #[must_use]
 pub fn stat(pid: i32) -> Option<Stat> {
-    parse_stat(pid, &procfs::read(format!("/proc/{pid}/stat")).ok()?)
+    try_stat(pid).ok()?
+}
+
+/// Fails for lack of descriptors or memory, which says nothing about the process.
+fn try_stat(pid: i32) -> io::Result<Option<Stat>> {
+    match procfs::read(format!("/proc/{pid}/stat")) {
+        Ok(text) => Ok(parse_stat(pid, &text)),
+        Err(error) if is_shortage(&error) => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+pub(crate) fn is_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
+/// Needs no descriptor, but is also true for a reused pid, and for another parent's zombie.
+fn may_run(pid: Pid) -> bool {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    !matches!(waitid(WaitId::Pid(pid), peek), Ok(Some(_))) && test_kill_process(pid) != Err(Errno::SRCH)
+}
+
+/// The processes among `pids` that have not ended.
+pub(crate) fn running(pids: impl IntoIterator<Item = i32>) -> io::Result<Vec<Stat>> {
+    let mut processes = Vec::new();
+    for pid in pids {
+        processes.extend(try_stat(pid)?.filter(|stat| !stat.ended));
+    }
+    Ok(processes)
 }
 
 fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
@@ -114,7 +157,7 @@ pub fn all() -> io::Result<Vec<Stat>> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let pid = name.to_str().and_then(|name| name.parse().ok());
-        processes.extend(pid.and_then(stat).filter(|stat| !stat.ended));
+        processes.extend(running(pid)?);
     }
     Ok(processes)
 }

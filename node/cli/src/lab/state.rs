@@ -127,7 +127,7 @@ impl Lab {
     /// Whether a server's guard runs.
     pub(super) fn is_on(&self, server: &str) -> bool {
         let guard = self.state.servers.get(server).and_then(|power| power.guard);
-        guard.is_some_and(|guard| guard.open().is_some())
+        guard.is_some_and(|guard| guard.is_alive())
     }
 
     /// Validates a server name; the error suggests the closest one.

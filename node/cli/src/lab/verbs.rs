@@ -126,7 +126,7 @@ pub(super) fn down(dir: &Path, out: Output) -> Result<(), AppError> {
         return Err(LabError::None(dir.to_owned()).into());
     };
     let keep = lab.state.keep && !lab.state.kept;
-    if lab.state.process.open().is_some() {
+    if lab.state.process.is_alive() {
         lab.state.process.signal(Signal::TERM);
         // A suspended process would not handle the signal.
         lab.state.process.signal(Signal::CONT);

@@ -183,7 +183,7 @@ pub(super) fn prepare(path: &Path) -> io::Result<()> {
 pub(super) fn members(path: &Path) -> io::Result<Vec<ProcessId>> {
     let mut pids = Vec::new();
     collect(path, &mut pids)?;
-    Ok(pids.into_iter().filter_map(process::stat).filter(|stat| !stat.ended).map(|stat| stat.id).collect())
+    Ok(process::running(pids)?.iter().map(|stat| stat.id).collect())
 }
 
 /// Recursive, because a program may create cgroups below its resource's.

@@ -91,13 +91,14 @@ impl Tracker {
                 continue;
             }
             empty_scans = 0;
-            let open: Vec<_> = members.iter().filter_map(ProcessId::open).collect();
             if kill {
                 for member in &members {
                     member.signal(Signal::KILL);
                 }
             }
             let Some(millis) = millis_left(deadline) else { return Ok(false) };
+            // After the signals, which need descriptors too.
+            let open: Vec<_> = members.iter().filter_map(ProcessId::open).collect();
             process::wait_for_an_end(&open, millis.min(20));
         }
     }

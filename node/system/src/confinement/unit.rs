@@ -99,11 +99,11 @@ fn end_all(
     loop {
         let mut pids = Vec::new();
         for group in groups {
-            let members = group.members()?;
-            if !members.is_empty() {
+            let members = group.members();
+            if !members.as_ref().is_ok_and(Vec::is_empty) {
                 group.kill()?;
             }
-            pids.extend(members.iter().map(|process| process.pid));
+            pids.extend(members?.iter().map(|process| process.pid));
         }
         let now = clock::now();
         if pids.is_empty() {

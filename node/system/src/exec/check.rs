@@ -174,9 +174,9 @@ impl OwnedCommand {
         let work: Work = Box::new(move || {
             let _inside = runtime.enter();
             let begun = command.as_run().spawn_program(&program, output);
-            if let Some(process) = begun.as_ref().ok().and_then(|begun| begun.id?.open()) {
+            if let Some(process) = begun.as_ref().ok().and_then(|begun| begun.id) {
                 tokio::spawn(async move {
-                    let _either_way_it_is_over = wait_for_exit(process).await;
+                    wait_for_exit(process).await;
                     drop(permit);
                 });
             }
@@ -219,9 +219,9 @@ async fn run_to_completion(
     let mut child = None; // declared before the leash, so dropped after it
     let GuardedChild { kill_on_drop, spawned: begun } = begun;
     let child = child.insert(begun.wait_for_exec().await?.child);
-    if let Some(process) = id.and_then(|id| id.open()) {
+    if let Some(process) = id {
         tokio::select! {
-            ended = wait_for_exit(process) => ended.map_err(failed())?,
+            () = wait_for_exit(process) => {}
             // EOF on the output does not mean that the program has exited.
             never = drain(&mut output, printed) => match never {},
         }

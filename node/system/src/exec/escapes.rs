@@ -267,7 +267,11 @@ impl EscapeSearch {
         self.on_replacements(cell, &found.concat(), &mut escape);
         escape.processes = self.recapture(cell, watch);
 
-        let mut members = cell.members().unwrap_or_default();
+        let mut members = match cell.members() {
+            // The record would be removed, and the guard needs it.
+            Err(error) if process::is_shortage(&error) => return,
+            members => members.unwrap_or_default(),
+        };
         members.sort_by_key(|member| (member.start_time, member.pid));
         let members = members.into_iter().filter_map(|id| Some((id, id.describe()?)));
         let members: Vec<_> = members.take(MAX_DESCRIBED_PROCESSES).collect();

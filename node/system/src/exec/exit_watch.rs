@@ -1,13 +1,16 @@
 //! Watches the main process of a program with `wait = false`. A successor in its pid file, as after `haproxy -sf`,
 //! becomes the main process (R47).
 
-use std::{io, os::fd::OwnedFd};
+use std::time::Duration;
 
 use tasuki_core::group::cleanup::Name;
 use tokio::sync::oneshot;
 
 use super::{ExitReceiver, Launcher, Output, Program, describe, spawn::RunningChild};
 use crate::{process::ProcessId, readable::readable};
+
+/// How often a process is checked while no pidfd is available.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Launcher {
     pub(super) fn watch_child(
@@ -38,7 +41,7 @@ impl Launcher {
         process: Option<ProcessId>,
     ) -> Option<ExitReceiver> {
         let process = process.filter(|_| !program.config.wait)?;
-        if process.open().is_none() {
+        if !process.is_alive() {
             let (exit_tx, ended) = oneshot::channel();
             let _received = exit_tx.send("it ended".to_owned());
             return Some(ended);
@@ -60,11 +63,7 @@ impl Launcher {
     async fn follow(&self, name: &Name, mut process: ProcessId) -> String {
         loop {
             self.record_main_process(name, process);
-            if let Some(pidfd) = process.open()
-                && let Err(error) = wait_for_exit(pidfd).await
-            {
-                return format!("it could not be watched: {error}");
-            }
+            wait_for_exit(process).await;
             match self.find_successor(name).await.filter(|successor| *successor != process) {
                 Some(successor) => process = successor,
                 None => return "it ended (adopted: its exit code is unknown)".to_owned(),
@@ -81,8 +80,7 @@ impl Launcher {
     fn record_main_process(&self, (group, resource): &Name, process: ProcessId) {
         let Some(_not_isolated) = self.isolation.try_share() else { return };
         let record = self.records.read(group, resource).ok().flatten();
-        let is_replaced =
-            |main: ProcessId| main != process && main.open().is_none() && process.open().is_some();
+        let is_replaced = |main: ProcessId| main != process && !main.is_alive() && process.open().is_some();
         if let Some(mut record) = record.filter(|record| record.content.process.is_some_and(is_replaced)) {
             record.content.process = Some(process);
             let _restarted_otherwise = self.records.write(group, resource, record.epoch, record.content);
@@ -90,6 +88,16 @@ impl Launcher {
     }
 }
 
-pub(super) async fn wait_for_exit(process: OwnedFd) -> io::Result<()> {
-    readable(process)?.readable().await.map(drop)
+pub(super) async fn wait_for_exit(process: ProcessId) {
+    loop {
+        if let Some(Ok(pidfd)) = process.open().map(readable)
+            && pidfd.readable().await.is_ok()
+        {
+            return;
+        }
+        if !process.is_alive() {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }

@@ -411,7 +411,7 @@ impl Launcher {
         }
         let record = record.content;
         let successor = || self.search.successor(&(program.group.clone(), program.resource.clone()));
-        let process = record.process.filter(|process| process.open().is_some()).or_else(successor);
+        let process = record.process.filter(ProcessId::is_alive).or_else(successor);
         Ok(match record.phase {
             Phase::Starting => Some(RecordedState::Broken("its start was interrupted")),
             // The processes that it left have exited. Only a cgroup proves that: a mark can be removed.

@@ -8,10 +8,6 @@ use super::{ProcessId, stat, tree::tree};
 use crate::procfs;
 
 impl ProcessId {
-    pub(crate) fn is_alive(&self) -> bool {
-        stat(self.pid).is_some_and(|now| now.id == *self && !now.ended)
-    }
-
     /// It and its descendants, parents first. Empty once it has ended.
     pub(crate) fn tree(&self) -> Vec<Self> {
         tree(self.pid).ok().filter(|found| found.first() == Some(self)).unwrap_or_default()
@@ -44,7 +40,7 @@ impl ProcessId {
         let user = fs::metadata(format!("/proc/{}", self.pid)).ok()?.uid();
         let arguments = self.read("cmdline").split_terminator('\0').map(str::to_owned).collect();
         let description = ProcessDescription::new(self.pid, self.began(), user, self.program()?, arguments);
-        self.is_alive().then_some(description)
+        stat(self.pid).is_some_and(|now| now.id == *self && !now.ended).then_some(description)
     }
 
     fn read(&self, file: &str) -> String {

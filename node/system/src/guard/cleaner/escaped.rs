@@ -43,7 +43,7 @@ impl Outside {
     }
 
     pub(super) fn kill(&self) -> Result<(), ConfinementError> {
-        let alive = self.processes.iter().filter(|process| process.open().is_some());
+        let alive = self.processes.iter().filter(|process| process.is_alive());
         let pids: Vec<i32> =
             alive.inspect(|process| process.signal(Signal::KILL)).map(|process| process.pid).collect();
         if pids.is_empty() { Ok(()) } else { Err(ConfinementError::StillThere { pids }) }
