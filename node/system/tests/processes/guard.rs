@@ -31,7 +31,7 @@ use tasuki_system::{
 use crate::{
     Test,
     node::ask,
-    support::{ServerDirs, each_confinement, eventually},
+    support::{ServerDirs, each_confinement, eventually, self_with_fixed_priority},
 };
 
 pub const TESTS: &[Test] = &[
@@ -55,6 +55,7 @@ pub const TESTS: &[Test] = &[
     ("asked_to_end_a_guard_lets_its_node_leave", leave),
     ("one_guard_a_data_folder", one_guard),
     ("a_guard_goes_before_every_program", priority),
+    ("a_guard_without_real_time_priority_keeps_its_nice_value_from_programs", without_real_time),
     ("a_guard_that_leads_its_session_takes_a_larger_share_for_it_and_for_no_program", session_share),
 ];
 
@@ -74,6 +75,22 @@ fn priority() {
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
         (fields[37..39] == HIGHEST).then_some(())
     });
+}
+
+fn without_real_time() {
+    if !nix::unistd::geteuid().is_root() || !std::thread::spawn(scheduling::thread_in_time).join().unwrap() {
+        return println!("skipped, because a negative nice value is not permitted here");
+    }
+    let nice = |pid| rustix::process::getpriority_process(rustix::process::Pid::from_raw(pid)).unwrap();
+    let dirs = ServerDirs::new(false);
+    // `nice` adds to this process's value, and the sum stops at -20.
+    let child = Guard::spawn_by(self_with_fixed_priority(-39), &dirs, Stdio::inherit());
+    let guard = Guard { child, place: dirs };
+    guard.renew(60_000);
+    assert_eq!(nice(guard.pid()), -20);
+    for program in guard.start_program() {
+        assert_eq!(nice(program.pid), 0, "{program:?}");
+    }
 }
 
 pub const BUDGET: Duration = Duration::from_millis(500);

@@ -15,17 +15,19 @@ use tasuki_core::{
     time::WallTime,
 };
 use tasuki_system::{
+    clock,
     confinement::Part,
     exec::{
         CheckOutput, CheckProgram, ExecError, ExitReceiver, Launcher, Program, ProgramStatus, read_all,
         run_check,
     },
+    process::ProcessId,
 };
 use tokio::sync::oneshot;
 
 use crate::{
     Test,
-    support::{ServerDirs, config, each_confinement, eventually},
+    support::{ServerDirs, config, each_confinement, eventually, self_with_fixed_priority},
 };
 
 pub const TESTS: &[Test] = &[
@@ -36,6 +38,9 @@ pub const TESTS: &[Test] = &[
     ("daemons_die_with_their_resource", daemons),
     ("a_daemon_without_its_environment_dies_too", wiped_environment),
     ("r6_a_launcher_that_starts_again_adopts_the_same_processes", adoption),
+    ("a_shortage_of_descriptors_neither_invents_nor_hides_an_exit", descriptor_shortage),
+    ("the_exit_of_a_child_is_seen_without_a_descriptor", exit_of_a_child),
+    ("a_resource_with_more_processes_than_free_descriptors_is_killed", many_processes),
     ("r6_an_interrupted_start_is_not_taken_for_up", interrupted),
     ("a_stop_command_ends_what_runs", stop_command),
     ("stopped_is_what_no_longer_runs_whatever_its_stop_command_says", stopped_all_the_same),
@@ -52,6 +57,7 @@ pub const TESTS: &[Test] = &[
     ("a_look_that_takes_too_long_is_killed_with_what_it_started", probe_timeout),
     ("an_abandoned_probe_ends", probe_abandoned),
     ("a_look_has_its_user_folder_and_nice_value", probe_settings),
+    ("an_unprivileged_node_under_nice_runs_checks", check_under_nice),
 ];
 
 struct Resource {
@@ -216,6 +222,78 @@ fn adoption() {
         block_on(next.stop(resource.program())).unwrap();
         assert!(block_on(ended).unwrap().starts_with("it ended"));
         assert!(matches!(next.probe(resource.program()), Ok(ProgramStatus::Stopped)));
+    });
+}
+
+/// Leaves this process few descriptors, until it is dropped.
+struct DescriptorShortage {
+    limit: Rlimit,
+    _used: Vec<fs::File>,
+}
+
+impl DescriptorShortage {
+    fn leaving(spare: usize) -> Self {
+        let limit = getrlimit(Limit::Nofile);
+        setrlimit(Limit::Nofile, Rlimit { current: Some(512), ..limit }).unwrap();
+        let mut used: Vec<_> = std::iter::from_fn(|| fs::File::open("/dev/null").ok()).collect();
+        used.truncate(used.len() - spare);
+        Self { limit, _used: used }
+    }
+}
+
+impl Drop for DescriptorShortage {
+    fn drop(&mut self) {
+        setrlimit(Limit::Nofile, self.limit).unwrap();
+    }
+}
+
+fn descriptor_shortage() {
+    // With one thread, the watch of a program begins only at the next `await`.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    for (marked, spare) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let dirs = ServerDirs::new(marked);
+        let resource = Resource::new(config(&dirs.script("serve.sh", "exec sleep 1111"), false));
+        drop(resource.start(&dirs.launcher()).unwrap());
+        let (next, pid) = (dirs.launcher(), resource.members(&dirs)[0]);
+        let adopt = || match next.probe(resource.program()).ok()? {
+            ProgramStatus::Running(Some(ended)) => Some(ended),
+            _ => panic!("a running program counts as stopped"),
+        };
+        let adopted_before = adopt().unwrap();
+        let _shortage = DescriptorShortage::leaving(spare);
+        let mut watches: Vec<_> = adopt().into_iter().chain([adopted_before]).collect();
+        for ended in &mut watches {
+            let reported = runtime.block_on(tokio::time::timeout(Duration::from_millis(200), ended));
+            assert!(reported.is_err(), "with {spare} descriptors left: {reported:?}");
+        }
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL).unwrap();
+        for ended in watches {
+            runtime.block_on(tokio::time::timeout(LONG, ended)).unwrap().unwrap();
+        }
+    }
+}
+
+fn exit_of_a_child() {
+    let mut child = std::process::Command::new("sleep").arg("1111").spawn().unwrap();
+    let id = ProcessId::of(child.id().cast_signed()).unwrap();
+    let _shortage = DescriptorShortage::leaving(0);
+    let was_alive = id.is_alive();
+    child.kill().unwrap();
+    eventually("its exit", || (!id.is_alive()).then_some(()));
+    assert!(was_alive && child.wait().is_ok(), "its status is left to its parent");
+}
+
+fn many_processes() {
+    each_confinement(|marked| {
+        let dirs = ServerDirs::new(marked);
+        let resource = Resource::new(config(&dirs.script("start.sh", &"sleep 1111 &\n".repeat(20)), true));
+        resource.start(&dirs.launcher()).unwrap();
+        let cell = dirs.confinement().cell(&resource.group, &resource.resource, Part::Main);
+        let shortage = DescriptorShortage::leaving(8);
+        cell.kill_and_wait(clock::now() + LONG).unwrap();
+        drop(shortage);
+        assert!(resource.members(&dirs).is_empty());
     });
 }
 
@@ -591,4 +669,9 @@ fn probe_settings() {
         CheckProgram { user: Some("nobody"), directory, nice: 7, ..looking(&script, &environment, LONG) };
     let seen = block_on(run_check(probe, dirs.path(), ())).unwrap();
     assert_eq!(seen.first_line, "nobody /usr 7");
+}
+
+fn check_under_nice() {
+    let run = self_with_fixed_priority(5).arg("a_look_has_an_exit_code_and_a_first_line").output().unwrap();
+    assert!(String::from_utf8_lossy(&run.stdout).contains("1 passed; 0 failed"), "{run:?}");
 }

@@ -101,3 +101,14 @@ pub fn config(start: &Path, wait: bool) -> ExecConfig {
         recover: None,
     }
 }
+
+/// Runs this program under `nice`, without permission to raise its priority.
+pub fn self_with_fixed_priority(nice: i8) -> std::process::Command {
+    let mut command = std::process::Command::new("nice");
+    command.args(["-n", &nice.to_string(), "prlimit", "--nice=0", "--rtprio=0"]);
+    if nix::unistd::geteuid().is_root() {
+        command.args(["setpriv", "--inh-caps=-sys_nice", "--bounding-set=-sys_nice"]);
+    }
+    command.arg(std::env::current_exe().unwrap());
+    command
+}
