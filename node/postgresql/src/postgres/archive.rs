@@ -200,34 +200,45 @@ impl<'a> Archive<'a> {
             Some(timeline) if !is_placeholder(&path) => {
                 store().or_else(|error| if self.has_history(timeline) { Ok(()) } else { Err(error) })?;
             }
+            Some(timeline) if self.has_history(timeline) => self.withdraw_placeholder(name)?,
             // A placeholder must not replace a real file, nor be the last one, at which a restore would fail. A failed
             // fetch may also mean that the archive is unreachable, so it is repeated after one that has succeeded.
-            Some(timeline) => {
-                let wal = self.parameters.data.join("pg_wal");
-                let is_in_wal = is_placeholder(&wal.join(name));
-                if !self.has_history(timeline) {
-                    if !self.has_history(timeline.saturating_add(1)) || self.has_history(timeline) {
-                        return Ok(());
-                    }
-                    // Only PostgreSQL can call a library. Version 14 does not know the setting.
-                    if self.parameters.configured_value("archive_library").is_ok_and(|it| !it.is_empty()) {
-                        // On a standby without an archiver, the request would outlive this check.
-                        let is_standby = self.parameters.data.join("standby.signal").exists();
-                        if is_in_wal
-                            && (!is_standby || self.parameters.configured_value("archive_mode")? == "always")
-                        {
-                            notify_archiver(self.parameters, name)?;
-                        }
-                        return Ok(());
-                    }
-                    store()?;
-                } else if is_in_wal {
-                    // A library that refuses to replace a file would block all archiving.
-                    files::remove(&wal.join(format!("archive_status/{name}.ready")))?;
-                }
+            Some(timeline) if !self.has_history(timeline.saturating_add(1)) || self.has_history(timeline) => {
+                return Ok(());
             }
+            Some(_) if self.uses_library() => return self.submit_placeholder(name),
+            Some(_) => store()?,
         }
         Ok(fs::remove_file(path)?)
+    }
+
+    /// Version 14 does not know the setting.
+    fn uses_library(&self) -> bool {
+        self.parameters.configured_value("archive_library").is_ok_and(|library| !library.is_empty())
+    }
+
+    /// Only PostgreSQL's archiver can call a library.
+    fn submit_placeholder(&self, name: &str) -> Result<()> {
+        let data = &self.parameters.data;
+        if !is_placeholder(&data.join("pg_wal").join(name)) {
+            return Ok(());
+        }
+        // On a standby without an archiver, the request would outlive the check of the archive.
+        if !data.join("standby.signal").exists()
+            || self.parameters.configured_value("archive_mode")? == "always"
+        {
+            notify_archiver(self.parameters, name)?;
+        }
+        Ok(())
+    }
+
+    /// A library that refuses to replace a file would block all archiving.
+    fn withdraw_placeholder(&self, name: &str) -> Result<()> {
+        let wal = self.parameters.data.join("pg_wal");
+        if is_placeholder(&wal.join(name)) {
+            files::remove(&wal.join(format!("archive_status/{name}.ready")))?;
+        }
+        Ok(())
     }
 
     fn has_history(&self, timeline: u32) -> bool {
