@@ -132,7 +132,7 @@ fn unchanged_part(
     mine
 }
 
-/// The shared disks that this server would mount at boot, whoever owns them (R37).
+/// The shared disks that this server would mount at boot, even while another server owns them (R37).
 fn disks_in_fstab(mine: &ClusterConfig) -> Vec<(ResourceName, String)> {
     let movable = mine.groups.values().filter(|unit| {
         unit.servers.len() > 1 && unit.instance.as_ref().is_none_or(|instance| instance.bound.is_none())
