@@ -11,7 +11,9 @@ use std::{
 
 use tasuki_core::{
     config::{AtLeaseEnd, Value},
-    ids::{BootId, Epoch},
+    ids::{BootId, Epoch, Lineage},
+    registry::{self, Author, Proposal, State},
+    time::WallTime,
     types,
 };
 use tasuki_system::layout::Layout;
@@ -178,19 +180,66 @@ async fn a_failed_mount_leaves_nothing_and_an_unmount_is_noticed() {
 
 #[tokio::test]
 async fn r37_only_a_mount_by_hand_is_foreign_and_it_outlasts_a_lazy_unmount() {
+    for bench in ["ext4", "xfs", "btrfs"].into_iter().map_while(bench_with) {
+        let request = bench.request(&[]);
+        let is_found = async |was_found: bool| {
+            has_foreign_mount(&bench.disks.claims, &request, was_found).await.unwrap()
+        };
+        let _ended = bench.disks.start(&request, &mut Vec::new()).await.unwrap();
+        assert!(!is_found(true).await, "its own mount");
+        bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
+        assert!(!is_found(true).await);
+        bench.sh("mkdir other; mount $DEVICE other");
+        bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
+        assert!(is_found(false).await);
+        let _in_use = fs::File::open(bench.dir.path().join("other")).unwrap();
+        bench.sh("umount --lazy other");
+        assert!(is_found(true).await);
+        assert!(!is_found(false).await, "it could be the mount of another container");
+    }
+}
+
+/// The registry of kiki alone, whose fence has these keys.
+fn fenced_by(keys: &str) -> Arc<State> {
+    let text = format!(
+        r#"
+        cluster = {{ name = "c", timing.watchdog = "2s" }}
+        network = [{{ name = "lan", subnet = "10.1.0.0/24", use = "public" }}]
+        server = [{{ name = "kiki", addresses.lan = "10.1.0.1", fence = "f" }}]
+        heartbeat = [{{ kind = "lan", network = "lan" }}]
+        fence = [{{ name = "f", {keys} }}]"#
+    );
+    let config = tasuki_config::parse(&text, "cluster.toml").unwrap().config;
+    let (mut state, author) = (State::default(), Author::Operator("root".into()));
+    let command = registry::Command::Initialise {
+        lineage: Lineage::new("l"),
+        config,
+        founder: "kiki".into(),
+        text: None,
+    };
+    let lineage = state.lineage.clone();
+    let proposal =
+        Proposal { id: None, author, at: WallTime(0), lineage, read: Vec::new(), reason: None, command };
+    let reply = registry::apply(&mut state, &proposal);
+    assert!(matches!(reply, registry::Reply::Applied { .. }), "{reply:?}");
+    Arc::new(state)
+}
+
+#[tokio::test]
+async fn r37_a_claim_tells_the_guard_whether_the_watchdog_is_its_fence() {
     let Some(bench) = bench() else { return };
-    let request = bench.request(&[]);
-    let is_found =
-        async |was_found: bool| has_foreign_mount(&bench.disks.claims, &request, was_found).await.unwrap();
-    let _ended = bench.disks.start(&request, &mut Vec::new()).await.unwrap();
-    assert!(!is_found(true).await, "its own mount");
-    bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
-    assert!(!is_found(true).await);
-    bench.sh("mkdir other; mount $DEVICE other");
-    bench.disks.stop(&request, &mut Vec::new()).await.unwrap();
-    assert!(is_found(false).await);
-    let _in_use = fs::File::open(bench.dir.path().join("other")).unwrap();
-    bench.sh("umount --lazy other");
-    assert!(is_found(true).await);
-    assert!(!is_found(false).await, "it could be the mount of another container");
+    let claims = &bench.disks.claims;
+    claims.rewrite_all().unwrap();
+    claims.acquire(&bench.request(&[])).await.unwrap();
+    assert!(claims.rewrite_all().is_err(), "the fence is unknown before the node has started");
+
+    let script = fenced_by(r#"kind = "script", program = "/bin/true""#);
+    let (pushes, registry) = tokio::sync::watch::channel(script.clone());
+    // Polled only once: the report of the watchdog must not depend on this task.
+    futures::FutureExt::now_or_never(claims.follow_fencing("kiki".into(), registry));
+    for (state, expected) in [(fenced_by(r#"kind = "watchdog""#), true), (script, false)] {
+        pushes.send(state).unwrap();
+        claims.rewrite_all().unwrap();
+        assert_eq!(claims.all().unwrap()[0].content.fenced_by_watchdog, expected);
+    }
 }
