@@ -118,7 +118,9 @@ fn a_skipped_timeline_that_cannot_be_archived_is_reported_and_a_restore_passes_i
     let Some(mut stage) = Stage::form() else { return };
     let archive = stage.shared_directory("archive");
     let restore = format!("cp {}/%f %p", archive.display());
-    stage.begin(&archive_settings(&archive).replace(&format!(", restore_command = \"{restore}\""), ""));
+    // Without `restore_command`, a standby depends on the WAL that the primary keeps.
+    let settings = archive_settings(&archive).replace("wal_keep_size = 0, ", "");
+    stage.begin(&settings.replace(&format!(", restore_command = \"{restore}\""), ""));
     let old = stage.primary();
     let [failing, _] = Stage::others(old);
     stage.sh(old, "pg_basebackup -c fast -D backup");
