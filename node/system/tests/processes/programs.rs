@@ -255,7 +255,7 @@ fn descriptor_shortage() {
         let dirs = ServerDirs::new(marked);
         let resource = Resource::new(config(&dirs.script("serve.sh", "exec sleep 1111"), false));
         drop(resource.start(&dirs.launcher()).unwrap());
-        let (next, pid) = (dirs.launcher(), resource.members(&dirs)[0]);
+        let (next, pid) = (dirs.launcher(), eventually("its process", || resource.members(&dirs).pop()));
         let adopt = || match next.probe(resource.program()).ok()? {
             ProgramStatus::Running(Some(ended)) => Some(ended),
             _ => panic!("a running program counts as stopped"),
