@@ -67,6 +67,15 @@ impl UnitGroup {
         if cgroup::is_frozen(&self.0)? { self.thaw() } else { Ok(()) }
     }
 
+    /// Returns the processes that it had. A cgroup that cannot be read is killed too.
+    fn kill_unless_empty(&self) -> io::Result<Vec<ProcessId>> {
+        let members = self.members();
+        if !members.as_ref().is_ok_and(Vec::is_empty) {
+            self.kill()?;
+        }
+        members
+    }
+
     /// Freezes its processes. Returns `false` if it has none.
     pub(crate) fn freeze(&self) -> io::Result<bool> {
         if cgroup::is_populated(&self.0) { cgroup::freeze(&self.0).map(|()| true) } else { Ok(false) }
@@ -97,12 +106,10 @@ fn end_all(
 ) -> Result<(), ConfinementError> {
     let mut quiet_since = clock::now();
     loop {
+        // Every unit is killed before an error is returned.
+        let killed: Vec<_> = groups.iter().map(UnitGroup::kill_unless_empty).collect();
         let mut pids = Vec::new();
-        for group in groups {
-            let members = group.members();
-            if !members.as_ref().is_ok_and(Vec::is_empty) {
-                group.kill()?;
-            }
+        for members in killed {
             pids.extend(members?.iter().map(|process| process.pid));
         }
         let now = clock::now();
@@ -173,6 +180,23 @@ mod tests {
         assert_eq!(of("-.slice", "a.service"), "/a.service");
         assert_eq!(of("system.slice", "memory.service"), "/system.slice/_memory.service");
         assert_eq!(path_of("/machine/x", "system.slice", "a.service"), "/machine/x/system.slice/a.service");
+    }
+
+    /// Plain directories stand in for the cgroups.
+    #[test]
+    fn an_unreadable_unit_does_not_spare_the_next() {
+        let root = tempfile::tempdir().unwrap();
+        let groups = ["unreadable", "running", "empty"].map(|name| UnitGroup(root.path().join(name)));
+        groups.iter().for_each(|group| fs::create_dir(group.path()).unwrap());
+        let mut service = Command::new("sleep").arg("60").stdin(Stdio::null()).spawn().unwrap();
+        fs::create_dir(groups[0].path().join("cgroup.procs")).unwrap();
+        fs::write(groups[1].path().join("cgroup.procs"), service.id().to_string()).unwrap();
+
+        let ended = UnitGroup::end_all(&groups, clock::now());
+        service.kill().unwrap();
+        service.wait().unwrap();
+        assert!(ended.is_err());
+        assert_eq!(groups.map(|group| group.path().join("cgroup.kill").exists()), [true, true, false]);
     }
 
     /// The test acts as systemd, which starts another command after the service has ended.
