@@ -129,7 +129,7 @@ pub(super) async fn restore(
         file: file.to_owned(),
         why: "it contains no configuration".to_owned(),
     })?;
-    let (name, mut desired) = (file.display().to_string(), backup.state.wishes());
+    let (name, mut desired) = (file.display().to_string(), backup.state.desired_state());
     // With thousands of groups this exceeds the usual request timeout.
     let client = context.connect().await?.patient().await?;
     // R35: this cluster does not know which epochs the backup's cluster reached, nor whether the backup was

@@ -36,7 +36,7 @@ levels! {
     ClusterSettings {
         name comment timing startup_wait networks heartbeats port heartbeat_port votes on_hang;
         least_detect => highest(*least_detect, |least| {
-            if adaptive_detect::values().any(|step| step == least) { Level::KNOB } else { Level::ISOLATION }
+            if adaptive_detect::values().any(|step| step == least) { Level::ADAPTIVE_DETECT } else { Level::ISOLATION }
         }),
         probe_interval => when(probe_interval.is_some(), Level::MAINTENANCE),
         fences => highest(fences.values(), FenceConfig::level),

@@ -22,7 +22,7 @@ const SPARE_PATH_RATE_DIVISOR: u32 = 8;
 /// honoured, and not with two voters, which must break a tie within one lease and cannot spare a heartbeat.
 #[must_use]
 pub fn counts(timing: &Timing, voters: usize, level: Level) -> bool {
-    timing.automatic && voters > 2 && level >= Level::KNOB
+    timing.automatic && voters > 2 && level >= Level::ADAPTIVE_DETECT
 }
 
 /// The last grant between two servers.
@@ -162,8 +162,8 @@ mod tests {
 
     #[test]
     fn two_voters_older_members_and_configured_times_keep_every_beat() {
-        assert!(counts(&timing(), 3, Level::KNOB));
-        assert!(!counts(&timing(), 2, Level::KNOB) && !counts(&timing(), 3, Level::CREDENTIALS));
-        assert!(!counts(&Timing::from_detect(LEAST), 3, Level::KNOB));
+        assert!(counts(&timing(), 3, Level::ADAPTIVE_DETECT));
+        assert!(!counts(&timing(), 2, Level::ADAPTIVE_DETECT) && !counts(&timing(), 3, Level::CREDENTIALS));
+        assert!(!counts(&Timing::from_detect(LEAST), 3, Level::ADAPTIVE_DETECT));
     }
 }

@@ -123,7 +123,8 @@ pub fn not_followed(registry: &State) -> Option<Timing> {
     let witness = registry.servers.values().any(|server| !server.config.value.role.runs_groups());
     let now = registry.timing()?;
     // Below that level, members use Raft's own timers, which are all fixed at start.
-    let follows = |before: &Timing| registry.level() >= Level::KNOB && is_compatible(before, &now, witness);
+    let follows =
+        |before: &Timing| registry.level() >= Level::ADAPTIVE_DETECT && is_compatible(before, &now, witness);
     let (before, since) = previous_configured(registry).filter(|(before, _)| !follows(before))?;
     let nodes = registry.servers.keys().filter_map(|server| registry.presence(server));
     nodes.filter(|presence| presence.up).any(|presence| presence.started <= since).then(|| before.clone())

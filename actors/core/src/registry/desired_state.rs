@@ -20,9 +20,15 @@ pub struct DesiredState {
 }
 
 impl State {
-    /// The desired state of the configured groups.
+    /// The former name of [`Self::desired_state`].
     #[must_use]
     pub fn wishes(&self) -> DesiredState {
+        self.desired_state()
+    }
+
+    /// The desired state of the configured groups.
+    #[must_use]
+    pub fn desired_state(&self) -> DesiredState {
         let wanted = |target| {
             let groups = self.groups.iter().filter(move |(_, group)| group.config.is_some());
             groups

@@ -90,7 +90,7 @@ fn of_command(command: &Command) -> Level {
         Command::Password { .. } => Level::CREDENTIALS,
         Command::Session { .. } => Level::INCIDENTS,
         Command::ReportGap { .. } => Level::INCIDENTS,
-        Command::SetKnob { .. } => Level::KNOB,
+        Command::SetKnob { .. } => Level::ADAPTIVE_DETECT,
         Command::Drill { .. } => Level::INCIDENTS,
         Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
         Command::ReportDrift { .. } => Level::MAINTENANCE,

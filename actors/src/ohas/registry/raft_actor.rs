@@ -184,7 +184,7 @@ async fn initialise(context: Arc<Context>) {
     while context.state().lineage.is_none() {
         let options = &context.options;
         let mut config = options.config.clone().at_level(options.speaks.level);
-        config.settings.timing.automatic &= options.speaks.level >= Level::KNOB;
+        config.settings.timing.automatic &= options.speaks.level >= Level::ADAPTIVE_DETECT;
         let command = Command::Initialise {
             lineage: options.lineage.clone(),
             config,

@@ -469,7 +469,7 @@ impl State {
             }
             GrantorAction::Grant { to, grant } => {
                 let Some((_, path)) = self.last_requests.get(&to) else { return };
-                if self.context.state().level() >= Level::KNOB {
+                if self.context.state().level() >= Level::ADAPTIVE_DETECT {
                     self.record_grant((to.clone(), path.clone()));
                     self.links.renew(&(to, path.clone()), grant);
                 } else {

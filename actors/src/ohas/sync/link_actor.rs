@@ -219,7 +219,8 @@ impl State {
         let registry = self.context.registry.borrow();
         let level = registry.level();
         // Paths between voters stay faster: the election order depends on which voters are heard.
-        let sparse = level >= Level::KNOB && self.last_received.is_some() && !self.both_are_voters();
+        let sparse =
+            level >= Level::ADAPTIVE_DETECT && self.last_received.is_some() && !self.both_are_voters();
         let others = if sparse { registry.servers.len() } else { 0 };
         (level >= Level::CREDENTIALS).then(|| (others as u64).saturating_sub(2))
     }
@@ -367,7 +368,12 @@ mod tests {
     async fn a_path_between_followers_idles_until_the_leader_changes() {
         let machine = Machine::new();
         let context = mock::node(mock::with_a_group(), &machine);
-        let level = Item { value: Level::KNOB, created: Revision(1), modified: Revision(1), at: WallTime(0) };
+        let level = Item {
+            value: Level::ADAPTIVE_DETECT,
+            created: Revision(1),
+            modified: Revision(1),
+            at: WallTime(0),
+        };
         context.registry.send_modify(|state| Arc::make_mut(state).level = Some(level));
         let (links, key): (_, PathKey) = (Arc::new(Links::default()), ("lala".into(), "inter".into()));
         mock::start(LinkActor, (context.clone(), links.clone(), key.clone())).await;

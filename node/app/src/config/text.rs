@@ -51,7 +51,8 @@ impl ConfigSource<'_> {
         let text = (state.level() >= Level::ROLES).then(|| self.text(state, config));
         let mut config = config.clone().at_level(state.level());
         // Members below this feature level would drop the setting.
-        config.settings.timing.automatic &= state.level() >= Level::KNOB || state.is_soon_at(Level::KNOB);
+        config.settings.timing.automatic &=
+            state.level() >= Level::ADAPTIVE_DETECT || state.is_soon_at(Level::ADAPTIVE_DETECT);
         match (self, text) {
             (Self::Again(_, desired_state), text) => {
                 Command::Restore { config, text: text.unwrap_or_default(), wishes: desired_state.clone() }

@@ -47,7 +47,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| v
     key!(ClusterSettings.comment, TEXT, "Free text.").front(),
     Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
         .default("`auto`").front().always_written().with_writer(detect),
-    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.").since(Level::KNOB)
+    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.").since(Level::ADAPTIVE_DETECT)
         .default("`500ms`"),
     key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
     key!(ClusterSettings.probe_interval, TIME, "The interval at which servers probe the resources that they do not own, to find strays; `0s` turns these probes off.").since(Level::MAINTENANCE)

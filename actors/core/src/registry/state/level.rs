@@ -31,7 +31,9 @@ impl Level {
     /// Member certificates that expire, member key changes, and passwords for the web manager.
     pub const CREDENTIALS: Self = Self(9);
     /// Adaptive `detect`, and staggered elections.
-    pub const KNOB: Self = Self(10);
+    pub const ADAPTIVE_DETECT: Self = Self(10);
+    /// The former name of [`Self::ADAPTIVE_DETECT`].
+    pub const KNOB: Self = Self::ADAPTIVE_DETECT;
     /// What a lost incarnation may still do: lease bounds, leftover resources and pinned locks.
     pub const INCARNATIONS: Self = Self(11);
     /// Isolation instead of a stop at lease expiry, failover delays, announced pauses and exempt groups.

@@ -18,7 +18,9 @@ impl State {
         }
         let registry = self.context.state();
         let configured = registry.settings.as_ref().filter(|settings| settings.value.timing.automatic);
-        let Some(configured) = configured.filter(|_| registry.level() >= Level::KNOB) else { return };
+        let Some(configured) = configured.filter(|_| registry.level() >= Level::ADAPTIVE_DETECT) else {
+            return;
+        };
         let first = || DetectSetting::first(configured.value.timing.detect);
         let present = registry.knob.as_ref().map_or_else(first, |stored| stored.value.clone());
         let Some(setting) = self.next_setting(&registry, &present, now) else { return };

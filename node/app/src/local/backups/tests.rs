@@ -56,7 +56,7 @@ fn the_oldest_backup_format_opens() {
     let first = Backup::open(Path::new(FIRST)).unwrap();
     let Origin { cluster, revision, level, .. } = &first.origin;
     assert_eq!((cluster.as_str(), *revision, *level), ("released", Revision(116), Level(2)));
-    let desired_state = first.state.wishes();
+    let desired_state = first.state.desired_state();
     assert_eq!((desired_state.online.len(), desired_state.offline.len()), (5, 1));
     assert!(desired_state.offline.contains(&"batch".into()));
     assert_eq!((desired_state.from, desired_state.epoch), (*revision, Epoch(4)));

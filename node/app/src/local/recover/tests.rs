@@ -323,7 +323,10 @@ async fn a_server_that_has_nothing_left_begins_with_a_backup() {
     let manifest = inspect(Some("kiki")).await.unwrap().prepare(&lost(), accepted_loss, author()).unwrap();
     finish(data, &manifest).unwrap();
     let (lineage, state) = begun(data);
-    assert_eq!((state.config(), state.wishes().online), (backup.config(), backup.state.wishes().online));
+    assert_eq!(
+        (state.config(), state.desired_state().online),
+        (backup.config(), backup.state.desired_state().online)
+    );
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > backup.state.highest_epoch()));
     assert!(disk_of(disk, &lineage).is_ok() && disk_of(disk, old.lineage()).is_err(), "R24");
     let new = Identity::load(data).unwrap();

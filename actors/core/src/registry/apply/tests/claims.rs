@@ -117,9 +117,9 @@ fn r24_no_token_comes_again_in_a_registry_that_has_come_back() {
         fixture.ok(leave(lock("a"), id));
     }
     let seen = fixture.state.claims.token;
-    assert!(fixture.state.wishes().epoch >= seen, "a backup says how far they had come");
+    assert!(fixture.state.desired_state().epoch >= seen, "a backup says how far they had come");
     let mut back = ready();
-    back.state.retired_epoch = fixture.state.wishes().epoch;
+    back.state.retired_epoch = fixture.state.desired_state().epoch;
     back.ok(enter(lock("b"), 1, "kiki", 1));
     assert!(held(&back, "b").unwrap().1 > seen);
 }

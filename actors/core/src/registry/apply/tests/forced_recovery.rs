@@ -188,7 +188,7 @@ fn r35_recovery_from_a_backup_trusts_no_replica_and_exceeds_all_its_epochs() {
         force_recover(&kept, copy(4, DiskState::Consistent), false);
     assert_eq!((raft_id, generations.len()), (RaftId(1), 0));
     assert_eq!((state.config(), state.level()), (kept.config(), kept.level()));
-    let (old, new) = (fixture.state.wishes(), state.wishes());
+    let (old, new) = (fixture.state.desired_state(), state.desired_state());
     assert_eq!((old.online, old.offline), (new.online, new.offline));
     assert!(state.groups.values().all(|group| group.ownership.value.owner.is_none()));
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > old.epoch));

@@ -4,7 +4,11 @@ use super::*;
 use crate::registry::desired_state::DesiredState;
 
 fn restore(kept: &State) -> Command {
-    Command::Restore { config: kept.config().unwrap(), text: "# of then".into(), wishes: kept.wishes() }
+    Command::Restore {
+        config: kept.config().unwrap(),
+        text: "# of then".into(),
+        wishes: kept.desired_state(),
+    }
 }
 
 fn ready() -> Fixture {
@@ -74,7 +78,7 @@ fn a_restore_stops_and_starts_groups_as_in_the_backup() {
 #[test]
 fn r35_no_epoch_comes_again() {
     let mut fixture = ready();
-    let mut desired = DesiredState { epoch: Epoch(70), ..fixture.state.wishes() };
+    let mut desired = DesiredState { epoch: Epoch(70), ..fixture.state.desired_state() };
     let mut config = fixture.state.config().unwrap();
     config.groups.insert("old".into(), group(&["lala"]));
     fixture.ok(Command::Restore { config: config.clone(), text: String::new(), wishes: desired.clone() });
@@ -93,8 +97,11 @@ fn members_and_lower_feature_levels_survive_a_restore() {
     let kept = fixture.state.clone();
     let mut without = kept.config().unwrap();
     without.servers.remove(&"momo".into());
-    let refused =
-        fixture.refused(Command::Restore { config: without, text: String::new(), wishes: kept.wishes() });
+    let refused = fixture.refused(Command::Restore {
+        config: without,
+        text: String::new(),
+        wishes: kept.desired_state(),
+    });
     assert_eq!(refused, Refusal::ServerInUse("momo".into()));
     let refused = Fixture::web_on_kiki().refused(restore(&kept));
     assert!(matches!(refused, Refusal::NotYet { .. }), "{refused}");
