@@ -4,6 +4,8 @@
 //! accepts name filters, `--exact` and `--list`.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod checks;
+mod descriptors;
 mod guard;
 mod leftovers;
 mod node;
@@ -28,6 +30,8 @@ fn main() -> ExitCode {
 fn run_tests() -> ExitCode {
     let tests: Vec<Test> = programs::TESTS
         .iter()
+        .chain(checks::TESTS)
+        .chain(descriptors::TESTS)
         .chain(guard::TESTS)
         .chain(leftovers::TESTS)
         .chain(quorum_loss::TESTS)

@@ -3,8 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    future::Future,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -15,19 +13,13 @@ use tasuki_core::{
     time::WallTime,
 };
 use tasuki_system::{
-    clock,
     confinement::Part,
-    exec::{
-        CheckOutput, CheckProgram, ExecError, ExitReceiver, Launcher, Program, ProgramStatus, read_all,
-        run_check,
-    },
-    process::ProcessId,
+    exec::{ExecError, ExitReceiver, Launcher, Program, ProgramStatus},
 };
-use tokio::sync::oneshot;
 
 use crate::{
     Test,
-    support::{ServerDirs, config, each_confinement, eventually, self_with_fixed_priority},
+    support::{LONG, ServerDirs, block_on, config, each_confinement, eventually},
 };
 
 pub const TESTS: &[Test] = &[
@@ -38,9 +30,6 @@ pub const TESTS: &[Test] = &[
     ("daemons_die_with_their_resource", daemons),
     ("a_daemon_without_its_environment_dies_too", wiped_environment),
     ("r6_a_launcher_that_starts_again_adopts_the_same_processes", adoption),
-    ("a_shortage_of_descriptors_neither_invents_nor_hides_an_exit", descriptor_shortage),
-    ("the_exit_of_a_child_is_seen_without_a_descriptor", exit_of_a_child),
-    ("a_resource_with_more_processes_than_free_descriptors_is_killed", many_processes),
     ("r6_an_interrupted_start_is_not_taken_for_up", interrupted),
     ("a_stop_command_ends_what_runs", stop_command),
     ("stopped_is_what_no_longer_runs_whatever_its_stop_command_says", stopped_all_the_same),
@@ -53,27 +42,22 @@ pub const TESTS: &[Test] = &[
     ("missing_and_not_executable_scripts_are_named", bad_scripts),
     ("programs_run_as_their_user_with_their_environment", user),
     ("programs_are_held_to_their_limits_or_it_is_said", limits),
-    ("a_look_has_an_exit_code_and_a_first_line", probe_output),
-    ("a_look_that_takes_too_long_is_killed_with_what_it_started", probe_timeout),
-    ("an_abandoned_probe_ends", probe_abandoned),
-    ("a_look_has_its_user_folder_and_nice_value", probe_settings),
-    ("an_unprivileged_node_under_nice_runs_checks", check_under_nice),
 ];
 
-struct Resource {
-    group: GroupName,
-    resource: ResourceName,
+pub struct Resource {
+    pub group: GroupName,
+    pub resource: ResourceName,
     config: ExecConfig,
     environment: BTreeMap<String, String>,
 }
 
 impl Resource {
-    fn new(config: ExecConfig) -> Self {
+    pub fn new(config: ExecConfig) -> Self {
         let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
         Self { group: "g".into(), resource: "r".into(), config, environment }
     }
 
-    fn program(&self) -> Program<'_> {
+    pub fn program(&self) -> Program<'_> {
         Program {
             group: &self.group,
             resource: &self.resource,
@@ -85,23 +69,16 @@ impl Resource {
         }
     }
 
-    fn start(&self, launcher: &Launcher) -> Result<Option<ExitReceiver>, ExecError> {
+    pub fn start(&self, launcher: &Launcher) -> Result<Option<ExitReceiver>, ExecError> {
         block_on(launcher.start(self.program())).map(|started| started.ended)
     }
 
-    fn members(&self, dirs: &ServerDirs) -> Vec<i32> {
+    pub fn members(&self, dirs: &ServerDirs) -> Vec<i32> {
         let cell = dirs.confinement().cell(&self.group, &self.resource, Part::Main);
         let mut pids: Vec<i32> = cell.members().unwrap().iter().map(|member| member.pid).collect();
         pids.sort_unstable();
         pids
     }
-}
-
-/// One shared runtime, so that a launcher's tasks keep running between calls.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    static RUNTIME: std::sync::LazyLock<tokio::runtime::Runtime> =
-        std::sync::LazyLock::new(|| tokio::runtime::Runtime::new().unwrap());
-    RUNTIME.block_on(future)
 }
 
 /// The resource's output so far. Its log file may lag behind, because a thread copies the output there.
@@ -222,78 +199,6 @@ fn adoption() {
         block_on(next.stop(resource.program())).unwrap();
         assert!(block_on(ended).unwrap().starts_with("it ended"));
         assert!(matches!(next.probe(resource.program()), Ok(ProgramStatus::Stopped)));
-    });
-}
-
-/// Leaves this process few descriptors, until it is dropped.
-struct DescriptorShortage {
-    limit: Rlimit,
-    _used: Vec<fs::File>,
-}
-
-impl DescriptorShortage {
-    fn leaving(spare: usize) -> Self {
-        let limit = getrlimit(Limit::Nofile);
-        setrlimit(Limit::Nofile, Rlimit { current: Some(512), ..limit }).unwrap();
-        let mut used: Vec<_> = std::iter::from_fn(|| fs::File::open("/dev/null").ok()).collect();
-        used.truncate(used.len() - spare);
-        Self { limit, _used: used }
-    }
-}
-
-impl Drop for DescriptorShortage {
-    fn drop(&mut self) {
-        setrlimit(Limit::Nofile, self.limit).unwrap();
-    }
-}
-
-fn descriptor_shortage() {
-    // With one thread, the watch of a program begins only at the next `await`.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let _entered = runtime.enter();
-    for (marked, spare) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
-        let dirs = ServerDirs::new(marked);
-        let resource = Resource::new(config(&dirs.script("serve.sh", "exec sleep 1111"), false));
-        drop(resource.start(&dirs.launcher()).unwrap());
-        let (next, pid) = (dirs.launcher(), eventually("its process", || resource.members(&dirs).pop()));
-        let adopt = || match next.probe(resource.program()).ok()? {
-            ProgramStatus::Running(Some(ended)) => Some(ended),
-            _ => panic!("a running program counts as stopped"),
-        };
-        let adopted_before = adopt().unwrap();
-        let _shortage = DescriptorShortage::leaving(spare);
-        let mut watches: Vec<_> = adopt().into_iter().chain([adopted_before]).collect();
-        for ended in &mut watches {
-            let reported = runtime.block_on(tokio::time::timeout(Duration::from_millis(200), ended));
-            assert!(reported.is_err(), "with {spare} descriptors left: {reported:?}");
-        }
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL).unwrap();
-        for ended in watches {
-            runtime.block_on(tokio::time::timeout(LONG, ended)).unwrap().unwrap();
-        }
-    }
-}
-
-fn exit_of_a_child() {
-    let mut child = std::process::Command::new("sleep").arg("1111").spawn().unwrap();
-    let id = ProcessId::of(child.id().cast_signed()).unwrap();
-    let _shortage = DescriptorShortage::leaving(0);
-    let was_alive = id.is_alive();
-    child.kill().unwrap();
-    eventually("its exit", || (!id.is_alive()).then_some(()));
-    assert!(was_alive && child.wait().is_ok(), "its status is left to its parent");
-}
-
-fn many_processes() {
-    each_confinement(|marked| {
-        let dirs = ServerDirs::new(marked);
-        let resource = Resource::new(config(&dirs.script("start.sh", &"sleep 1111 &\n".repeat(20)), true));
-        resource.start(&dirs.launcher()).unwrap();
-        let cell = dirs.confinement().cell(&resource.group, &resource.resource, Part::Main);
-        let shortage = DescriptorShortage::leaving(8);
-        cell.kill_and_wait(clock::now() + LONG).unwrap();
-        drop(shortage);
-        assert!(resource.members(&dirs).is_empty());
     });
 }
 
@@ -563,115 +468,4 @@ fn limits() {
         let error = Resource::new(config).start(&dirs.launcher()).unwrap_err().to_string();
         assert!(error.contains("4294967295 open files"), "{error}");
     });
-}
-
-/// A health check that runs this script.
-fn looking<'a>(
-    command: &'a [String],
-    environment: &'a BTreeMap<String, String>,
-    limit: Duration,
-) -> CheckProgram<'a> {
-    CheckProgram { command, user: None, directory: None, nice: 0, limit, environment }
-}
-
-fn command(script: &Path) -> Vec<String> {
-    vec![script.display().to_string()]
-}
-
-/// A long `sleep`, whose fraction of a second tells it from those of other programs on this host.
-fn sleep(seconds: u32) -> String {
-    format!("sleep {seconds}.{}", std::process::id())
-}
-
-/// Whether a process has this command line.
-fn runs(command: &str) -> bool {
-    let wanted = format!("{command} ").replace(' ', "\0");
-    let lines =
-        fs::read_dir("/proc").unwrap().filter_map(|entry| fs::read(entry.ok()?.path().join("cmdline")).ok());
-    lines.into_iter().any(|line| line == wanted.as_bytes())
-}
-
-const LONG: Duration = Duration::from_secs(10);
-
-fn probe_output() {
-    let dirs = ServerDirs::new(false);
-    let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
-    // A background child keeps the output open, but the check ends when the program exits.
-    let text = format!("echo; echo \"  half of $CLP_EVENT\"; echo more; {} & exit 4", sleep(7654));
-    let script = command(&dirs.script("check.sh", &text));
-    let began = Instant::now();
-    let seen = block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap();
-    assert_eq!(seen, CheckOutput { code: 4, first_line: "half of START".into() });
-    assert!(began.elapsed() < LONG / 2);
-    eventually("what it left is gone", || (!runs(&sleep(7654))).then_some(()));
-
-    let secret = [("OCF_RESKEY_passwd".to_owned(), "hunter2".to_owned())].into();
-    let script = command(&dirs.script("agent.sh", "echo a; echo not $OCF_RESKEY_passwd"));
-    let (_, all) = block_on(read_all(looking(&script, &secret, LONG), dirs.path(), 100)).unwrap();
-    assert_eq!(all, "a\nnot ***\n");
-
-    // More than a pipe holds.
-    let script =
-        command(&dirs.script("much.sh", "i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done"));
-    let seen = block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap();
-    assert_eq!(seen, CheckOutput { code: 0, first_line: "line 0".into() });
-
-    let script = command(&dirs.script("dies.sh", "echo alas; kill -9 $$"));
-    let error =
-        block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap_err().to_string();
-    assert!(error.contains("killed by SIGKILL; it printed: alas"), "{error}");
-    let nothing = vec!["/nowhere/check.sh".to_owned()];
-    let error = block_on(run_check(looking(&nothing, &environment, LONG), dirs.path(), ())).unwrap_err();
-    assert!(matches!(error, ExecError::Missing { .. }), "{error}");
-}
-
-fn probe_timeout() {
-    let dirs = ServerDirs::new(false);
-    let script = command(&dirs.script("check.sh", &format!("echo asking; {0} & {0}", sleep(876))));
-    let environment = BTreeMap::new();
-    let limit = Duration::from_millis(500);
-    let error =
-        block_on(run_check(looking(&script, &environment, limit), dirs.path(), ())).unwrap_err().to_string();
-    assert_eq!(error, format!("TSK-1304: {} (it printed: asking) ran longer than 500ms", script[0]));
-    eventually("all of it is killed", || (!runs(&sleep(876))).then_some(()));
-}
-
-fn probe_abandoned() {
-    let dirs = ServerDirs::new(false);
-    let begun = dirs.path().join("begun");
-    let script = command(&dirs.script("check.sh", &format!("touch {}; {}", begun.display(), sleep(5432))));
-    let (end, ended) = oneshot::channel::<()>();
-    block_on(async move {
-        let task = tokio::spawn(async move {
-            let environment = BTreeMap::new();
-            run_check(looking(&script, &environment, LONG), Path::new("/"), end).await.map(drop)
-        });
-        while !begun.exists() || !runs(&sleep(5432)) {
-            tokio::task::yield_now().await;
-        }
-        task.abort();
-        let _ = task.await;
-        assert!(ended.await.is_err(), "what was handed over is dropped when it has ended");
-    });
-    eventually("it is killed", || (!runs(&sleep(5432))).then_some(()));
-}
-
-fn probe_settings() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped, because only root can become another user");
-        return;
-    }
-    let dirs = ServerDirs::new(false);
-    let script = command(&dirs.script("who.sh", "echo $(id -un) $(pwd) $(nice)"));
-    let environment = BTreeMap::new();
-    let directory = Some(Path::new("/usr"));
-    let probe =
-        CheckProgram { user: Some("nobody"), directory, nice: 7, ..looking(&script, &environment, LONG) };
-    let seen = block_on(run_check(probe, dirs.path(), ())).unwrap();
-    assert_eq!(seen.first_line, "nobody /usr 7");
-}
-
-fn check_under_nice() {
-    let run = self_with_fixed_priority(5).arg("a_look_has_an_exit_code_and_a_first_line").output().unwrap();
-    assert!(String::from_utf8_lossy(&run.stdout).contains("1 passed; 0 failed"), "{run:?}");
 }

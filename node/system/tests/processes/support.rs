@@ -10,6 +10,9 @@ use std::{
 use tasuki_core::config::ExecConfig;
 use tasuki_system::{clock, confinement::Confinement, exec::Launcher, layout::Layout};
 
+/// A time limit that a busy host still meets.
+pub const LONG: Duration = Duration::from_secs(10);
+
 /// A server's directories. Dropping them also kills the processes that still run there.
 pub struct ServerDirs {
     dir: tempfile::TempDir,
@@ -111,4 +114,11 @@ pub fn self_with_fixed_priority(nice: i8) -> std::process::Command {
     }
     command.arg(std::env::current_exe().unwrap());
     command
+}
+
+/// One shared runtime, so that a launcher's tasks keep running between calls.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    static RUNTIME: std::sync::LazyLock<tokio::runtime::Runtime> =
+        std::sync::LazyLock::new(|| tokio::runtime::Runtime::new().unwrap());
+    RUNTIME.block_on(future)
 }
