@@ -1,5 +1,7 @@
 //! The examples in the manual are valid configurations.
 
+use std::{fs, path::Path};
+
 const BEGINNING: &str = r#"
 [cluster]
 name = "manual"
@@ -119,4 +121,63 @@ fn the_example_about_alerts_is_one() {
     let again = tasuki_config::to_toml(&loaded.config);
     let again = tasuki_config::parse(&again, "again.toml").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(again.config.settings.notify, *notify);
+}
+
+/// Pages whose examples depend on each other, and have a test of their own.
+const TESTED_TOGETHER: [&str; 10] = [
+    "disks/shared-disk",
+    "install/fencing",
+    "migrate/from-pacemaker",
+    "observe/notifications",
+    "services/addresses",
+    "services/monitors",
+    "services/ocf",
+    "services/placement",
+    "services/recipes",
+    "services/resources",
+];
+
+/// The file that an example is part of. `None` if it is not checked here.
+fn completed(page: &str, example: &str) -> Option<String> {
+    let group = "[[group]]\nname = \"g\"\nservers = [\"kiki\", \"lala\"]\n";
+    let resource = "[[resource]]\nname = \"r\"\n";
+    let context = match page {
+        // Its example configures `tasuki log collect`.
+        "operate/daily-tasks" => return None,
+        _ if TESTED_TOGETHER.contains(&page) => return None,
+        _ if example.contains("[cluster]") => return Some(example.to_owned()),
+        "services/postgresql-adoption" => {
+            let tutorial = examples(include_str!("../../../docs/tutorials/postgres-replication.md"));
+            let (database, group) = tutorial.split_at(tutorial.find("[[group]]").unwrap());
+            format!("{group}{database}")
+        }
+        _ if example.starts_with("[[group.resource]]") => group.to_owned(),
+        _ if example.starts_with("type") => resource.to_owned(),
+        _ if example.starts_with("start") => format!("{resource}type = \"exec\"\n"),
+        _ => String::new(),
+    };
+    let is_pair = ["install/timing", "install/two-nodes"].contains(&page);
+    let sections = BEGINNING.split_inclusive("\n\n").filter(|section| !(is_pair && section.contains("mimi")));
+    let cluster = sections.collect::<String>().replace("mimi", "momo").replace("timing =", "# timing =");
+    Some(format!("{cluster}{context}{example}"))
+}
+
+#[test]
+fn the_examples_of_every_other_page_are_valid() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let entries =
+        |directory: &Path| fs::read_dir(directory).into_iter().flatten().map(|it| it.unwrap().path());
+    let (mut checked, mut invalid) = (0, Vec::new());
+    for path in entries(&docs).flat_map(|directory| entries(&directory)) {
+        let Some(page) = path.strip_prefix(&docs).unwrap().to_str().unwrap().strip_suffix(".md") else {
+            continue;
+        };
+        let text = fs::read_to_string(&path).unwrap();
+        let examples = text.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
+        for file in examples.filter_map(|example| completed(page, example)) {
+            invalid.extend(tasuki_config::parse(&file, page).err().map(|errors| errors.to_string()));
+            checked += 1;
+        }
+    }
+    assert!(checked > 10 && invalid.is_empty(), "of {checked} examples:\n{}", invalid.join("\n"));
 }
