@@ -267,18 +267,12 @@ fn assemble_definition(
         type_name,
         attributes,
         resource,
-        cardinality: definition.cardinality,
-        placement: definition.placement,
         hosting_members: server_names(definition.hosting_members),
         server_pools: pool_names(definition.server_pools),
         rules: definition.rules.rules,
-        load: definition.load,
-        auto_start: definition.auto_start,
-        enabled: definition.enabled,
-        failover: definition.failover,
-        failback: definition.failback,
         start,
         stop,
+        ..definition.config
     })
 }
 
@@ -381,20 +375,13 @@ fn assemble_resource(
     let named = |name: Spanned<String>| ResourceName::new(name.into_inner());
     let kind = match resource.kind? {
         KindDraft::Exec(exec) => ResourceKind::Exec(exec.config),
-        KindDraft::FloatingIp(floating) => ResourceKind::FloatingIp(assemble_address(floating, networks)?),
+        KindDraft::FloatingIp(floating) => ResourceKind::FloatingIp(assemble_address(*floating, networks)?),
         KindDraft::MirrorDisk(disk) => ResourceKind::MirrorDisk(assemble_disk(*disk)?),
         KindDraft::Typed(typed) => ResourceKind::Typed(typed.complete.then_some(typed.config)?),
     };
     let type_name = resource.type_name.map(Spanned::into_inner);
     Some(ResourceConfig {
-        comment: resource.comment,
         depends_on: resource.depends_on.map(|list| list.into_iter().map(named).collect()),
-        on_start_failure: resource.policies.on_start_failure,
-        on_stop_failure: resource.policies.on_stop_failure,
-        uptime_threshold: resource.policies.uptime_threshold,
-        failure_threshold: resource.policies.failure_threshold,
-        failure_interval: resource.policies.failure_interval,
-        on_stray: resource.policies.on_stray,
         type_name: type_name.filter(|name| name != kind.type_name()).map(|name| name.as_str().into()),
         attributes: resource
             .attributes
@@ -402,6 +389,7 @@ fn assemble_resource(
             .map(|(name, value)| (name.to_uppercase(), value.get_ref().to_string()))
             .collect(),
         kind,
+        ..resource.config
     })
 }
 
@@ -417,7 +405,7 @@ fn assemble_address(
         .collect::<Option<_>>()?;
     let prefix = floating.prefix.map(Spanned::into_inner);
     let prefix = prefix.or_else(|| network_prefix(address, networks)).unwrap_or_else(|| max_prefix(address));
-    Some(FloatingIpConfig { address, prefix, device: floating.device, per_server, extras })
+    Some(FloatingIpConfig { address, prefix, per_server, extras, ..floating.config })
 }
 
 fn assemble_disk(disk: MirrorDraft) -> Option<MirrorDiskConfig> {

@@ -1,14 +1,14 @@
 //! The parsed file before checks across sections: values with their spans. `None` stands for a value that is
 //! absent or was reported as invalid.
 
-use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
 use tasuki_core::{
     config::{
-        AddressExtras, AttributeConfig, Automatic, Cardinality, ClusterSettings, ExecConfig, FenceConfig,
-        FenceKind, FinalAction, GroupConfig, MirrorDiskConfig, MonitorConfig, MonitorTiming, NetworkUse,
-        Notify, PlacementPolicy, PoolConfig, ServerConfig, StartDependency, StartFailurePolicy, Startup,
-        StopDependency, StopFailurePolicy, TypedConfig, Value, Votes,
+        AddressExtras, AttributeConfig, ClusterSettings, ExecConfig, FenceConfig, FenceKind, FinalAction,
+        FloatingIpConfig, GroupConfig, MirrorDiskConfig, MonitorConfig, MonitorTiming, NetworkUse, Notify,
+        PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
+        TypeConfig, TypedConfig, Value, Votes,
     },
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, Rank, ResourceType},
@@ -199,8 +199,9 @@ impl GroupDraft {
 }
 
 pub(crate) struct TypeDraft {
+    /// The values that need no span.
+    pub(crate) config: TypeConfig,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) base: Option<Name>,
     pub(crate) attributes: Vec<AttributeDraft>,
     /// Some attributes failed to parse, so the valid keys of its resources are unknown.
@@ -224,42 +225,27 @@ pub(crate) struct PoolDraft {
 
 /// A standalone resource.
 pub(crate) struct DefinitionDraft {
+    /// The values that need no span.
+    pub(crate) config: ResourceDefinition,
     pub(crate) resource: ResourceDraft,
-    pub(crate) cardinality: Cardinality,
-    pub(crate) placement: PlacementPolicy,
     pub(crate) hosting_members: Vec<Name>,
     pub(crate) server_pools: Vec<Name>,
     pub(crate) rules: RulesDraft,
-    pub(crate) load: u32,
-    pub(crate) auto_start: Startup,
-    pub(crate) enabled: bool,
-    pub(crate) failover: Automatic,
-    pub(crate) failback: Automatic,
     pub(crate) start: Vec<WithSpan<StartDependency>>,
     pub(crate) stop: Vec<WithSpan<StopDependency>>,
 }
 
 pub(crate) struct ResourceDraft {
+    /// The values that need no span.
+    pub(crate) config: ResourceConfig,
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) depends_on: Option<Vec<Name>>,
-    pub(crate) policies: PoliciesDraft,
     pub(crate) type_name: Option<Name>,
     /// The nearest built-in type in its chain of bases.
     pub(crate) root_type: Option<&'static ResourceType>,
     /// The attributes that its type adds.
     pub(crate) attributes: BTreeMap<String, Spanned<Value>>,
     pub(crate) kind: Option<KindDraft>,
-}
-
-/// The failure policies of a resource.
-pub(crate) struct PoliciesDraft {
-    pub(crate) on_start_failure: StartFailurePolicy,
-    pub(crate) on_stop_failure: StopFailurePolicy,
-    pub(crate) uptime_threshold: Duration,
-    pub(crate) failure_threshold: u32,
-    pub(crate) failure_interval: Duration,
-    pub(crate) on_stray: Option<tasuki_core::config::OnStray>,
 }
 
 impl ResourceDraft {
@@ -287,7 +273,7 @@ impl ResourceDraft {
 
 pub(crate) enum KindDraft {
     Exec(Box<ExecDraft>),
-    FloatingIp(FloatingIpDraft),
+    FloatingIp(Box<FloatingIpDraft>),
     MirrorDisk(Box<MirrorDraft>),
     Typed(TypedDraft),
 }
@@ -334,12 +320,13 @@ pub(crate) struct ExecDraft {
 }
 
 pub(crate) struct FloatingIpDraft {
+    /// The values that need no span.
+    pub(crate) config: FloatingIpConfig,
     pub(crate) home: Option<Name>,
     pub(crate) network: Option<Name>,
     pub(crate) address: Option<Spanned<IpAddr>>,
     /// Per-server interfaces.
     pub(crate) devices: Vec<(Name, String)>,
-    pub(crate) device: Option<String>,
     pub(crate) prefix: Option<Spanned<u8>>,
     /// It may be outside every network.
     pub(crate) routed: bool,

@@ -310,3 +310,29 @@ fn colour_only_when_asked() {
     assert!(!errors.to_string().contains('\u{1b}'));
     assert!(errors.render(true).contains("\u{1b}[1;31m"));
 }
+
+/// A `vip` refuses `server_pools`, so the writer must not override its type's default with an empty list.
+#[test]
+fn a_vip_whose_type_has_default_pools_is_written_as_a_valid_file() {
+    let vip = r#"
+        [[pool]]
+        name = "front"
+        [[type]]
+        name = "front_vip"
+        base = "vip"
+        attributes.server_pools = { kind = "string", default = "front" }
+        [[resource]]
+        name = "net"
+        type = "network"
+        subnet = "10.1.0.0/24"
+        [[resource]]
+        name = "kiki-vip"
+        type = "front_vip"
+        address = "10.1.0.200"
+        home = "kiki"
+        network = "net"
+    "#;
+    let read = |text: &str| parse(text, "vip.toml").unwrap_or_else(|errors| panic!("{errors}")).config;
+    let config = read(&[include_str!("base.toml"), vip].concat());
+    assert_eq!(read(&to_toml(&config)), config);
+}

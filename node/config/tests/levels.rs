@@ -40,7 +40,8 @@ fn the_level_in_a_table_is_the_level_that_the_registry_requires() {
         + "[[group.resource]]\nname = \"disk\"\ntype = \"mirror_disk\"\ndata = \"/a\"\nmetadata = \"/b\"\n\
            [[fence]]\nname = \"pdu\"\nkind = \"agent\"\nprogram = \"fence_apc\"\n[[pool]]\nname = \"spare\"\n[votes]\n\
            [[monitor]]\nname = \"router\"\ntype = \"ip\"\naddresses = [\"10.1.0.1\"]\n\
-           recovery = { target = \"web\", failovers = 0 }\n";
+           recovery = { target = \"web\", failovers = 0 }\n\
+           [[resource]]\nname = \"alone\"\ntype = \"exec\"\nstart = \"/a\"\n";
     assert_eq!(of_config(&parse(&file, "").unwrap().config), Level::BASE);
     let mut unverified = Vec::new();
     for (module, line) in [
@@ -52,6 +53,9 @@ fn the_level_in_a_table_is_the_level_that_the_registry_requires() {
         ("group", "[[group]]"),
         ("monitor", "[[monitor]]"),
         ("exec", "type = \"exec\""),
+        ("resource", "type = \"exec\""),
+        ("policies", "type = \"exec\""),
+        ("definition", "[[resource]]"),
         ("mirror_disk", "type = \"mirror_disk\""),
     ] {
         for field in reference_fields(module) {

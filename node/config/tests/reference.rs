@@ -114,6 +114,11 @@ const SECTIONS: &[&str] = &[
     "monitor",
     "user_space",
     "notify",
+    "notify/receiver",
+    "notify/mail",
+    "notify/http",
+    "notify/programs",
+    "notify/filter",
     "metrics",
     "traces",
     "web",
@@ -273,7 +278,7 @@ fn every_key_that_is_read_has_its_row() {
             }
         }
         if header.contains("[notify.") {
-            titles.push("`[notify]`".to_owned());
+            titles.extend(["notify/http", "notify/filter"].map(|name| section(name).title));
         }
         if header == "[[monitor]]" {
             titles.push(format!("`[[monitor]]` with `type = \"{name}\"`"));

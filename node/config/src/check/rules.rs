@@ -34,7 +34,8 @@ pub(super) fn check(reading: &Reading, draft: &Draft) {
         check_healthy(reading, draft, group);
     }
     for alone in &draft.definitions {
-        let listed = (alone.placement == PlacementPolicy::Restricted).then_some(&alone.hosting_members);
+        let listed =
+            (alone.config.placement == PlacementPolicy::Restricted).then_some(&alone.hosting_members);
         checker.check(label(alone.resource.name.as_ref()), &alone.rules, listed);
     }
 }
@@ -76,7 +77,7 @@ fn checks_every_server(draft: &Draft, monitor: &MonitorDraft) -> bool {
     let mut everywhere = draft
         .definitions
         .iter()
-        .filter(|one| matches!(one.cardinality, Cardinality::Uniform | Cardinality::Local));
+        .filter(|one| matches!(one.config.cardinality, Cardinality::Uniform | Cardinality::Local));
     *monitor.timing.get_ref() == MonitorTiming::Always
         || everywhere.any(|one| label(one.resource.name.as_ref()) == label(monitor.target.as_ref()))
 }

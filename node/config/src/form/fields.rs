@@ -1,10 +1,13 @@
 //! The form fields of each section, from the tables of keys.
 
 use tasuki_core::{
-    config::{ClusterSettings, Value, type_tree::Attribute},
+    config::{
+        ClusterSettings, Value,
+        type_tree::{Attribute, Scope},
+    },
     ids::TypeName,
     registry::Level,
-    types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
+    types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType, VIP},
 };
 use tasuki_probes::probe_type;
 
@@ -14,8 +17,8 @@ use super::{
 };
 use crate::{
     section::{
-        cluster, exec, fence, group, heartbeat, metrics, mirror_disk, monitor, network, policies, pool,
-        resource, server, table::Key, traces, votes, web, witness,
+        cluster, definition, exec, fence, floating_ip, group, heartbeat, monitor, network, policies, pool,
+        resource, server, table::Key, votes, web, witness,
     },
     write::text::value,
 };
@@ -155,16 +158,20 @@ impl FormDocument<'_> {
         let of_type = TypeName::from(type_name.as_str());
         let root = tree.root_of(&of_type);
         let member = section_ref.part == SectionKind::Member;
-        let mut fields = vec![
-            field("name", Input::Text, "The resource's name, unique in the cluster.").required(),
-            field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").required(),
-            field("comment", Input::Text, "Free text."),
-        ];
+        let (mut of_member, mut fields): (Vec<_>, Vec<_>) = self
+            .table_fields(resource::KEYS.iter(), Some(&policies::defaults(false)))
+            .into_iter()
+            .partition(|field| field.key == "depends_on");
+        // The choices take the place of the reference's list of types.
+        if let Some(field) = fields.iter_mut().find(|field| field.key == "type") {
+            field.input = Input::Proposed(type_choices(&tree, member));
+            field.about = "The resource type.".to_owned();
+        }
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
         let mut attributes = tree.attributes(&of_type);
         attributes.retain(|one| !["name", "type", "comment", "on_stop_failure"].contains(&one.name.as_str()));
         let is_of_group = |one: &Attribute| {
-            tree.is_built_in(&one.defined_by) && resource::GROUP_LEVEL_KEYS.contains(&one.name.as_str())
+            tree.is_built_in(&one.defined_by) && resource::group_level_keys().any(|key| key == one.name)
         };
         attributes.retain(|one| !member || !is_of_group(one));
         // The type's own attributes come before the common ones, each in table order.
@@ -190,68 +197,35 @@ impl FormDocument<'_> {
             let about = format!("Per-server overrides of {}: `{{ SERVER = {{ … }} }}`.", own.join(", "));
             fields.push(field("per_server", Input::Any, &about).in_group(FieldGroup::More));
         }
-        if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
-            // Attributes of the type have their fields already.
-            let is_new =
-                |field: &Field| attributes.iter().all(|one| field.key.split('.').next() != Some(&one.name));
-            fields.extend(exec_fields().into_iter().filter(is_new));
+        let mut from_tables = Vec::new();
+        if root.is_address() {
+            from_tables = self.table_fields(floating_ip::KEYS.iter(), Some(&floating_ip::defaults()));
+        } else if !root.facts.by_table && root.name != MIRROR_DISK {
+            from_tables = exec_fields();
         }
         if member {
-            let others = self
-                .places(SectionKind::Member)
-                .into_iter()
-                .filter(|other| other.group == section_ref.group && *other != section_ref);
-            let others = others.map(|other| self.name(other)).filter(|name| !name.is_empty()).collect();
-            let about = "The members of the same group that must be online first.";
-            let default = "floating addresses, then disks, then programs".to_owned();
-            fields.push(Field { default, ..field("depends_on", Input::Several(others), about) });
+            let input = Input::Several(self.other_members(section_ref));
+            from_tables.extend(of_member.pop().map(|field| Field { input, ..field }));
+        } else {
+            let (local, at_home) = (tree.scope(&of_type) != Some(Scope::Cluster), root.name == VIP);
+            let keys = definition::keys(local, at_home).filter(|key| key.name != "type");
+            from_tables.extend(self.table_fields(keys, Some(&definition::defaults(local, at_home))));
         }
-        let is_shadowed = |field: &Field| attributes.iter().any(|one| one.name == field.key);
-        fields.extend(self.failure_fields(section_ref).into_iter().filter(|field| !is_shadowed(field)));
+        // `restart_attempts` is equivalent.
+        let is_shown =
+            |field: &Field| field.key != "on_start_failure.retries" || self.has(section_ref, &field.key);
+        from_tables.extend(policy_fields().into_iter().filter(is_shown));
+        // Attributes of the type have their fields already.
+        from_tables
+            .retain(|field| attributes.iter().all(|one| field.key.split('.').next() != Some(&one.name)));
+        fields.extend(from_tables);
         fields
     }
 
-    /// The failure policy fields that are not attributes of a type.
-    fn failure_fields(&self, section_ref: SectionRef) -> Vec<Field> {
-        let last = || one_of(&policies::FINAL_ACTIONS);
-        let mut keys = vec![
-            ("on_start_failure.retries", Input::Number, "The number of retries on the same server."),
-            (
-                "on_start_failure.failovers",
-                Input::Number,
-                "The number of failovers from each server once the retries are used up.",
-            ),
-            ("on_start_failure.final", last(), "The final action if the resource starts on no server."),
-            ("on_stop_failure.retries", Input::Number, "The number of retries of a failed stop."),
-            (
-                "on_stop_failure.final",
-                last(),
-                "The final action if the resource does not stop, and so could run twice.",
-            ),
-            (
-                "on_stray",
-                one_of(&policies::ON_STRAY),
-                "The response to an instance on a server that does not own it.",
-            ),
-        ];
-        // `restart_attempts` is equivalent.
-        if self.lookup(section_ref, "on_start_failure.retries").is_none() {
-            keys.remove(0);
-        }
-        let fields = keys.into_iter().map(|(key, input, about)| {
-            let default = match key {
-                "on_start_failure.failovers" => "1",
-                "on_start_failure.final" => "none",
-                "on_stop_failure.final" => "stop",
-                "on_stray" => "report",
-                _ => "0",
-            };
-            Field {
-                default: format!("`{default}`"),
-                ..field(key, input, about).in_group(FieldGroup::Failure)
-            }
-        });
-        fields.collect()
+    fn other_members(&self, member: SectionRef) -> Vec<String> {
+        let all = self.places(SectionKind::Member).into_iter();
+        let others = all.filter(|other| other.group == member.group && *other != member);
+        others.map(|other| self.name(other)).filter(|name| !name.is_empty()).collect()
     }
 
     fn attribute_field(&self, root: &ResourceType, attribute: &Attribute) -> Field {
@@ -354,10 +328,6 @@ impl Field {
         field(&format!("parameters.{name}"), Input::Told, "")
     }
 
-    fn required(self) -> Self {
-        Self { needed: true, ..self }
-    }
-
     fn in_group(self, group: FieldGroup) -> Self {
         Self { shelf: group, ..self }
     }
@@ -366,33 +336,6 @@ impl Field {
 fn field(key: &str, input: Input, about: &str) -> Field {
     let (key, about) = (key.to_owned(), about.to_owned());
     Field { key, input, about, default: String::new(), needed: false, shelf: FieldGroup::Front }
-}
-
-/// The rows of `docs/configuration.md` for a module of `section`; empty if its head comment has them.
-#[doc(hidden)]
-#[must_use]
-pub fn reference_fields(module: &str) -> Vec<Field> {
-    fn rows<T>(keys: &[Key<T>], defaults: Option<T>) -> Vec<Field> {
-        keys.iter().map(|key| key_field("", key, defaults.as_ref())).collect()
-    }
-    match module {
-        "cluster" => cluster_fields(),
-        "exec" => exec_fields(),
-        "fence" => rows(&fence::KEYS, Some(fence::defaults())),
-        "group" => rows(&group::KEYS, Some(group::defaults())),
-        "heartbeat" => rows(&heartbeat::KEYS, None),
-        "metrics" => rows(&metrics::KEYS, Some(metrics::DEFAULTS)),
-        "mirror_disk" => rows(&mirror_disk::KEYS, Some(mirror_disk::defaults())),
-        "monitor" => rows(&monitor::KEYS, Some(monitor::defaults(false))),
-        "network" => rows(&network::KEYS, None),
-        "pool" => rows(&pool::KEYS, Some(pool::defaults())),
-        "server" => rows(&server::KEYS, Some(server::defaults(0))),
-        "traces" => rows(&traces::KEYS, None),
-        "votes" => rows(&votes::KEYS, Some(votes::defaults())),
-        "web" => rows(&web::KEYS, None),
-        "witness" => rows(&witness::KEYS, Some(witness::defaults())),
-        _ => Vec::new(),
-    }
 }
 
 /// The fields of `[cluster]` and `[cluster.timing]`.
@@ -410,12 +353,29 @@ pub fn exec_fields() -> Vec<Field> {
     let defaults = exec::defaults();
     let fields = exec::KEYS.iter().flat_map(|key| match exec::attribute(key.name) {
         Some(row) => vec![row_field(row, key.input.clone())],
-        None if key.name == "limits" => {
-            exec::LIMIT_KEYS.iter().map(|key| key_field("limits.", key, Some(&defaults.limits))).collect()
-        }
+        None if key.name == "limits" => key_fields("limits.", &exec::LIMIT_KEYS, Some(&defaults.limits)),
         None => vec![key_field("", key, Some(&defaults))],
     });
     fields.collect()
+}
+
+/// The fields of failure handling.
+pub(super) fn policy_fields() -> Vec<Field> {
+    let defaults = policies::defaults(false);
+    let fields = policies::KEYS.iter().flat_map(|key| match key.name {
+        "on_start_failure" => {
+            key_fields("on_start_failure.", &policies::START_KEYS, Some(&defaults.on_start_failure))
+        }
+        "on_stop_failure" => {
+            key_fields("on_stop_failure.", &policies::STOP_KEYS, Some(&defaults.on_stop_failure))
+        }
+        _ => vec![key_field("", key, Some(&defaults))],
+    });
+    fields.map(|field| field.in_group(FieldGroup::Failure)).collect()
+}
+
+pub(super) fn key_fields<T>(prefix: &str, keys: &[Key<T>], defaults: Option<&T>) -> Vec<Field> {
+    keys.iter().map(|key| key_field(prefix, key, defaults)).collect()
 }
 
 fn key_field<T>(prefix: &str, key: &Key<T>, defaults: Option<&T>) -> Field {

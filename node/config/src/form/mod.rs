@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `section_ref` | identifies a section: `server/1` is the second `[[server]]` |
 //! | `fields` | the fields of each section |
+//! | `reference` | the same for the manual |
 //! | `choices` | the options of fields |
 //! | `input` | converts between form input and TOML |
 //! | `change` | edits one field or section |
@@ -14,6 +15,7 @@ mod change;
 pub(crate) mod choices;
 mod fields;
 mod input;
+mod reference;
 mod rename;
 mod section_ref;
 
@@ -23,8 +25,9 @@ use tasuki_core::config::type_tree::TypeTree;
 use toml::{Spanned, de::DeTable};
 
 pub use self::{
-    fields::{Field, FieldGroup, cluster_fields, exec_fields, reference_fields},
+    fields::{Field, FieldGroup, cluster_fields, exec_fields},
     input::{Choice, Input, listed, names, program},
+    reference::reference_fields,
     section_ref::{SectionKind, SectionRef},
 };
 use crate::{

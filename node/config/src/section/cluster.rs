@@ -112,11 +112,11 @@ pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDr
 /// `[cluster]`, and `[cluster.timing]` if any time differs from what `detect` gives.
 pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
     let mut cluster = TomlSection::named("[cluster]", &settings.name);
-    table::write(&mut cluster, &KEYS, settings, Some(&ClusterSettings::new("")));
+    table::write(&mut cluster, KEYS.iter(), settings, Some(&ClusterSettings::new("")));
     let timing = &settings.timing;
     let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
     let mut overrides = TomlSection::new("[cluster.timing]");
-    table::write(&mut overrides, &TIMING_KEYS, timing, Some(&derived));
+    table::write(&mut overrides, TIMING_KEYS.iter(), timing, Some(&derived));
     [cluster, overrides].into_iter().filter(|section| !section.lines.is_empty()).collect()
 }
 

@@ -1,57 +1,124 @@
 //! `[[resource]]`: a standalone resource, outside any group, with one or more instances.
-//!
 //! It has the keys of `resource` (except `depends_on`), of its type and of `policies`, and these:
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `type` | `exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server | required |
-//! | `cardinality` | The number of instances, 1 to 1000, or `uniform` for one on every allowed server | 1 |
-//! | `placement` | `balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only | `balanced` |
-//! | `hosting_members` | The servers for `placement`, in order of preference | none |
-//! | `server_pools` | Restricts the resource to servers in these pools | any |
-//! | `require_attributes` | Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`. Needs feature level 14 | none |
-//! | `prefer_attributes` | Conditions that make a server the better choice at a start, the most important first. Needs feature level 14 | none |
-//! | `load` | The weight of one instance in load balancing, 0 to 1000000 | 1 |
-//! | `auto_start` | When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator | `always` |
-//! | `enabled` | If `false`, the resource is never started | `true` |
-//! | `failover` | Whether it moves to another server after a failure: `auto` or `manual` | `auto` |
-//! | `failback` | Whether it returns to a preferred server: `auto` or `manual` | `manual` |
-//! | `start_dependencies`, `stop_dependencies` | See `dependencies` | none |
 //!
 //! A resource that runs on every server has no `cardinality`, `placement`, `hosting_members`, `server_pools`, rules,
 //! `failover` or `failback`. A `vip` has `home` instead of `placement`, `hosting_members` and `server_pools`, and fails back
 //! automatically.
 
+use std::sync::LazyLock;
+
 use tasuki_core::{
-    config::{Automatic, Cardinality, PlacementPolicy, Startup},
-    types::{MIRROR_DISK, VIP},
+    config::{
+        Automatic, Cardinality, PlacementPolicy, ResourceDefinition, Startup,
+        rules::{self, Condition},
+    },
+    registry::Level,
+    types::{EXEC, MIRROR_DISK, VIP},
 };
 use toml::{Spanned, de::DeValue};
 
+use super::{
+    dependencies,
+    group::{AUTOMATIC, EXPECTED_POOLS, MAX_LOAD},
+    policies, resource,
+    table::{self, Codec, FLAG, Key, choice, key, number, plain, text, texts},
+    types::Types,
+};
 use crate::{
     draft::DefinitionDraft,
+    form::Input,
     problem::Code,
     reader::Section,
-    section::{
-        dependencies,
-        group::{AUTOMATIC, EXPECTED_POOLS, MAX_LOAD},
-        resource,
-        types::Types,
-    },
+    write::{Item, TomlSection, text::quoted},
 };
 
-pub(crate) const AUTO_START: [(&str, Startup); 3] =
+const AUTO_START: [(&str, Startup); 3] =
     [("always", Startup::Always), ("restore", Startup::Restore), ("never", Startup::Never)];
 
-pub(crate) const PLACEMENT: [(&str, PlacementPolicy); 3] = [
+const PLACEMENT: [(&str, PlacementPolicy); 3] = [
     ("balanced", PlacementPolicy::Balanced),
     ("favored", PlacementPolicy::Favored),
     ("restricted", PlacementPolicy::Restricted),
 ];
 
 /// The value of `cardinality` for one instance on every server.
-pub(crate) const UNIFORM: &str = "uniform";
+const UNIFORM: &str = "uniform";
 const MAX_INSTANCES: u32 = 1000;
+
+/// The kind of resource that neither runs on every server nor has a home server.
+const PLACED: &str = "placed";
+const MOVABLE: &[&str] = &[PLACED, VIP];
+
+type Row = Key<ResourceDefinition>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::special("type", Input::Text, "`exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server.").default("required"),
+    key!(ResourceDefinition.cardinality, CARDINALITY, "The number of instances, 1 to 1000, or `uniform` for one on every allowed server.").only_for(MOVABLE),
+    key!(ResourceDefinition.placement, choice!(PLACEMENT), "`balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only.").only_for(&[PLACED]),
+    Row::special("hosting_members", Input::Names(Vec::new()), "The servers for `placement`, in order of preference.")
+        .only_for(&[PLACED]).with_writer(|definition| texts(&definition.hosting_members)),
+    Row::special("server_pools", Input::Several(Vec::new()), "Restricts the resource to servers in these pools.")
+        .only_for(&[PLACED]).default("any").with_writer(|definition| texts(&definition.server_pools)),
+    Row::special("require_attributes", Input::Text, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
+        .only_for(MOVABLE).since(Level::MAINTENANCE).with_writer(|definition| rule(&definition.rules.require)),
+    Row::special("prefer_attributes", Input::Text, "Conditions that make a server the better choice at a start, the most important first.")
+        .only_for(MOVABLE).since(Level::MAINTENANCE).with_writer(|definition| rule(&definition.rules.prefer)),
+    key!(ResourceDefinition.failover, choice!(AUTOMATIC), "Whether it moves to another server after a failure: `auto` or `manual`.").only_for(MOVABLE),
+    key!(ResourceDefinition.failback, choice!(AUTOMATIC), "Whether it returns to a preferred server: `auto` or `manual`.").only_for(MOVABLE),
+    key!(ResourceDefinition.load, number::<0, MAX_LOAD>(), "The weight of one instance in load balancing, 0 to 1000000."),
+    key!(ResourceDefinition.auto_start, choice!(AUTO_START), "When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator."),
+    key!(ResourceDefinition.enabled, FLAG, "If `false`, the resource is never started."),
+    Row::special("start_dependencies", Input::Any, "See `dependencies`."),
+    Row::special("stop_dependencies", Input::Any, "See `dependencies`."),
+]);
+
+const CARDINALITY: Codec<Cardinality> = Codec {
+    input: Input::Number,
+    read: cardinality,
+    write: |cardinality| match cardinality {
+        Cardinality::Number(number) => plain(number),
+        Cardinality::Uniform | Cardinality::Local => Item::Value(quoted(UNIFORM)),
+    },
+};
+
+/// The keys of one resource. `local`: it runs on every server. `at_home`: it is a `vip`, which has a home server.
+pub(crate) fn keys(local: bool, at_home: bool) -> impl Iterator<Item = &'static Row> {
+    let kind = if at_home { VIP } else { PLACED };
+    KEYS.iter().filter(move |key| if local { key.kinds.is_empty() } else { key.applies_to(kind) })
+}
+
+/// The defaults of those keys, in a definition whose type and resource are yet to be set.
+pub(crate) fn defaults(local: bool, at_home: bool) -> ResourceDefinition {
+    ResourceDefinition {
+        type_name: EXEC.into(),
+        resource: policies::defaults(false),
+        attributes: Default::default(),
+        cardinality: if local { Cardinality::Local } else { Cardinality::Number(1) },
+        placement: if at_home { PlacementPolicy::Favored } else { PlacementPolicy::Balanced },
+        hosting_members: Vec::new(),
+        server_pools: Vec::new(),
+        rules: Default::default(),
+        load: 1,
+        auto_start: Startup::Always,
+        enabled: true,
+        failover: Automatic::Auto,
+        failback: if at_home { Automatic::Auto } else { Automatic::Manual },
+        start: Vec::new(),
+        stop: Vec::new(),
+    }
+}
+
+pub(crate) fn write(section: &mut TomlSection, definition: &ResourceDefinition) {
+    let local = definition.cardinality == Cardinality::Local;
+    let at_home = definition.resource.kind.extras().is_some_and(|extras| extras.home.is_some());
+    table::write(section, keys(local, at_home), definition, Some(&defaults(local, at_home)));
+}
+
+fn rule(conditions: &[Condition]) -> Option<Item> {
+    text(rules::format(conditions)).filter(|_| !conditions.is_empty())
+}
 
 pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> DefinitionDraft {
     let example = "type = \"exec\", \"floating_ip\", \"local_resource\" or a type of your own";
@@ -80,41 +147,30 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         "write start_dependencies = \"hard(…)\"",
     );
     let servers = "a list of server names, such as [\"kiki\", \"lala\"]";
+    let mut config = defaults(local, at_home);
+    let given = table::read(&section, keys(local, at_home), &mut config);
+    if is_address && !local && config.cardinality != Cardinality::Number(1) {
+        refuse_several_instances(&section);
+    }
     let mut draft = DefinitionDraft {
+        config,
         resource: common,
-        cardinality: Cardinality::Local,
-        placement: PlacementPolicy::Balanced,
         hosting_members: Vec::new(),
         server_pools: Vec::new(),
-        rules: Default::default(),
-        load: section.integer("load", 0..=MAX_LOAD).map_or(1, Spanned::into_inner),
-        auto_start: section.choice("auto_start", &AUTO_START).map_or(Startup::Always, Spanned::into_inner),
-        enabled: section.boolean("enabled").is_none_or(Spanned::into_inner),
-        failover: Automatic::Auto,
-        failback: Automatic::Manual,
+        rules: if local { Default::default() } else { super::rules::read(&section) },
         start: dependencies::start(&section),
         stop: dependencies::stop(&section),
     };
-    if !local {
-        let automatic = |key, default| section.choice(key, &AUTOMATIC).map_or(default, Spanned::into_inner);
-        draft.failover = automatic("failover", Automatic::Auto);
-        draft.failback = automatic("failback", default_failback(at_home));
-        draft.cardinality = cardinality(&section, is_address);
-        draft.rules = super::rules::read(&section);
-    }
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {
             let message = format!("{} runs on its home server and fails over to any other", section.what);
             section.refuse(key, message, "`home`", "remove it; `home` sets the server");
         }
-        draft.placement = PlacementPolicy::Favored;
         draft.hosting_members = draft.resource.home().cloned().into_iter().collect();
     } else if !local {
-        let placement = section.choice("placement", &PLACEMENT).map(Spanned::into_inner);
-        draft.placement = placement.unwrap_or_default();
         draft.hosting_members = section.names("hosting_members", servers).unwrap_or_default();
         draft.server_pools = section.names("server_pools", EXPECTED_POOLS).unwrap_or_default();
-        if section.get("placement").is_none() || placement.is_some() {
+        if section.get("placement").is_none() || given.contains(&"placement") {
             check_placement(&section, &draft);
         }
     }
@@ -127,43 +183,34 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
     draft
 }
 
-/// The default of `failback`. `at_home`: the resource is a `vip`, which has a home server.
-pub(crate) fn default_failback(at_home: bool) -> Automatic {
-    if at_home { Automatic::Auto } else { Automatic::Manual }
-}
-
-fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
-    let Some(value) = section.get("cardinality") else { return Cardinality::Number(1) };
-    let cardinality = match value.get_ref() {
+fn cardinality(section: &Section<'_>, key: &str) -> Option<Cardinality> {
+    let value = section.get(key)?;
+    match value.get_ref() {
         DeValue::String(text) if text.trim().parse::<i64>().is_ok() => {
             let expected = format!("a whole number from 1 to {MAX_INSTANCES}, or `{UNIFORM}`");
-            section
-                .wrong_type(value, &section.label("cardinality"), &expected)
-                .unwrap_or(Cardinality::Number(1))
+            section.wrong_type(value, &section.label(key), &expected)
         }
-        DeValue::String(_) => section
-            .choice("cardinality", &[(UNIFORM, Cardinality::Uniform)])
-            .map_or(Cardinality::Number(1), Spanned::into_inner),
-        _ => Cardinality::Number(
-            section.integer("cardinality", 1..=MAX_INSTANCES).map_or(1, Spanned::into_inner),
-        ),
-    };
-    if is_address && cardinality != Cardinality::Number(1) {
-        let message = format!("{} is an address, which only one server can hold at a time", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &value.span(), message)
-            .found("more than one instance")
-            .expected("`1`, which is the default")
-            .remedy("define one resource for each address");
-        section.reading.add(problem);
+        DeValue::String(_) => {
+            section.choice(key, &[(UNIFORM, Cardinality::Uniform)]).map(Spanned::into_inner)
+        }
+        _ => Some(Cardinality::Number(section.integer(key, 1..=MAX_INSTANCES)?.into_inner())),
     }
-    cardinality
+}
+
+fn refuse_several_instances(section: &Section<'_>) {
+    let message = format!("{} is an address, which only one server can hold at a time", section.what);
+    let problem = section
+        .reading
+        .problem(Code::BadValue, &section.value_span("cardinality"), message)
+        .found("more than one instance")
+        .expected("`1`, which is the default")
+        .remedy("define one resource for each address");
+    section.reading.add(problem);
 }
 
 /// `hosting_members` requires placement `favored` or `restricted`, and the reverse.
 fn check_placement(section: &Section<'_>, draft: &DefinitionDraft) {
-    let balanced = draft.placement == PlacementPolicy::Balanced;
+    let balanced = draft.config.placement == PlacementPolicy::Balanced;
     let (key, message, found, remedy) = match (balanced, draft.hosting_members.is_empty()) {
         (true, false) => (
             "hosting_members",

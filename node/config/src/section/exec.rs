@@ -88,10 +88,7 @@ const ENVIRONMENT: Codec<BTreeMap<String, String>> = Codec {
 const LIMITS: Codec<ProgramLimits> = Codec {
     input: Input::Any,
     read: limits,
-    write: |limits| {
-        let entry = |toml_key: &Key<_>| Some((toml_key.name.to_owned(), (toml_key.write)(limits)?.render()));
-        Item::Table(LIMIT_KEYS.iter().filter_map(entry).collect())
-    },
+    write: |limits| Item::Table(table::entries(&LIMIT_KEYS, limits, None)),
 };
 const MEMORY: Codec<u64> =
     Codec { input: Input::Text, read: memory, write: |bytes| Item::Value(quoted(&format_size(*bytes))) };

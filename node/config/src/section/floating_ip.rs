@@ -1,35 +1,61 @@
 //! `type = "floating_ip"`: a floating (virtual) IP address that moves with its group.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `address` | `ADDRESS`, or `ADDRESS%DEVICE` for a specific interface | required |
-//! | `device` | The interface, if `address` has none. `bond0:web` also sets an address label | the interface on that subnet |
-//! | `prefix` | The prefix length | that of its network |
-//! | `routed` | A route or a load balancer [delivers it](services/addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`. Needs feature level 16 | `false` |
-//! | `per_server` | Per-server overrides of the address or interface: `{ SERVER = "ADDRESS%DEVICE" }` | none |
 
-use std::net::IpAddr;
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::LazyLock,
+};
 
-use tasuki_core::types::{NETWORK, ResourceType};
+use tasuki_core::{
+    config::{AddressExtras, ClusterSettings, FloatingIpConfig},
+    registry::Level,
+    types::{NETWORK, ResourceType},
+};
 use toml::Spanned;
 
+use super::{
+    server::bad_address,
+    table::{self, Key},
+};
 use crate::{
+    assemble::network_prefix,
     draft::{FloatingIpDraft, Name},
+    form::Input,
     net::{max_prefix, parse_address},
     problem::Code,
     reader::Section,
-    section::server::bad_address,
+    write::{
+        TomlSection,
+        text::{quoted, quoted_key},
+    },
 };
 
 /// The kernel's limit for interface names.
 const MAX_INTERFACE_NAME_LEN: usize = 15;
 
 /// The default interface of a routed address. It has no neighbours, so nothing is probed or announced.
-pub(crate) const ROUTED_DEVICE: &str = "lo";
-pub(crate) const ROUTED: &str = "routed";
+const ROUTED_DEVICE: &str = "lo";
+const ROUTED: &str = "routed";
+
+/// The keys. These depend on each other, so [`read`] and [`write()`] handle them.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<FloatingIpConfig>>> = LazyLock::new(|| vec![
+    Key::special("address", Input::Text, "`ADDRESS`, or `ADDRESS%DEVICE` for a specific interface.")
+        .required("address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\""),
+    Key::special("device", Input::Text, "The interface, if `address` has none. `bond0:web` also sets an address label.").default("the interface on that subnet"),
+    Key::special(ROUTED, Input::Flag, "A route or a load balancer [delivers it](services/addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`.")
+        .default("`false`").since(Level::RECIPES),
+    Key::special("prefix", Input::Number, "The prefix length.").default("that of its network"),
+    Key::special("per_server", Input::Pairs, "Per-server overrides of the address or interface: `{ SERVER = \"ADDRESS%DEVICE\" }`."),
+]);
+
+pub(crate) fn defaults() -> FloatingIpConfig {
+    let address = Ipv4Addr::UNSPECIFIED.into();
+    FloatingIpConfig { address, prefix: 0, device: None, per_server: [].into(), extras: Default::default() }
+}
 
 pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
-    section.require("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
+    let mut config = defaults();
+    table::read(section, KEYS.iter(), &mut config);
     let (address, mut device) = match section.string("address") {
         Some(text) => split(section, &text, &section.label("address")),
         None => (None, None),
@@ -69,15 +95,52 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
     let devices =
         per_server.iter().filter_map(|(server, (_, device))| Some((server.clone(), device.clone()?)));
     FloatingIpDraft {
+        config: FloatingIpConfig { device, ..config },
         home,
         network,
         devices: devices.collect(),
         prefix,
         routed,
         address,
-        device,
         per_server: per_server.into_iter().map(|(server, (address, _))| (server, address)).collect(),
     }
+}
+
+pub(crate) fn write(section: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
+    let AddressExtras { home, network, devices } = &floating.extras;
+    let with_device = |device: &String| format!("{}%{device}", floating.address);
+    let routed = floating.is_routed(&settings.networks);
+    let address = match &floating.device {
+        Some(device) if routed && device == ROUTED_DEVICE => floating.address.to_string(),
+        Some(device) if !section.presets.contains_key("device") => with_device(device),
+        _ => floating.address.to_string(),
+    };
+    section.text("address", &address);
+    if let Some(home) = home {
+        section.pair_unless_default("", "home", quoted(home.as_str()));
+    }
+    if let Some(network) = network {
+        section.pair_unless_default("", NETWORK, quoted(network.as_str()));
+    }
+    if let Some(device) = floating.device.as_ref().filter(|_| section.presets.contains_key("device")) {
+        section.pair_unless_default("", "device", quoted(device));
+    }
+    let own = network_prefix(floating.address, &settings.networks);
+    let own = own.map(|prefix| prefix.to_string()).unwrap_or_default();
+    if routed {
+        section.pair(ROUTED, "true");
+    }
+    if !routed || section.presets.contains_key("prefix") {
+        section.pair_unless_default(&own, "prefix", floating.prefix.to_string());
+    }
+    if !floating.per_server.is_empty() {
+        let entries = floating.per_server.iter().map(|(server, address)| {
+            let device = devices.get(server).map(|device| format!("%{device}")).unwrap_or_default();
+            (quoted_key(server.as_str()), quoted(&format!("{address}{device}")))
+        });
+        section.table("per_server", entries);
+    }
+    table::write(section, KEYS.iter(), floating, Some(&defaults()));
 }
 
 /// An address and an interface, each if valid.

@@ -1,28 +1,35 @@
 //! Failure handling: these keys apply to resources of every type.
 //!
-//! | key | meaning | default | reason for the default |
-//! |---|---|---|---|
-//! | `on_start_failure.retries`, `restart_attempts` | The number of retries on the same server | 2; 5 for a floating address | A local restart is the shortest interruption, and an address that is in use may soon be free |
-//! | `on_start_failure.failovers` | The number of failovers from each server once the retries are used up | 1 | Every server gets one turn |
-//! | `on_start_failure.final` | The final action once the failovers are used up | `none` | Stopping servers does not repair a resource that fails everywhere; it is retried after a pause |
-//! | `on_stop_failure` | `{ retries, final }` for a failed stop | 0, `stop` | A resource that does not stop could run twice |
-//! | `uptime_threshold` | The time online after which the failure counters are reset | `1m` | By then the start has proved stable |
-//! | `failure_threshold` | The number of failures within `failure_interval` after which the resource stays stopped; at most 20, 0 for no limit | 0 | A failure may be temporary |
-//! | `failure_interval` | The window for `failure_threshold`; `0s` disables counting | `0s` | |
-//! | `on_stray` | The response to an instance on a server that does not own it: `report`, `stop`, or `ignore`, which does not probe | it is reported | A check may test a virtual IP, and then succeeds on every server |
-//!
 //! The final actions are `none`, `stop` (stops Tasuki and all resources on the server), `stop_and_reboot`,
 //! `stop_and_power_off`, and `reset` (resets the machine at once, without stopping anything).
+//!
+//! The reasons for the defaults:
+//!
+//! - A local restart is the shortest interruption, and an address that is in use may soon be free.
+//! - Every server gets one turn. Stopping servers does not repair a resource that fails everywhere, and the failure may be
+//!   temporary, so the resource is retried after a pause.
+//! - A resource that does not stop could run twice.
+//! - A stray is only reported, because a check that tests a virtual IP succeeds on every server.
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::{FinalAction, OnStray, StartFailurePolicy, StopFailurePolicy},
+    config::{FinalAction, OnStray, ResourceConfig, ResourceKind, StartFailurePolicy, StopFailurePolicy},
+    registry::Level,
     types::RESTART_ATTEMPTS,
 };
 use toml::Spanned;
 
-use crate::{draft::PoliciesDraft, problem::Code, reader::Section, section::keys};
+use super::{
+    exec, keys,
+    table::{self, Codec, Key, TIME, choice, key, number},
+};
+use crate::{
+    form::Input,
+    problem::Code,
+    reader::Section,
+    write::{Item, TomlSection},
+};
 
 pub(crate) const FINAL_ACTIONS: [(&str, FinalAction); 5] = [
     ("none", FinalAction::None),
@@ -32,50 +39,92 @@ pub(crate) const FINAL_ACTIONS: [(&str, FinalAction); 5] = [
     ("reset", FinalAction::Reset),
 ];
 
-pub(crate) const ON_STRAY: [(&str, OnStray); 3] =
+const ON_STRAY: [(&str, OnStray); 3] =
     [("report", OnStray::Report), ("stop", OnStray::Stop), ("ignore", OnStray::Ignore)];
 
-/// A resource that fails to stop could run twice. So by default the guard stops everything on the server, and
-/// the group fails over.
-pub(crate) const DEFAULT_STOP_FAILURE: StopFailurePolicy =
-    StopFailurePolicy { retries: 0, last: FinalAction::Stop };
-
-pub(crate) const DEFAULT_UPTIME: Duration = Duration::from_secs(60);
+const DEFAULT_STOP_FAILURE: StopFailurePolicy = StopFailurePolicy { retries: 0, last: FinalAction::Stop };
 
 pub(crate) const MAX_RETRIES: u32 = 1000;
 /// The upper bound of FAILURE_THRESHOLD in Oracle Clusterware.
 pub(crate) const MAX_FAILURE_THRESHOLD: u32 = 20;
 
-pub(crate) fn default_start_failure(is_address: bool) -> StartFailurePolicy {
+const DEFAULT_RETRIES: &str = "2; 5 for a floating address";
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<ResourceConfig>>> = LazyLock::new(|| vec![
+    Key::special("restart_attempts", Input::Number, "The same as `on_start_failure.retries`.").default(DEFAULT_RETRIES),
+    Key::special("on_start_failure", Input::Any, ""),
+    key!(ResourceConfig.on_stop_failure, STOP_FAILURE),
+    key!(ResourceConfig.uptime_threshold, BOUNDED_TIME, "The time online after which the failure counters are reset."),
+    key!(ResourceConfig.failure_threshold, number::<0, MAX_FAILURE_THRESHOLD>(), "The number of failures within `failure_interval` after which the resource stays stopped; at most 20, 0 for no limit."),
+    key!(ResourceConfig.failure_interval, BOUNDED_TIME, "The window for `failure_threshold`; `0s` disables counting."),
+    key!(ResourceConfig.on_stray, choice!(ON_STRAY), "The response to an instance on a server that does not own it: `report`, `stop`, or `ignore`, which does not probe.").default("it is reported").since(Level::MAINTENANCE),
+]);
+
+/// The keys of `on_start_failure`.
+#[rustfmt::skip]
+pub(crate) static START_KEYS: LazyLock<Vec<Key<StartFailurePolicy>>> = LazyLock::new(|| vec![
+    key!(StartFailurePolicy.retries, number::<0, MAX_RETRIES>(), "The number of retries on the same server.").default(DEFAULT_RETRIES),
+    key!(StartFailurePolicy.failovers, number::<0, MAX_RETRIES>(), "The number of failovers from each server once the retries are used up."),
+    key!(StartFailurePolicy.last as "final", choice!(FINAL_ACTIONS), "The final action once the failovers are used up."),
+]);
+
+/// The keys of `on_stop_failure`.
+#[rustfmt::skip]
+pub(crate) static STOP_KEYS: LazyLock<Vec<Key<StopFailurePolicy>>> = LazyLock::new(|| vec![
+    key!(StopFailurePolicy.retries, number::<0, MAX_RETRIES>(), "The number of retries of a failed stop."),
+    key!(StopFailurePolicy.last as "final", choice!(FINAL_ACTIONS), "The final action if the resource does not stop."),
+]);
+
+const BOUNDED_TIME: Codec<Duration> = Codec {
+    input: Input::Time,
+    read: |section, toml_key| keys::time(section, toml_key).map(Spanned::into_inner),
+    write: TIME.write,
+};
+const STOP_FAILURE: Codec<StopFailurePolicy> = Codec {
+    input: Input::Any,
+    read: stop_failure,
+    // An empty table is not written.
+    write: |policy| match *policy {
+        DEFAULT_STOP_FAILURE => Item::Table(Vec::new()),
+        _ => Item::Table(table::entries(&STOP_KEYS, policy, None)),
+    },
+};
+
+/// The default policies, in a resource whose `kind` is yet to be set.
+pub(crate) fn defaults(is_address: bool) -> ResourceConfig {
     let retries = if is_address { 5 } else { RESTART_ATTEMPTS };
-    StartFailurePolicy { retries, failovers: 1, last: FinalAction::None }
-}
-
-/// The default policies.
-pub(crate) fn default_policies(is_address: bool) -> PoliciesDraft {
-    PoliciesDraft {
-        on_start_failure: default_start_failure(is_address),
+    ResourceConfig {
+        on_start_failure: StartFailurePolicy { retries, failovers: 1, last: FinalAction::None },
         on_stop_failure: DEFAULT_STOP_FAILURE,
-        uptime_threshold: DEFAULT_UPTIME,
-        failure_threshold: 0,
-        failure_interval: Duration::ZERO,
-        on_stray: None,
+        ..ResourceConfig::of(ResourceKind::Exec(exec::defaults()))
     }
 }
 
-pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
-    let usual = default_policies(is_address);
-    let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
-    PoliciesDraft {
-        on_start_failure: start_failure(section, is_address),
-        on_stop_failure: stop_failure(section),
-        uptime_threshold: time("uptime_threshold", usual.uptime_threshold),
-        failure_threshold: section
-            .integer("failure_threshold", 0..=MAX_FAILURE_THRESHOLD)
-            .map_or(usual.failure_threshold, Spanned::into_inner),
-        failure_interval: time("failure_interval", usual.failure_interval),
-        on_stray: section.choice("on_stray", &ON_STRAY).map(Spanned::into_inner),
+pub(crate) fn read(section: &Section<'_>, config: &mut ResourceConfig) {
+    start_failure(section, &mut config.on_start_failure);
+    table::read(section, KEYS.iter(), config);
+}
+
+/// The retries of a standalone resource are written as `restart_attempts`.
+pub(crate) fn write(section: &mut TomlSection, resource: &ResourceConfig, is_standalone: bool) {
+    let defaults = defaults(matches!(resource.kind, ResourceKind::FloatingIp(_)));
+    let (start, mut default) = (resource.on_start_failure, defaults.on_start_failure);
+    let mut entries = table::entries(&START_KEYS, &start, None);
+    if is_standalone || section.presets.contains_key("restart_attempts") {
+        section.pair_unless_default(
+            &default.retries.to_string(),
+            "restart_attempts",
+            start.retries.to_string(),
+        );
+        entries.retain(|(key, _)| key != "retries");
+        default.retries = start.retries;
     }
+    if start != default {
+        section.table("on_start_failure", entries);
+    }
+    table::write(section, KEYS.iter(), resource, Some(&defaults));
 }
 
 /// `final` of a table.
@@ -83,43 +132,34 @@ pub(crate) fn final_action(table: &Section<'_>, default: FinalAction) -> FinalAc
     table.choice("final", &FINAL_ACTIONS).map_or(default, Spanned::into_inner)
 }
 
-fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy {
-    let mut policy = default_start_failure(is_address);
+fn start_failure(section: &Section<'_>, policy: &mut StartFailurePolicy) {
     let attempts = section.integer("restart_attempts", 0..=MAX_RETRIES);
     if let Some(attempts) = &attempts {
         policy.retries = *attempts.get_ref();
     }
     let example = "a table { retries = 2, failovers = 1, final = \"none\" }";
-    if let Some(table) = section.table("on_start_failure", example) {
-        let retries = table.integer("retries", 0..=MAX_RETRIES);
-        if let (Some(attempts), Some(retries)) = (&attempts, &retries)
-            && section.has_key("restart_attempts")
-        {
-            let message = format!("{} sets the number of start retries twice", section.what);
-            let problem = section
-                .reading
-                .problem(Code::BadValue, &attempts.span(), message)
-                .found(format!("restart_attempts = {}, retries = {}", attempts.get_ref(), retries.get_ref()))
-                .expected("one of the two: they are equivalent")
-                .remedy("remove one of them");
-            section.reading.add(problem);
-        }
-        policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
-        let failovers = table.integer("failovers", 0..=MAX_RETRIES);
-        policy.failovers = failovers.map_or(policy.failovers, Spanned::into_inner);
-        policy.last = final_action(&table, policy.last);
-        table.finish();
+    let Some(table) = section.table("on_start_failure", example) else { return };
+    let given = table::read(&table, START_KEYS.iter(), policy);
+    if let Some(attempts) = attempts
+        && given.contains(&"retries")
+        && section.has_key("restart_attempts")
+    {
+        let message = format!("{} sets the number of start retries twice", section.what);
+        let problem = section
+            .reading
+            .problem(Code::BadValue, &attempts.span(), message)
+            .found(format!("restart_attempts = {}, retries = {}", attempts.get_ref(), policy.retries))
+            .expected("one of the two: they are equivalent")
+            .remedy("remove one of them");
+        section.reading.add(problem);
     }
-    policy
+    table.finish();
 }
 
-fn stop_failure(section: &Section<'_>) -> StopFailurePolicy {
+fn stop_failure(section: &Section<'_>, key: &str) -> Option<StopFailurePolicy> {
+    let table = section.table(key, "a table { retries = 0, final = \"stop\" }")?;
     let mut policy = DEFAULT_STOP_FAILURE;
-    if let Some(table) = section.table("on_stop_failure", "a table { retries = 0, final = \"stop\" }") {
-        let retries = table.integer("retries", 0..=MAX_RETRIES);
-        policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
-        policy.last = final_action(&table, policy.last);
-        table.finish();
-    }
-    policy
+    table::read(&table, STOP_KEYS.iter(), &mut policy);
+    table.finish();
+    Some(policy)
 }

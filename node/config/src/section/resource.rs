@@ -1,48 +1,41 @@
 //! `[[group.resource]]`: a member of a group. It also has the keys of its type and those of `policies`.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The resource's name, unique in the cluster | required |
-//! | `comment` | Free text | empty |
-//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `health_port`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
-//! | `depends_on` | The members of the same group that must be online first | floating addresses, then disks, then programs |
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use tasuki_core::{
-    config::Value,
+    config::{ResourceConfig, Value},
     types::{LSB, MIRROR_DISK, OCF, OcfAgent, ROOT, VIP, init_script},
 };
 use toml::Spanned;
 
 use crate::{
     draft::{KindDraft, Name, ResourceDraft},
+    form::Input,
     problem::Code,
     reader::Section,
     section::{
-        exec, floating_ip, mirror_disk, policies,
+        definition, exec, floating_ip, mirror_disk, policies,
         resource_type::value,
+        table::{self, Key, TEXT, key},
         typed,
         types::{AddedAttribute, ResolvedType, Types},
     },
 };
 
+/// The keys of every resource. [`read_type`] reports a missing name or type.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<ResourceConfig>>> = LazyLock::new(|| vec![
+    Key::special("name", Input::Text, "The resource's name, unique in the cluster.").default("required").front(),
+    Key::special("type", Input::Proposed(Vec::new()), "`exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `health_port`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them.").default("required").front(),
+    key!(ResourceConfig.comment, TEXT, "Free text.").front(),
+    Key::special("depends_on", Input::Several(Vec::new()), "The members of the same group that must be online first.")
+        .default("floating addresses, then disks, then programs").only_for(&["member"]).front(),
+]);
+
 /// Keys of a `[[resource]]` that, for a member, belong to its group.
-pub(crate) const GROUP_LEVEL_KEYS: [&str; 13] = [
-    "auto_start",
-    "cardinality",
-    "enabled",
-    "failback",
-    "failover",
-    "hosting_members",
-    "load",
-    "placement",
-    "prefer_attributes",
-    "require_attributes",
-    "server_pools",
-    "start_dependencies",
-    "stop_dependencies",
-];
+pub(crate) fn group_level_keys() -> impl Iterator<Item = &'static str> {
+    definition::KEYS.iter().map(|key| key.name).filter(|name| *name != "type")
+}
 
 pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceDraft {
     let known = read_type(&mut section, types, "type = \"exec\", \"floating_ip\" or \"mirror_disk\"");
@@ -63,7 +56,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     });
     let mut draft = read_common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
-    for key in GROUP_LEVEL_KEYS {
+    for key in group_level_keys() {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
         section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }
@@ -140,16 +133,18 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
 pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
     let is_address = known.is_some_and(|known| known.built_in.is_address());
     let kind = known.and_then(|known| match known.built_in.name {
-        _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in))),
+        _ if is_address => Some(KindDraft::FloatingIp(Box::new(floating_ip::read(section, known.built_in)))),
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
         _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
         _ => exec::read(section).map(|exec| KindDraft::Exec(Box::new(exec))),
     });
+    let mut config = policies::defaults(is_address);
+    table::read(section, KEYS.iter(), &mut config);
+    policies::read(section, &mut config);
     ResourceDraft {
+        config,
         name: section.string("name"),
-        comment: section.comment(),
         depends_on: None,
-        policies: policies::read(section, is_address),
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),

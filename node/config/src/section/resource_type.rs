@@ -9,37 +9,30 @@
 //! attributes.check_interval = { kind = "duration", default = "10s" }
 //! ```
 //!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | The type's name | required |
-//! | `comment` | Free text | empty |
-//! | `base` | The type that it inherits from | required |
-//! | `attributes.NAME` | A new attribute, or a new default for an inherited one | none |
-//!
-//! | key of an attribute | meaning | default |
-//! |---|---|---|
-//! | `kind` | One of `string`, `integer`, `boolean` and `duration` | required |
-//! | `default` | The value for resources that do not set it | none |
-//! | `required` | Whether every resource must set it | `false` |
-//! | `min`, `max` | The bounds of an integer or a duration | none |
-//! | `comment` | Free text | empty |
-//!
 //! An attribute shadows a key that is newer than its base type, such as `on_stray` or `routed`: its value is only passed
 //! to programs. For `isolation`, `acknowledge`, `disk_timeout`, `sector_size`, `verify_every` and `snapshot_*`, an
 //! attribute sets the key if its kind and values are valid for it, and otherwise shadows it with a warning. A running
 //! cluster keeps the meaning that the attribute has for its resources.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-use tasuki_core::config::{AttributeConfig, Value, ValueKind};
+use tasuki_core::{
+    config::{AttributeConfig, TypeConfig, Value, ValueKind},
+    types::ROOT,
+};
 use toml::{Spanned, de::DeValue};
 
 use crate::{
     draft::{AttributeDraft, Name, TypeDraft},
+    form::Input,
     problem::Code,
     reader::Section,
-    section::keys,
+    section::{
+        keys,
+        table::{self, FLAG, Key, TEXT, TIME, choice, key, plain},
+    },
     units::format_duration,
+    write::{Item, TomlSection, text},
 };
 
 pub(crate) const KINDS: [(&str, ValueKind); 4] = [
@@ -48,6 +41,62 @@ pub(crate) const KINDS: [(&str, ValueKind); 4] = [
     ("boolean", ValueKind::Boolean),
     ("duration", ValueKind::Duration),
 ];
+
+type Row = Key<AttributeConfig>;
+
+/// The keys, in the order in which they are written.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<TypeConfig>>> = LazyLock::new(|| vec![
+    Key::special("name", Input::Text, "The type's name.").required("name = \"…\""),
+    Key::<TypeConfig>::special("base", Input::Text, "The type that it inherits from.")
+        .required("base = \"cluster_resource\", or another type").with_writer(|config| table::text(&config.base)),
+    key!(TypeConfig.comment, TEXT, "Free text."),
+    Key::special("attributes", Input::Any, "New attributes, and new defaults for inherited ones."),
+]);
+
+/// The keys of one attribute.
+#[rustfmt::skip]
+pub(crate) static ATTRIBUTE_KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    key!(AttributeConfig.kind, choice!(KINDS), "One of `string`, `integer`, `boolean` and `duration`.")
+        .required("kind = \"string\", \"integer\", \"boolean\" or \"duration\""),
+    Row::special("default", Input::Any, "The value for resources that do not set it.")
+        .with_writer(|attribute| attribute.default.as_ref().map(text::value).map(Item::Value)),
+    key!(AttributeConfig.required, FLAG, "Whether every resource must set it."),
+    Row::special("min", Input::Any, "The lower bound of an integer or a duration.")
+        .with_writer(|attribute| write_bound(attribute.kind, attribute.range?.0, i64::MIN)),
+    Row::special("max", Input::Any, "The upper bound of an integer or a duration.")
+        .with_writer(|attribute| write_bound(attribute.kind, attribute.range?.1, i64::MAX)),
+    key!(AttributeConfig.comment, TEXT, "Free text."),
+]);
+
+pub(crate) const ATTRIBUTE_DEFAULTS: AttributeConfig = AttributeConfig {
+    kind: ValueKind::String,
+    default: None,
+    required: false,
+    range: None,
+    comment: String::new(),
+};
+
+pub(crate) fn empty_type() -> TypeConfig {
+    TypeConfig { comment: String::new(), base: ROOT.into(), attributes: BTreeMap::new() }
+}
+
+pub(crate) fn write(name: &str, config: &TypeConfig) -> TomlSection {
+    let mut section = TomlSection::named("[[type]]", name);
+    table::write(&mut section, KEYS.iter(), config, Some(&empty_type()));
+    for (name, attribute) in &config.attributes {
+        let entries = table::entries(&ATTRIBUTE_KEYS, attribute, Some(&ATTRIBUTE_DEFAULTS));
+        section.pair(&format!("attributes.{name}"), text::inline(entries));
+    }
+    section
+}
+
+fn write_bound(kind: ValueKind, bound: i64, unbounded: i64) -> Option<Item> {
+    (bound != unbounded).then(|| match kind {
+        ValueKind::Duration => (TIME.write)(&Duration::from_millis(bound.unsigned_abs())),
+        _ => plain(&bound),
+    })
+}
 
 /// The default of each attribute, by type and attribute.
 pub(crate) type Defaults<'a> = BTreeMap<(String, String), &'a Spanned<DeValue<'a>>>;
@@ -60,8 +109,8 @@ pub(crate) fn read_all<'a>(sections: Vec<Section<'a>>) -> (Vec<TypeDraft>, Defau
 }
 
 fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
-    section.require("name", "name = \"…\"");
-    section.require("base", "base = \"cluster_resource\", or another type");
+    let mut config = empty_type();
+    table::read(&section, KEYS.iter(), &mut config);
     let name = section.string("name");
     let mut attributes = Vec::new();
     let mut given = 0;
@@ -92,32 +141,20 @@ fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
         }
     }
     let has_invalid_attributes = attributes.len() < given;
-    let draft = TypeDraft {
-        name,
-        comment: section.comment(),
-        base: section.string("base"),
-        attributes,
-        has_invalid_attributes,
-    };
+    let draft = TypeDraft { config, name, base: section.string("base"), attributes, has_invalid_attributes };
     section.finish();
     draft
 }
 
 fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
-    section.require("kind", "kind = \"string\", \"integer\", \"boolean\" or \"duration\"");
-    let kind = section.choice("kind", &KINDS).map(Spanned::into_inner);
-    let required = section.boolean("required").is_some_and(Spanned::into_inner);
-    let comment = section.comment();
-    let Some(kind) = kind else {
-        for key in ["default", "min", "max"] {
-            section.get(key);
-        }
+    let mut config = ATTRIBUTE_DEFAULTS;
+    if !table::read(&section, ATTRIBUTE_KEYS.iter(), &mut config).contains(&"kind") {
         section.finish();
         return None;
-    };
-    let range = range(&section, kind);
-    let default = value(&section, "default", kind, None);
-    if let Some(default) = default.as_ref().filter(|_| required) {
+    }
+    let range = range(&section, config.kind);
+    let default = value(&section, "default", config.kind, None);
+    if let Some(default) = default.as_ref().filter(|_| config.required) {
         let message = format!("{} is required, so its default is never used", section.what);
         let problem = section
             .reading
@@ -130,7 +167,7 @@ fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
     let draft = AttributeDraft {
         name,
         default: default.as_ref().map(Spanned::span),
-        config: AttributeConfig { kind, default: default.map(Spanned::into_inner), required, range, comment },
+        config: AttributeConfig { default: default.map(Spanned::into_inner), range, ..config },
     };
     section.finish();
     Some(draft)

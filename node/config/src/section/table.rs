@@ -91,7 +91,11 @@ pub(crate) fn path(value: &Path) -> Option<Item> {
 }
 
 pub(crate) fn texts(values: impl IntoIterator<Item: ToString>) -> Option<Item> {
-    Some(Item::Value(list(values.into_iter().map(|value| quoted(&value.to_string())))))
+    Some(string_items(values))
+}
+
+pub(crate) fn string_items(values: impl IntoIterator<Item: ToString>) -> Item {
+    Item::Value(list(values.into_iter().map(|value| quoted(&value.to_string()))))
 }
 
 /// A string for one value, and a list otherwise.
@@ -230,11 +234,23 @@ pub(crate) fn read<'a, T: 'a>(
 }
 
 /// Adds the keys whose values differ from those of `defaults`.
-pub(crate) fn write<T>(section: &mut TomlSection, keys: &[Key<T>], from: &T, defaults: Option<&T>) {
+pub(crate) fn write<'a, T: 'a>(
+    section: &mut TomlSection,
+    keys: impl IntoIterator<Item = &'a Key<T>>,
+    from: &T,
+    defaults: Option<&T>,
+) {
     for key in keys {
         let default = defaults.filter(|_| !key.is_always_written).map(|defaults| key.literal(defaults));
         key.add(section, from, &default.unwrap_or_default());
     }
+}
+
+/// The entries of an inline table whose values differ from those of `defaults`.
+pub(crate) fn entries<T>(keys: &[Key<T>], from: &T, defaults: Option<&T>) -> Vec<(String, String)> {
+    let mut table = TomlSection::default();
+    write(&mut table, keys, from, defaults);
+    table.lines.into_iter().map(|(key, item)| (key, item.render())).collect()
 }
 
 /// Makes keys known, so that error messages list them in the table's order, and reports missing ones.

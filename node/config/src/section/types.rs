@@ -176,7 +176,7 @@ pub(crate) fn configs(drafts: &[TypeDraft]) -> BTreeMap<TypeName, TypeConfig> {
         let attributes =
             attributes.map(|attribute| (attribute.name.get_ref().clone(), attribute.config.clone()));
         let base = draft.base.as_ref()?.get_ref().as_str().into();
-        let config = TypeConfig { comment: draft.comment.clone(), base, attributes: attributes.collect() };
+        let config = TypeConfig { base, attributes: attributes.collect(), ..draft.config.clone() };
         Some((draft.name.as_ref()?.get_ref().as_str().into(), config))
     };
     drafts.iter().filter_map(config).collect()

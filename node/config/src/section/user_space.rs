@@ -2,25 +2,35 @@
 //!
 //! This monitor always exists; `tasuki monitor status userw` shows it. Its settings are the same as `on_hang` and
 //! `timing.watchdog` of `[cluster]`, and each may be set in only one of the two places.
-//!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name` | Must be `userw` | required |
-//! | `comment` | Free text | empty |
-//! | `action` | The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine | `stop` |
-//! | `timeout` | The timeout of the servers' watchdogs, which reset a machine that hangs completely | no watchdog |
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::config::OnHang;
 use toml::Spanned;
 
-use super::cluster::ON_HANG;
-use crate::{problem::Code, reader::Section, source::Span};
+use super::{
+    cluster::ON_HANG,
+    table::{self, Key},
+};
+use crate::{
+    form::{Input, choices::one_of},
+    problem::Code,
+    reader::Section,
+    source::Span,
+};
 
 const USER_SPACE: &str = "user_space";
 /// Its fixed name.
 const NAME: &str = "userw";
+
+/// The keys. Their values are stored and written as those of `[cluster]`.
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<()>>> = LazyLock::new(|| vec![
+    Key::special("name", Input::Text, "Must be `userw`.").required("name = \"userw\""),
+    Key::special("comment", Input::Text, "Free text."),
+    Key::special("action", one_of(&ON_HANG), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine.").default("`stop`"),
+    Key::special("timeout", Input::Time, "The timeout of the servers' watchdogs, which reset a machine that hangs completely.").default("no watchdog"),
+]);
 
 /// The cluster settings that the monitor sets.
 #[derive(Default)]
@@ -53,7 +63,7 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
 }
 
 fn read(section: Section<'_>) -> UserSpace {
-    section.require("name", "name = \"userw\"");
+    table::declare(&section, &KEYS);
     if let Some(name) = section.string("name").filter(|name| name.get_ref() != NAME) {
         let problem = section
             .reading

@@ -4,17 +4,23 @@
 use std::{net::IpAddr, sync::LazyLock};
 
 use tasuki_core::{
-    config::{FinalAction, GroupConfig, StopFailurePolicy, WEB_ADDRESS, WEB_COMMENT, WEB_GROUP},
+    config::{
+        FinalAction, FloatingIpConfig, GroupConfig, ResourceConfig, StopFailurePolicy, WEB_ADDRESS,
+        WEB_COMMENT, WEB_GROUP,
+    },
     types::{self, FLOATING_IP},
 };
 use toml::Spanned;
 
 use super::table::{self, Key};
 use crate::{
-    draft::{FloatingIpDraft, GroupDraft, KindDraft, Name, PoliciesDraft, ResourceDraft},
+    draft::{FloatingIpDraft, GroupDraft, KindDraft, Name, ResourceDraft},
     form::Input,
     reader::{Section, unsupported},
-    section::{floating_ip::split, policies},
+    section::{
+        floating_ip::{self, split},
+        policies,
+    },
 };
 
 /// The only port that the file accepts.
@@ -58,28 +64,27 @@ impl WebDraft {
         let span = self.address.span();
         let named = |text: &str| Spanned::new(span.clone(), text.to_owned());
         let address = FloatingIpDraft {
+            config: FloatingIpConfig { device: self.device, ..floating_ip::defaults() },
             home: None,
             network: None,
             address: Some(self.address),
             devices: Vec::new(),
-            device: self.device,
             prefix: None,
             routed: false,
             per_server: Vec::new(),
         };
         let resource = ResourceDraft {
             name: Some(named(WEB_ADDRESS)),
-            comment: String::new(),
             depends_on: None,
-            policies: PoliciesDraft {
+            config: ResourceConfig {
                 // No server is stopped for the sake of this address.
                 on_stop_failure: StopFailurePolicy { retries: 2, last: FinalAction::None },
-                ..policies::default_policies(true)
+                ..policies::defaults(true)
             },
             type_name: Some(named(FLOATING_IP)),
             root_type: types::find(FLOATING_IP),
             attributes: Default::default(),
-            kind: Some(KindDraft::FloatingIp(address)),
+            kind: Some(KindDraft::FloatingIp(Box::new(address))),
         };
         GroupDraft {
             // Without load, it does not affect the placement of other groups.

@@ -1,19 +1,16 @@
 //! Writes a configuration as TOML that parses back to it. Default values are omitted.
 
-mod notify;
 mod resource;
 mod settings;
 pub(crate) mod text;
 pub(crate) mod toml_section;
 pub(crate) mod typed;
-mod types;
 
 use tasuki_core::{
     config::{
         ClusterConfig, StartDependency, StopDependency,
         dependency_syntax::{start_line, stop_line},
         mirror_monitors,
-        rules::{self, PlacementRules},
         type_tree::TypeTree,
     },
     ids::{MonitorName, ResourceName},
@@ -22,8 +19,7 @@ use tasuki_core::{
 pub(crate) use toml_section::{Item, TomlSection};
 
 use crate::section::{
-    group, metrics, monitor, pool,
-    rules::{PREFER, REQUIRE},
+    group, metrics, monitor, notify, pool, resource_type,
     table::{self, Key},
     traces,
 };
@@ -60,12 +56,12 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let tree = TypeTree::of(config);
     let type_defaults = resource::defaults_by_type(&tree);
     let mut sections = settings::to_sections(config);
-    sections.extend(notify::to_sections(&config.settings.notify));
+    sections.extend(notify::write(&config.settings.notify));
     let (metrics, traces) = (&config.settings.telemetry.metrics, &config.settings.telemetry.traces);
     sections
         .extend(metrics.iter().map(|it| unnamed("[metrics]", &metrics::KEYS, it, Some(&metrics::DEFAULTS))));
     sections.extend(traces.iter().map(|it| unnamed("[traces]", &traces::KEYS, it, None)));
-    sections.extend(config.types.iter().map(|(name, config)| types::to_section(name, config)));
+    sections.extend(config.types.iter().map(|(name, config)| resource_type::write(name.as_str(), config)));
     sections.extend(
         config
             .pools
@@ -109,15 +105,6 @@ fn unnamed<T>(header: &'static str, keys: &[Key<T>], from: &T, defaults: Option<
     let mut section = TomlSection::new(header);
     table::write(&mut section, keys, from, defaults);
     section
-}
-
-fn placement_rules(section: &mut TomlSection, rules: &PlacementRules) {
-    // Presets do not apply: one of such a name belongs to a user type's attribute.
-    for (key, conditions) in [(REQUIRE, &rules.require), (PREFER, &rules.prefer)] {
-        if !conditions.is_empty() {
-            section.text(key, &rules::format(conditions));
-        }
-    }
 }
 
 /// The start and stop dependencies, except the implicit ones.

@@ -1,34 +1,24 @@
 //! Writes group members and standalone resources.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use tasuki_core::{
     config::{
-        AddressExtras, Automatic, Cardinality, ClusterSettings, FloatingIpConfig, PlacementPolicy,
-        ResourceConfig, ResourceDefinition, ResourceKind, Startup, Value, ValueKind, type_tree::TypeTree,
+        ClusterSettings, ResourceConfig, ResourceDefinition, ResourceKind, Value, ValueKind,
+        type_tree::TypeTree,
     },
     ids::{ResourceName, TypeName},
-    types::{AttributeKind, NETWORK, ResourceType},
+    types::{AttributeKind, ResourceType},
 };
 
 use super::{
     dependency_lines,
-    text::{keyword_for, quoted, quoted_key, string_list, value},
+    text::{string_list, value},
     toml_section::TomlSection,
     typed,
 };
-use crate::{
-    assemble::network_prefix,
-    section::{
-        definition::{AUTO_START, PLACEMENT, UNIFORM, default_failback},
-        exec,
-        floating_ip::{ROUTED, ROUTED_DEVICE},
-        group::AUTOMATIC,
-        mirror_disk,
-        policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, ON_STRAY, default_start_failure},
-        table,
-        types::is_passed_by_name,
-    },
+use crate::section::{
+    definition, exec, floating_ip, mirror_disk, policies, resource, table, types::is_passed_by_name,
 };
 
 type Types = BTreeMap<TypeName, TypeDefaults>;
@@ -46,7 +36,7 @@ pub(super) fn member(
     if let Some(depends_on) = &resource.depends_on {
         section.pair("depends_on", string_list(depends_on.iter().map(|name| name.as_str())));
     }
-    policies(&mut section, resource, false);
+    policies::write(&mut section, resource, false);
     attributes(&mut section, &type_name, resource, types);
     section
 }
@@ -60,49 +50,14 @@ pub(super) fn standalone(
 ) -> TomlSection {
     let resource = &definition.resource;
     let mut section = new_section("[[resource]]", name, &definition.type_name, resource, types);
-    if definition.cardinality != Cardinality::Local {
-        let cardinality = match definition.cardinality {
-            Cardinality::Number(number) => number.to_string(),
-            Cardinality::Uniform | Cardinality::Local => quoted(UNIFORM),
-        };
-        section.pair_unless_default("1", "cardinality", cardinality);
-        let at_home = resource.kind.extras().is_some_and(|extras| extras.home.is_some());
-        if !at_home {
-            let placement = |policy| quoted(keyword_for(&PLACEMENT, policy));
-            section.pair_unless_default(
-                &placement(PlacementPolicy::Balanced),
-                "placement",
-                placement(definition.placement),
-            );
-            let members = definition.hosting_members.iter().map(|server| server.as_str());
-            section.pair_unless_default("[]", "hosting_members", string_list(members));
-        }
-        let pools = definition.server_pools.iter().map(|pool| pool.as_str());
-        section.pair_unless_default("[]", "server_pools", string_list(pools));
-        super::placement_rules(&mut section, &definition.rules);
-        let automatic = |automatic| quoted(keyword_for(&AUTOMATIC, automatic));
-        section.pair_unless_default(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
-        section.pair_unless_default(
-            &automatic(default_failback(at_home)),
-            "failback",
-            automatic(definition.failback),
-        );
-    }
-    section.pair_unless_default("1", "load", definition.load.to_string());
-    let auto_start = |startup| quoted(keyword_for(&AUTO_START, startup));
-    section.pair_unless_default(
-        &auto_start(Startup::Always),
-        "auto_start",
-        auto_start(definition.auto_start),
-    );
-    section.pair_unless_default("true", "enabled", definition.enabled.to_string());
+    definition::write(&mut section, definition);
     let of = types.get(&definition.type_name).and_then(|defaults| defaults.built_in);
     let implicit = of.map(ResourceType::brings).into_iter().chain(resource.kind.brings());
     let (start, stop) = dependency_lines(&definition.start, &definition.stop, implicit);
     section.optional_text("start_dependencies", &start);
     section.optional_text("stop_dependencies", &stop);
     kind(&mut section, resource, settings);
-    policies(&mut section, resource, true);
+    policies::write(&mut section, resource, true);
     attributes(&mut section, &definition.type_name, resource, types);
     section
 }
@@ -117,7 +72,7 @@ fn new_section(
     let mut section = TomlSection::named(header, name.as_str());
     section.text("type", type_name.as_str());
     section.presets = types.get(type_name).map(|defaults| defaults.presets.clone()).unwrap_or_default();
-    section.optional_text("comment", &resource.comment);
+    table::write(&mut section, resource::KEYS.iter(), resource, Some(&policies::defaults(false)));
     section
 }
 
@@ -154,83 +109,14 @@ pub(super) fn defaults_by_type(tree: &TypeTree) -> BTreeMap<TypeName, TypeDefaul
 fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &ClusterSettings) {
     match &resource.kind {
         ResourceKind::Exec(exec) => exec::write(section, exec),
-        ResourceKind::FloatingIp(floating) => write_floating_ip(section, floating, settings),
+        ResourceKind::FloatingIp(floating) => floating_ip::write(section, floating, settings),
         ResourceKind::MirrorDisk(disk) => {
-            table::write(section, &mirror_disk::KEYS, disk, Some(&mirror_disk::defaults()))
+            table::write(section, mirror_disk::KEYS.iter(), disk, Some(&mirror_disk::defaults()))
         }
         ResourceKind::Typed(typed) => {
             let of = resource.kind.resource_type();
             typed::write(section, of.map(|of| of.attributes).unwrap_or_default(), typed);
         }
-    }
-}
-
-fn write_floating_ip(section: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
-    let AddressExtras { home, network, devices } = &floating.extras;
-    let with_device = |device: &String| format!("{}%{device}", floating.address);
-    let routed = floating.is_routed(&settings.networks);
-    let address = match &floating.device {
-        Some(device) if routed && device == ROUTED_DEVICE => floating.address.to_string(),
-        Some(device) if !section.presets.contains_key("device") => with_device(device),
-        _ => floating.address.to_string(),
-    };
-    section.text("address", &address);
-    if let Some(home) = home {
-        section.pair_unless_default("", "home", quoted(home.as_str()));
-    }
-    if let Some(network) = network {
-        section.pair_unless_default("", NETWORK, quoted(network.as_str()));
-    }
-    if let Some(device) = floating.device.as_ref().filter(|_| section.presets.contains_key("device")) {
-        section.pair_unless_default("", "device", quoted(device));
-    }
-    let own = network_prefix(floating.address, &settings.networks);
-    let own = own.map(|prefix| prefix.to_string()).unwrap_or_default();
-    if routed {
-        section.pair(ROUTED, "true");
-    }
-    if !routed || section.presets.contains_key("prefix") {
-        section.pair_unless_default(&own, "prefix", floating.prefix.to_string());
-    }
-    if !floating.per_server.is_empty() {
-        let entries = floating.per_server.iter().map(|(server, address)| {
-            let device = devices.get(server).map(|device| format!("%{device}")).unwrap_or_default();
-            (quoted_key(server.as_str()), quoted(&format!("{address}{device}")))
-        });
-        section.table("per_server", entries);
-    }
-}
-
-/// Writes the failure policies; a standalone resource uses `restart_attempts`.
-fn policies(section: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
-    let default = default_start_failure(matches!(resource.kind, ResourceKind::FloatingIp(_)));
-    let start = resource.on_start_failure;
-    let last = |action| quoted(keyword_for(&FINAL_ACTIONS, action));
-    let mut entries = vec![("failovers", start.failovers.to_string()), ("final", last(start.last))];
-    let others_differ = (start.failovers, start.last) != (default.failovers, default.last);
-    if alone || section.presets.contains_key("restart_attempts") {
-        section.pair_unless_default(
-            &default.retries.to_string(),
-            "restart_attempts",
-            start.retries.to_string(),
-        );
-        if others_differ {
-            section.table("on_start_failure", entries);
-        }
-    } else if others_differ || start.retries != default.retries {
-        entries.insert(0, ("retries", start.retries.to_string()));
-        section.table("on_start_failure", entries);
-    }
-    let stop = resource.on_stop_failure;
-    if stop != DEFAULT_STOP_FAILURE {
-        let entries = [("retries", stop.retries.to_string()), ("final", last(stop.last))];
-        section.table("on_stop_failure", entries);
-    }
-    section.time_unless_default(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
-    section.pair_unless_default("0", "failure_threshold", resource.failure_threshold.to_string());
-    section.time_unless_default(Duration::ZERO, "failure_interval", resource.failure_interval);
-    if let Some(response) = resource.on_stray {
-        section.pair_unless_default("", "on_stray", quoted(keyword_for(&ON_STRAY, response)));
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let mut sections = cluster::write(settings);
     for (name, network) in &settings.networks {
         let mut section = TomlSection::named("[[network]]", name.as_str());
-        table::write(&mut section, &network::KEYS, network, None);
+        table::write(&mut section, network::KEYS.iter(), network, None);
         sections.push(section);
     }
     // A number is written only after a gap, which a removed server leaves.

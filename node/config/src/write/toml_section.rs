@@ -1,8 +1,8 @@
 //! One section of a file that is being written: its header, keys and values.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use super::text::{inline, quoted, time};
+use super::text::{inline, quoted};
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,11 +57,6 @@ impl TomlSection {
         if self.presets.get(key).map_or(default, String::as_str) != value {
             self.pair(key, value);
         }
-    }
-
-    /// A duration, unless it is the default.
-    pub(crate) fn time_unless_default(&mut self, default: Duration, key: &str, value: Duration) {
-        self.pair_unless_default(&time(default), key, time(value));
     }
 
     pub(crate) fn table<K: Into<String>>(
