@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tasuki_config::{Code, Problem};
+use tasuki_config::{Code, Problem, form::reference_fields};
 use tasuki_core::types::{ALL_TYPES, LSB, OCF, ROOT};
 
 use super::list::keeps;
@@ -76,8 +76,25 @@ fn keys(text: &str) -> Vec<String> {
     let mut keys = Vec::new();
     for problem in problems(text, Code::UnknownKey) {
         let section = problem.message.split_once(" in ").unwrap().1;
-        keys.extend(expected(&problem).map(|key| format!("{section}: {key}")));
+        let known = expected(&problem).map(str::to_owned).chain(unlisted(text, &problem));
+        keys.extend(known.map(|key| format!("{section}: {key}")));
     }
+    keys
+}
+
+/// The keys that a long list only counts. Those of `[[resource]]` come last, so each is tried in place of the unknown one.
+fn unlisted(text: &str, problem: &Problem) -> Vec<String> {
+    let Some((_, count)) = problem.expected.as_deref().unwrap().split_once(" or one of ") else {
+        return Vec::new();
+    };
+    let mut keys: Vec<String> = reference_fields("definition").into_iter().map(|field| field.key).collect();
+    keys.retain(|key| expected(problem).all(|listed| listed != key));
+    keys.retain(|key| {
+        let text = text.replace("zzzzzzzz", key);
+        let refusals = [Code::UnknownKey, Code::NotOfThisType].map(|code| problems(&text, code)).concat();
+        refusals.iter().all(|refusal| refusal.line != problem.line)
+    });
+    assert_eq!(format!("{} more", keys.len()), count, "{}: {keys:?}", problem.message);
     keys
 }
 
