@@ -31,18 +31,16 @@ fn await_other_owner(cluster: &Cluster, old: usize) -> usize {
     await_some("failover", other).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)))
 }
 
-#[test]
-fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_from_it() {
-    if is_skipped("symlink") {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let link = |server: usize| directory.path().join(SERVERS[server]);
+/// Starts a cluster whose group has a symbolic link in `directory`, named after its server. Then replaces that link
+/// with a file, on which every action of the agent fails. Also returns the group's owner.
+fn start_with_unstoppable_link(directory: &Path, check_interval: &str) -> (Cluster, usize) {
+    let link = |server: usize| directory.join(SERVERS[server]);
     let parameters =
         |server| format!("parameters = {{ link = \"{}\", target = \"/\" }}", link(server).display());
     let mut make = ClusterOptions::new().unwrap();
     make.group = format!(
-        "[[group.resource]]\nname = \"link\"\ntype = \"ocf:heartbeat:symlink\"\ncheck_interval = \"1h\"\n{}\n\
+        "[[group.resource]]\nname = \"link\"\ntype = \"ocf:heartbeat:symlink\"\n\
+         check_interval = \"{check_interval}\"\n{}\n\
          per_server = {{ {} = {{ {} }}, {} = {{ {} }} }}\n",
         parameters(0),
         SERVERS[1],
@@ -52,9 +50,36 @@ fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_
     );
     let cluster = Cluster::start(make).unwrap_or_else(|error| panic!("{error}"));
     let first = cluster.active_and_leader().unwrap().0;
-    // The agent refuses to remove a file that is not its link.
-    fs::remove_file(link(first)).unwrap();
-    fs::write(link(first), "").unwrap();
+    // The replacement is atomic, because a health check may be running, and a missing link counts as stopped.
+    let file = directory.join("file");
+    fs::write(&file, "").unwrap();
+    fs::rename(file, link(first)).unwrap();
+    (cluster, first)
+}
+
+#[test]
+fn r42_a_resource_that_neither_stops_nor_restarts_becomes_a_leftover() {
+    if is_skipped("symlink") {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let (cluster, first) = start_with_unstoppable_link(directory.path(), "1s");
+    let other = (first + 1) % SERVERS.len();
+    let reported = format!("{} could not stop {GROUP}/link: its stop failed", SERVERS[first]);
+    await_output(&cluster, other, &["check"], &reported);
+
+    fs::remove_file(directory.path().join(SERVERS[first])).unwrap();
+    await_output(&cluster, other, &["alert", "list"], "has stopped its leftover resources");
+    cluster.await_whole().unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
+}
+
+#[test]
+fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_from_it() {
+    if is_skipped("symlink") {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let (cluster, first) = start_with_unstoppable_link(directory.path(), "1h");
     cluster.lab().cut(first, &Network::ALL).unwrap();
     let next = await_other_owner(&cluster, first);
     cluster.lab().heal(first, &Network::ALL).unwrap();
@@ -67,7 +92,7 @@ fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_
     assert!(refused.contains("TSK-1506"), "{refused}");
     assert_eq!(cluster.active_and_leader().unwrap().0, next);
 
-    fs::remove_file(link(first)).unwrap();
+    fs::remove_file(directory.path().join(SERVERS[first])).unwrap();
     await_output(&cluster, next, &["alert", "list"], "has stopped its leftover resources");
     cluster.move_to(first).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
 }

@@ -160,6 +160,8 @@ impl Agents {
         request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
+        let ResourceRequest { group, resource, .. } = request;
+        let earlier = self.records.read(group, resource).map_err(record_error)?;
         self.record(request)?;
         let programs = self.programs(request, Call::Start)?;
         let error = match self.launcher.start(program(request, &programs)).await {
@@ -170,8 +172,13 @@ impl Agents {
             Err(error) => error,
         };
         if let Some(refused) = permanent_error(&error) {
-            // The agent refused before it changed anything.
-            self.forget(&request.group, &request.resource).await?;
+            // The agent refused before it changed anything, so an earlier start still needs its own stop command.
+            self.launcher.clean(group, resource).await.map_err(failed)?;
+            match earlier {
+                Some(earlier) => self.records.write(group, resource, earlier.epoch, earlier.content),
+                None => self.records.remove(group, resource),
+            }
+            .map_err(record_error)?;
             return Err(refused);
         }
         if let Err(error) = self.stop_resource(request, remarks).await {

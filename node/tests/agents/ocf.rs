@@ -19,6 +19,8 @@ pub const TESTS: &[Test] = &[
     ("an_agent_runs_is_found_again_and_ends", life),
     ("each_exit_code_of_a_start_means_what_the_contract_says", start_codes),
     ("a_stop_that_fails_is_no_end_whatever_its_code", stop_codes),
+    ("a_refused_restart_does_not_count_as_a_stop", refused_restart),
+    ("a_resource_that_is_down_stops_after_a_refused_start", refused_while_down),
     ("what_was_there_is_adopted_and_what_is_broken_is_stopped_first", adopted),
     ("an_agent_takes_other_parameters_while_it_runs_only_where_it_says_so", reloads),
     ("one_of_an_agents_instances_is_promoted_and_demoted", roles),
@@ -151,6 +153,49 @@ fn stop_codes() {
     }
     server.stop(&thing(&server, &[])).unwrap();
     assert_eq!(server.running(), 0);
+}
+
+/// Exits with `code` from every action, except that `monitor` still reports a resource that is down.
+fn refusing(server: &Server, code: &str) -> ResourceRequest {
+    thing(server, &["parameters.start", "parameters.stop", "parameters.monitor"].map(|name| (name, code)))
+}
+
+fn refused_restart() {
+    if !has_agents() {
+        return;
+    }
+    let server = server();
+    let working = thing(&server, &[]);
+    let uninstalled = order("ocf:test:nobody", &[]);
+    for broken in ["2", "5", "6"].map(|code| refusing(&server, code)).into_iter().chain([uninstalled]) {
+        server.start(&working).unwrap();
+        let error = server.start(&broken).unwrap_err();
+        assert!(matches!(error, AgentError::Unfit(_) | AgentError::Misconfigured(_)), "{error}");
+        assert!(server.path("run/agents/thing").exists(), "the resource is still active");
+        assert!(server.stop(&broken).is_err(), "the stop succeeded after: {error}");
+        // Like the guard, this runs the recorded stop command.
+        server.clean(&broken).unwrap();
+        assert!(!server.path("run/agents/thing").exists());
+        assert_eq!(server.running(), 0);
+    }
+}
+
+fn refused_while_down() {
+    if !has_agents() {
+        return;
+    }
+    let server = server();
+    server.agent("unfit", "exit 5");
+    server.start(&thing(&server, &[])).unwrap();
+    fs::remove_file(server.path("run/agents/thing")).unwrap();
+    let (crashed, never_started) = (refusing(&server, "5"), order("ocf:test:unfit", &[]));
+    for request in [crashed, never_started] {
+        for _ in 0..2 {
+            assert!(matches!(server.start(&request), Err(AgentError::Unfit(_))));
+        }
+        server.stop(&request).unwrap();
+        assert_eq!(server.running(), 0);
+    }
 }
 
 fn adopted() {
