@@ -81,12 +81,12 @@ pub(crate) fn run(cluster: &Cluster, stop: &Stop) -> io::Result<()> {
             let mut harms = harms(server, &cluster.layout);
             // Through the device, whose page cache may have a write that the medium lacks.
             if (is_last || sample % 10 == 0) && fs::read(&server.foreign_drive.device)? != pattern {
-                harms.push(("drive".to_owned(), "was written to"));
+                harms.push(("drive".to_owned(), "was written to".to_owned()));
             }
-            for (name, harm) in harms {
+            for (name, text) in harms {
                 let source = format!("the {name} on {}", server.name());
-                if recorded.insert((source.clone(), harm)) {
-                    let (machine, text) = (BYSTANDERS.to_owned(), harm.to_owned());
+                if recorded.insert((source.clone(), text.clone())) {
+                    let machine = BYSTANDERS.to_owned();
                     cluster.history.record(Event::Output { machine, source, succeeded: false, text });
                 }
             }
@@ -99,15 +99,15 @@ pub(crate) fn run(cluster: &Cluster, stop: &Stop) -> io::Result<()> {
 }
 
 /// The harmed bystanders of a server, and what happened to each.
-fn harms(server: &Machine, layout: &Layout) -> Vec<(String, &'static str)> {
+fn harms(server: &Machine, layout: &Layout) -> Vec<(String, String)> {
     let init = server.init();
     let registered = fs::read_dir(server.path(REGISTRY)).into_iter().flatten().flatten();
     let harmed = registered.filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
         let harm = || match name.as_str() {
-            "mounts" => harm_to_mounts(server, &archive(layout)),
+            "mounts" => harm_to_mounts(server, &archive(layout)).map(str::to_owned),
             "address" => (!server.proc_file("net/fib_trie").contains(&format!("-- {}\n", address(server))))
-                .then_some("was removed"),
+                .then(|| "was removed".to_owned()),
             _ => harm_to_process(server, &fs::read_to_string(entry.path()).ok()?),
         };
         // Twice, because a list in /proc may omit an entry while another one changes.
@@ -119,16 +119,19 @@ fn harms(server: &Machine, layout: &Layout) -> Vec<(String, &'static str)> {
     if server.init() == init { harmed } else { Vec::new() }
 }
 
-fn harm_to_process(server: &Machine, registration: &str) -> Option<&'static str> {
+fn harm_to_process(server: &Machine, registration: &str) -> Option<String> {
     let (pid, cgroup) = registration.strip_suffix('\n')?.split_once(' ')?;
-    let Some(process) = Process::read(server.path("/proc").join(pid)) else { return Some("was killed") };
-    let machine = server.cgroup()?;
-    if process.cgroup()? != machine.join(cgroup) {
-        return Some("was moved to another cgroup");
+    let Some(process) = Process::read(server.path("/proc").join(pid)) else {
+        return Some("was killed".to_owned());
+    };
+    let (machine, current) = (server.cgroup()?, process.cgroup()?);
+    if current != machine.join(cgroup) {
+        let current = current.strip_prefix(&machine).unwrap_or(&current).display();
+        return Some(format!("was moved to cgroup {current}"));
     }
     // A pause freezes the machine's own cgroup.
     (process.is_stopped || process.freezer().is_some_and(|freezer| freezer != machine))
-        .then_some("was frozen")
+        .then(|| "was frozen".to_owned())
 }
 
 fn harm_to_mounts(server: &Machine, archive: &str) -> Option<&'static str> {

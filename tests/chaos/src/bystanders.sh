@@ -16,9 +16,11 @@ register() {
 case $1 in
 instance)
     # It is a service of systemd, except on kiki, where it runs as if started by hand.
-    if [ "$(hostname)" = kiki ]; then
+    if [ "$(hostname)" = kiki ] && [ "${2:-}" != detached ]; then
         mkdir -p /sys/fs/cgroup/session
-        echo 0 >/sys/fs/cgroup/session/cgroup.procs
+        # Only a child may leave the unit's cgroup: systemd attaches the main process again, some time after its fork.
+        (echo 0 >/sys/fs/cgroup/session/cgroup.procs && setsid -f sh "$0" instance detached)
+        exec sleep infinity
     fi
     mkdir -p /var/lib/second
     cd /var/lib/second

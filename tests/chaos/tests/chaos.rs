@@ -99,13 +99,22 @@ mod canaries {
     };
     use tasuki_tests::hosts::await_true;
 
+    /// `None` if the test is skipped.
+    fn verdict_after(round: fn(&Cluster)) -> Option<Verdict> {
+        match run_canary(&Plan { workload: "redis".to_owned(), ..Plan::default() }, round) {
+            Ok(run) => Some(Verdict::of(&run.history)),
+            Err(Error::Failed(error)) => panic!("{error}"),
+            Err(error @ Error::Impossible(_)) => {
+                println!("{error}");
+                None
+            }
+        }
+    }
+
     /// Asserts that for each of `expected`, a line of the verdict has both texts.
     fn is_caught(expected: &[[&str; 2]], sabotage: fn(&Cluster)) {
-        let report = match run_canary(&Plan { workload: "redis".to_owned(), ..Plan::default() }, sabotage) {
-            Ok(run) => Verdict::of(&run.history).to_string(),
-            Err(Error::Failed(error)) => panic!("{error}"),
-            Err(error @ Error::Impossible(_)) => return println!("{error}"),
-        };
+        let Some(verdict) = verdict_after(sabotage) else { return };
+        let report = verdict.to_string();
         for texts in expected {
             let is_reported = report.lines().any(|line| texts.iter().all(|text| line.contains(text)));
             // In lower case, so that the summary does not take a planted violation for a real one.
@@ -136,7 +145,7 @@ mod canaries {
     fn each_harm_to_a_bystander_is_caught() {
         let expected = [
             "instance on kiki was killed",
-            "job-of-shell on kiki was moved",
+            "job-of-shell on kiki was moved to cgroup session",
             "the shell on kiki was frozen",
             "container on kiki was frozen",
             "address on kiki was removed",
@@ -154,6 +163,22 @@ mod canaries {
             cluster.prepare(cluster.machine("kiki"), harm).unwrap();
             cluster.prepare(cluster.machine("lala"), "echo >>/mnt/archive/data").unwrap();
         });
+    }
+
+    /// Repeats the write by which systemd attaches a unit's main process. On a busy host, it comes after the setup.
+    #[test]
+    fn a_late_cgroup_attach_by_systemd_moves_no_bystander() {
+        let verdict = verdict_after(|cluster| {
+            let attach = "cd /sys/fs/cgroup/system.slice/system-bystander.slice
+                for unit in bystander@instance bystander@shell bystander@container; do
+                    systemctl show --property MainPID --value $unit >$unit.service/cgroup.procs
+                done
+                grep -x 0::/session /proc/$(cut -d' ' -f1 /run/bystanders/instance)/cgroup";
+            cluster.prepare(cluster.machine("kiki"), attach).unwrap();
+        });
+        if let Some(verdict) = verdict {
+            assert!(verdict.new.is_empty(), "{verdict}");
+        }
     }
 
     #[test]
