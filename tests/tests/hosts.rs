@@ -48,3 +48,4 @@ mod released;
 mod tutorial_pacemaker;
 mod tutorial_proxy;
 mod tutorial_replication;
+mod tutorial_snapshots;
