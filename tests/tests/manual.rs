@@ -279,3 +279,113 @@ fn only_generated_references_are_long() {
     }
     assert!(long.is_empty(), "pages over {MAX_LINES} lines: {long:#?}");
 }
+
+/// Programs that overwrite or delete data.
+const DESTRUCTIVE_PROGRAMS: [&str; 13] = [
+    "blkdiscard",
+    "cp",
+    "dd",
+    "install",
+    "lvremove",
+    "mkfs",
+    "mv",
+    "pg_restore",
+    "rm",
+    "rsync",
+    "shred",
+    "truncate",
+    "wipefs",
+];
+
+/// Arguments with which another program does so.
+const DESTRUCTIVE_ARGUMENTS: [&str; 12] = [
+    "--accept-loss",
+    "--discard",
+    "--force",
+    "--repair",
+    "cluster recover",
+    "create-md",
+    "mirror force",
+    "rebuild",
+    "restore",
+    "server remove",
+    "snapshot delete",
+    "wipe-md",
+];
+
+/// A comment that consists of these names begins the commands for another shell.
+const MACHINES: [&str; 5] = ["kiki", "lala", "momo", "ruru", "a client"];
+
+/// Whether a simple command is in one of the two lists, or overwrites a file that it names by an absolute path.
+fn is_destructive(command: &str) -> bool {
+    let words: Vec<&str> = command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+    let after_wrapper = words.windows(2).filter(|pair| ["-c", "--", "sudo", "do", "then"].contains(&pair[0]));
+    let mut programs = words.first().into_iter().chain(after_wrapper.map(|pair| &pair[1]));
+    let spaced = format!(" {} ", words.join(" "));
+    programs.any(|program| DESTRUCTIVE_PROGRAMS.contains(&program.split('.').next().unwrap()))
+        || DESTRUCTIVE_ARGUMENTS.iter().any(|arguments| spaced.contains(&format!(" {arguments} ")))
+        || spaced.replace("> ", ">").replace(">/dev/null", "").contains(" >/")
+}
+
+/// The destructive commands of a block that would run even if an earlier command had failed.
+fn unchained_commands(block: &str) -> Vec<String> {
+    let block = block.replace("\\\n", " ");
+    let mut lines = block.lines().map(str::trim);
+    let (mut found, mut ignores_a_failure) = (Vec::new(), false);
+    while let Some(line) = lines.next() {
+        if let Some(comment) = line.strip_prefix('#') {
+            ignores_a_failure &= !comment.trim().split(", ").all(|name| MACHINES.contains(&name));
+            continue;
+        }
+        let code = line.split(" #").next().unwrap().trim_end();
+        for list in code.split(';').filter(|list| !list.is_empty()) {
+            let destructive = list.split(['&', '|']).filter(|command| is_destructive(command));
+            found.extend(destructive.filter(|_| ignores_a_failure).map(|command| command.trim().to_owned()));
+            ignores_a_failure |= !list.ends_with("&&");
+        }
+        if let Some(end) = code.split_once("<<").and_then(|(_, rest)| rest.split_whitespace().next()) {
+            lines.find(|line| *line == end.trim_matches('\''));
+        }
+    }
+    found
+}
+
+/// Readers paste a whole block into a shell, which goes on after a failure. A script with `-e` does not.
+#[test]
+fn no_destructive_command_runs_after_a_failed_one() {
+    let others = ["deploy/README.md", "examples/python/README.md"].map(|name| root().join(name));
+    let others = others.map(|path| (path.clone(), fs::read_to_string(path).unwrap()));
+    let mut unchained = Vec::new();
+    for (path, page) in pages().into_iter().chain(others) {
+        let fenced = page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+        for (language, block) in fenced {
+            if ["sh", "bash"].contains(&language) && !block.starts_with("#!/bin/sh -e\n") {
+                let commands = unchained_commands(block).into_iter();
+                unchained.extend(commands.map(|command| format!("{}: {command}", path.display())));
+            }
+        }
+    }
+    assert!(unchained.is_empty(), "join these to all commands before them with `&&`: {unchained:#?}");
+}
+
+#[test]
+fn a_destructive_command_is_found_unless_all_before_it_are_chained() {
+    for unsafe_block in [
+        "mount a /mnt\nrsync --delete /mnt/ /srv/\n",
+        "cd /srv; rm -r data\n",
+        "stop\n# a remark\ncopy &&\nmkfs.xfs /dev/sdb\n",
+        "stop\nsu - postgres -c \"cp a b\"\n",
+        "stop\ntasuki mirror \\\n    force disk\n",
+        "stop\necho > /etc/file\n",
+    ] {
+        assert_eq!(unchained_commands(unsafe_block).len(), 1, "{unsafe_block}");
+    }
+    for safe_block in [
+        "mount a /mnt &&   # a remark\nrsync --delete /mnt/ /srv/\numount /mnt\n",
+        "# kiki\nstop\n# lala, momo\nrm file\n",
+        "cat <<END &&\ntext\nEND\nrm file\n",
+        "stop\napt-get install nginx >/dev/null\necho >>/etc/file\n",
+    ] {
+        assert!(unchained_commands(safe_block).is_empty(), "{safe_block}");
+    }
+}
