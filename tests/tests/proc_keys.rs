@@ -49,6 +49,27 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+fn remove_mimi(trio: &mut Trio) {
+    trio.servers[2].stop().unwrap();
+    await_true("mimi is down, and taken out", || {
+        Ok(trio.servers[0].tasuki(&["server", "remove", "mimi", "--yes"])?.status.success())
+    })
+    .unwrap();
+}
+
+/// Pushes a configuration that lists mimi, and joins her through lala with an empty disk.
+fn readmit_mimi(trio: &mut Trio, config_file: &str) {
+    fs::remove_dir_all(trio.servers[2].data()).unwrap();
+    await_true("accepted push", || {
+        Ok(trio.servers[1].tasuki(&["config", "push", config_file, "--yes"])?.status.success())
+    })
+    .unwrap();
+    let (lala, token) = (trio.subnet.address(1).to_string(), trio.token("mimi").unwrap());
+    must(&trio.servers[2], &["cluster", "join", &lala, "--token", &token, "--server", "mimi"]);
+    trio.servers[2].start().unwrap();
+    trio.await_whole().unwrap();
+}
+
 #[test]
 fn new_keys_while_everything_runs() {
     let mut trio = Trio::new().unwrap();
@@ -57,12 +78,8 @@ fn new_keys_while_everything_runs() {
     let target = SocketAddr::new(trio.subnet.floating(), 8080);
     let client = Client::start_here(target, Pace::default()).unwrap();
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
-    trio.servers[2].stop().unwrap();
+    remove_mimi(&mut trio);
     let [kiki, lala, _] = &trio.servers[..] else { panic!("there are three") };
-    await_true("mimi is down, and taken out", || {
-        Ok(kiki.tasuki(&["server", "remove", "mimi", "--yes"]).unwrap().status.success())
-    })
-    .unwrap();
     let (dir, address) = (trio.folder().to_owned(), trio.subnet.address(1).to_string());
     let (mei, old) = (dir.join("mei"), dir.join("old"));
     let (mei, old) = (mei.to_str().unwrap(), old.to_str().unwrap());
@@ -99,19 +116,17 @@ fn new_keys_while_everything_runs() {
     await_true("the old certificate is refused", || Ok(called(lala, old, &["cluster", "status"]).is_err()))
         .unwrap();
 
-    // The new keys survive a restart, and other servers can join.
+    // Another server can join under the new keys.
+    let config = trio.file("again.toml", &config).unwrap();
+    readmit_mimi(&mut trio, &config);
+
+    // They survive a restart, after which lala can still admit a server. The other two keep the quorum meanwhile:
+    // without it the lease would expire, and only root's freezer would save the service's process.
     trio.servers[1].stop().unwrap();
     trio.servers[1].start().unwrap();
-    fs::remove_dir_all(trio.servers[2].data()).unwrap();
-    let config = trio.file("again.toml", &config).unwrap();
-    await_true("lala is back", || {
-        Ok(trio.servers[1].tasuki(&["config", "push", &config, "--yes"]).unwrap().status.success())
-    })
-    .unwrap();
-    let token = trio.token("mimi").unwrap();
-    must(&trio.servers[2], &["cluster", "join", &address, "--token", &token, "--server", "mimi"]);
-    trio.servers[2].start().unwrap();
     trio.await_whole().unwrap();
+    remove_mimi(&mut trio);
+    readmit_mimi(&mut trio, &config);
 
     let after = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     assert_eq!((&after.server, after.pid), (&before.server, before.pid), "the same process");
