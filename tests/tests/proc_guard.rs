@@ -17,6 +17,18 @@ const AT_MOST: u64 = 8 << 20;
 /// Libraries that only the node needs. A library that can panic leaves its path in the binary.
 const OF_THE_NODE: [&str; 6] = ["/openraft-", "/sled-", "/tonic-", "/rustls-", "/zbus-", "/clap_builder-"];
 
+/// A directory with only these of the built programs. They are large, so they are copied only if the build belongs to
+/// another user, who alone may link to them.
+fn install(names: &[&str]) -> tempfile::TempDir {
+    let program = program().unwrap();
+    let directory = tempfile::tempdir_in(program.parent().unwrap()).or_else(|_| tempfile::tempdir()).unwrap();
+    for name in names {
+        let (built, installed) = (program.with_file_name(name), directory.path().join(name));
+        fs::hard_link(&built, &installed).or_else(|_| fs::copy(&built, &installed).map(drop)).unwrap();
+    }
+    directory
+}
+
 /// The loaded size of a binary, from its ELF64 program headers.
 fn loaded(program: &Path) -> u64 {
     const LOAD: u64 = 1;
@@ -79,11 +91,8 @@ fn programs_start_through_the_small_executable_only_if_the_guard_runs_that_file(
     });
     let (mut trio, program) = (Trio::new().unwrap(), program().unwrap());
     let server = single(&mut trio, &groups.concat());
-    let installed = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
+    let installed = install(&["tasuki", "tasuki-guard"]);
     let files = ["tasuki", "tasuki-guard"].map(|name| installed.path().join(name));
-    for file in &files {
-        fs::hard_link(program.with_file_name(file.file_name().unwrap()), file).unwrap();
-    }
     server.start_by(&files[0]).unwrap();
     await_up(server);
     let tasuki = |args: &[&str]| succeeded(&server.tasuki(args)?);
@@ -141,10 +150,8 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     server.stop().unwrap();
 
     // Only the main binary was copied.
-    let program = program().unwrap();
-    let alone = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
+    let alone = install(&["tasuki"]);
     let copy = alone.path().join("tasuki");
-    fs::hard_link(&program, &copy).unwrap();
     server.start_by(&copy).unwrap();
     let guard = await_up(server);
     assert_eq!(runs(guard), "tasuki");
