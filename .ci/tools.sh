@@ -13,10 +13,14 @@ arping iputils-arping
 bc bc
 unshare util-linux
 nsenter util-linux
+setpriv util-linux
 mount mount
 losetup mount
 mkfs.ext4 e2fsprogs
 ps procps
+fuser psmisc
+gawk gawk
+perl perl
 python3 python3
 curl curl
 nbdinfo libnbd-bin

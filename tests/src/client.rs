@@ -22,7 +22,7 @@ use tokio::{
 };
 
 pub use self::history::{Gap, History, Overlap};
-use crate::{failure::TWO_OWNERS, network::Machine};
+use crate::{diagnosis::timed_out, failure::TWO_OWNERS, network::Machine};
 
 /// The demo service's identity: one line of JSON in the response body.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -121,7 +121,8 @@ impl Client {
         History::new(lock(&self.samples).clone())
     }
 
-    /// Waits up to `limit` for a response that satisfies `accept`, to a request sent from now on.
+    /// Waits up to `limit` for a response that satisfies `accept`, to a request sent from now on. If none comes,
+    /// prints the cluster's own reason.
     #[must_use]
     pub fn wait_for(&self, limit: Duration, accept: impl Fn(&Answer) -> bool) -> Option<Sample> {
         let start = Instant::now();
@@ -138,6 +139,7 @@ impl Client {
             }
             std::thread::sleep(Duration::from_millis(1));
         }
+        timed_out(format!("the client got no fitting answer within {limit:?}"));
         None
     }
 

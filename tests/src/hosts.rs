@@ -49,7 +49,10 @@ pub use self::{
     health::is_only_jitter,
     make::{ClusterOptions, Groups, Version, build_for_benchmark, program, programs},
 };
-use crate::network::{Lab, Network, Process, floating_v4};
+use crate::{
+    diagnosis::{Registration, timed_out},
+    network::{Lab, Network, Process, floating_v4},
+};
 
 /// The first server is the group's home.
 pub const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
@@ -84,6 +87,7 @@ pub struct Cluster {
     guards: Mutex<Vec<Option<Child>>>,
     versions: Mutex<Vec<Version>>,
     formation: Formation,
+    registrations: Vec<Registration>,
 }
 
 impl Cluster {
@@ -101,7 +105,8 @@ impl Cluster {
     /// Creates the machines and the configuration without starting Tasuki.
     pub fn prepare(make: ClusterOptions) -> io::Result<Self> {
         let zero = Duration::ZERO;
-        let cluster = Self {
+        let mut cluster = Self {
+            registrations: Vec::new(),
             guards: Mutex::new((0..make.servers).map(|_| None).collect()),
             versions: Mutex::new(vec![Version::of(&make); make.servers]),
             formation: Formation { first: zero, all: zero },
@@ -109,6 +114,8 @@ impl Cluster {
             lab: Arc::new(Lab::start(&NAMES[..make.servers])?),
             make,
         };
+        let register = |server| Registration::new(NAMES[server], cluster.data(server), cluster.log(server));
+        cluster.registrations = (0..cluster.size()).map(register).collect();
         fs::write(cluster.config_file(), cluster.config())?;
         Ok(cluster)
     }
@@ -354,9 +361,7 @@ impl Cluster {
             match missing {
                 None => return Ok(()),
                 Some(what) if began.elapsed() > LIMIT => {
-                    return Err(io::Error::other(format!(
-                        "the cluster is not whole within {LIMIT:?}: {what}"
-                    )));
+                    return Err(timed_out(format!("the cluster is not whole within {LIMIT:?}: {what}")));
                 }
                 Some(_) => std::thread::sleep(poll_interval(began)),
             }
@@ -460,15 +465,24 @@ pub fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -
 }
 
 /// Polls for a value for up to [`LIMIT`].
-pub fn await_some<T>(what: &str, mut poll: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
+pub fn await_some<T>(what: &str, poll: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
+    await_some_within(LIMIT, what, poll)
+}
+
+/// Polls for a value for up to `limit`. After that, the error gives the cluster's own reason.
+pub fn await_some_within<T>(
+    limit: Duration,
+    what: &str,
+    mut poll: impl FnMut() -> io::Result<Option<T>>,
+) -> io::Result<T> {
     let began = Instant::now();
     loop {
         let asked = Instant::now();
         if let Some(found) = poll()? {
             return Ok(found);
         }
-        if began.elapsed() > LIMIT {
-            return Err(io::Error::other(format!("no {what} within {LIMIT:?}")));
+        if began.elapsed() > limit {
+            return Err(timed_out(format!("no {what} within {limit:?}")));
         }
         // A poll that runs programs must leave most of the processor to the cluster that it waits for.
         std::thread::sleep(poll_interval(began).max((asked.elapsed() * 3).min(LONGEST_POLL_INTERVAL)));

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::network::Lab;
+use crate::{diagnosis::timed_out, network::Lab};
 
 /// The connection timeout before a retry.
 const CONNECT: Duration = Duration::from_millis(300);
@@ -58,7 +58,7 @@ impl Writer {
         let (began, wanted) = (Instant::now(), self.count() + more);
         while self.count() < wanted {
             if began.elapsed() > limit {
-                return Err(io::Error::other(format!("no {more} more lines within {limit:?}")));
+                return Err(timed_out(format!("no {more} more lines within {limit:?}")));
             }
             thread::sleep(PAUSE);
         }

@@ -2,9 +2,11 @@
 
 pub mod browser;
 pub mod client;
+pub mod diagnosis;
 pub mod failure;
 pub mod hosts;
 pub mod ledger;
+pub mod needs;
 pub mod network;
 pub mod numbers;
 pub mod process;

@@ -24,6 +24,7 @@ use nix::{
 };
 
 use crate::{
+    diagnosis::{Registration, timed_out},
     hosts::{GROUP, LIMIT, SERVERS, calls::Calls, program},
     network,
 };
@@ -161,13 +162,15 @@ pub struct Server {
     data: PathBuf,
     guard: Option<Child>,
     settings: Vec<(&'static str, String)>,
+    _registration: Registration,
 }
 
 impl Server {
     /// The data directory is created on first use.
     #[must_use]
     pub fn new(name: &str, data: PathBuf) -> Self {
-        Self { name: name.to_owned(), data, guard: None, settings: Vec::new() }
+        let registration = Registration::new(name, data.clone(), log_file(&data));
+        Self { name: name.to_owned(), data, guard: None, settings: Vec::new(), _registration: registration }
     }
 
     /// Sets an environment variable from the next start, as `/etc/default/tasuki` would.
@@ -196,7 +199,7 @@ impl Server {
 
     /// Starts the guard from another binary.
     pub fn start_by(&mut self, program: &Path) -> io::Result<()> {
-        let log = OpenOptions::new().create(true).append(true).open(self.log_file())?;
+        let log = OpenOptions::new().create(true).append(true).open(log_file(&self.data))?;
         let mut command = Command::new(program);
         command.arg("--data").arg(&self.data).args(["guard", "--no-power"]);
         command.envs(self.settings.iter().map(|(variable, value)| (variable, value)));
@@ -235,12 +238,12 @@ impl Server {
     /// The log of the guard and the node.
     #[must_use]
     pub fn log(&self) -> String {
-        fs::read_to_string(self.log_file()).unwrap_or_default()
+        fs::read_to_string(log_file(&self.data)).unwrap_or_default()
     }
+}
 
-    fn log_file(&self) -> PathBuf {
-        self.data.with_extension("log")
-    }
+fn log_file(data: &Path) -> PathBuf {
+    data.with_extension("log")
 }
 
 impl Drop for Server {
@@ -334,7 +337,9 @@ impl Trio {
             });
             match missing {
                 None => return Ok(()),
-                Some(what) if began.elapsed() > LIMIT => return Err(io::Error::other(what)),
+                Some(what) if began.elapsed() > LIMIT => {
+                    return Err(timed_out(format!("the cluster is not whole within {LIMIT:?}: {what}")));
+                }
                 Some(_) => std::thread::sleep(crate::hosts::poll_interval(began) * 2),
             }
         }

@@ -15,6 +15,10 @@ use nix::{
     unistd::Pid,
 };
 
+/// Prints the cluster's verdict and status, bounded in time and size.
+const CLUSTER_STATE: &str = "command -v tasuki >/dev/null && \
+    for command in check status; do timeout 5 tasuki $command 2>&1 | head -n 60 | cut -c -400; done";
+
 const SUITE: &str = "bookworm";
 
 /// Builds a Debian with systemd, dbus and `packages` once, as `folder/name`. `TASUKI_SYSTEMD_ROOT` names an
@@ -132,7 +136,8 @@ impl SystemdContainer {
         assert!(written.is_ok(), "{path}: {written:?}");
     }
 
-    /// Polls a condition. Panics after a minute, with the logs of the container's services.
+    /// Polls a condition. Panics after a minute, with the logs of the container's services, and with the
+    /// state of the cluster if the container is one of its servers.
     pub fn until(&self, what: &str, is: impl Fn() -> bool) {
         self.within(Duration::from_secs(60), what, is);
     }
@@ -143,7 +148,9 @@ impl SystemdContainer {
         while !is() {
             if began.elapsed() > limit {
                 let log = self.sh("journalctl -o cat | tail -n 80");
-                panic!("{}: never: {what}\n{}", self.name, log.unwrap_or_else(|error| error));
+                let [state, log] =
+                    [self.sh(CLUSTER_STATE), log].map(|text| text.unwrap_or_else(|error| error));
+                panic!("{}: never: {what}\n{state}\n{log}", self.name);
             }
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -11,6 +11,7 @@ use std::{
 use nix::sys::signal::Signal;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, shared_disk::SharedDisk},
+    needs::{missing_for_agents, missing_program, skips},
     network::{Lab, Network},
 };
 
@@ -35,10 +36,7 @@ fn add(cluster: &Cluster, address: &str) -> Output {
 
 #[test]
 fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
-    let agent = Path::new("/usr/lib/ocf/resource.d/heartbeat/IPaddr2");
-    let missing = (!agent.exists()).then(|| format!("{} is not installed", agent.display()));
-    if let Some(why) = Lab::impossible().or(missing) {
-        println!("skipped, because {why}");
+    if skips(Lab::impossible().or_else(|| missing_for_agents(&["IPaddr2"]))) {
         return;
     }
     let cluster = Cluster::prepare(ClusterOptions::new().unwrap()).unwrap().form().unwrap();
@@ -126,12 +124,12 @@ check_interval = "1s"
 
 #[test]
 fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts() {
-    let needed =
-        ["Filesystem", "mysql", "nginx"].map(|name| format!("/usr/lib/ocf/resource.d/heartbeat/{name}"));
-    let programs = ["/usr/sbin/mariadbd", "/usr/sbin/nginx", "/usr/bin/curl"].map(str::to_owned);
-    let missing = needed.into_iter().chain(programs).find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    let agents = || missing_for_agents(&["Filesystem", "mysql", "nginx"]);
+    if skips(
+        Lab::impossible()
+            .or_else(agents)
+            .or_else(|| missing_program(&["mkfs.ext4", "mountpoint", "mysql", "curl"])),
+    ) {
         return;
     }
     let dir = tempfile::Builder::new().prefix("tasuki-agents-").tempdir().unwrap();

@@ -1,14 +1,12 @@
 //! Debian's `ethmonitor` sets a server attribute through the shims, and a placement rule follows it.
 
-use std::path::Path;
-
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true},
+    needs::{missing_for_agents, skips},
     network::Lab,
 };
 
-const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/ethmonitor";
 const ATTRIBUTE: &str = "ethmonitor-uplink";
 const CONFIG: &str = r#"
 [[resource]]
@@ -32,9 +30,7 @@ wait = false
 
 #[test]
 fn a_group_leaves_a_server_whose_link_ethmonitor_reports_down() {
-    let missing = [AGENT, "/usr/bin/bc"].into_iter().find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    if skips(Lab::impossible().or_else(|| missing_for_agents(&["ethmonitor"]))) {
         return;
     }
     let options = ClusterOptions::new().unwrap();

@@ -7,6 +7,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Command
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true, session::EchoService},
+    needs::{missing_for_agents, skips},
     network::{
         Lab, Network,
         presence::{Activity, control_group},
@@ -414,9 +415,8 @@ fn r49_a_server_whose_stop_fails_leaves_no_address_behind() {
 
 #[test]
 fn an_agent_has_the_same_variables_in_its_checks_and_probes() {
-    let agent = "/usr/lib/ocf/resource.d/heartbeat/anything";
-    if !fs::exists(agent).unwrap() {
-        return println!("skipped, because {agent} is not installed");
+    if skips(missing_for_agents(&["anything"])) {
+        return;
     }
     let Some(it) = Fixture::new() else { return };
     let (calls, pid_file) = (it.path("calls"), it.path("agent.pid"));

@@ -4,14 +4,12 @@ use std::{fs, path::Path};
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, floating},
+    needs::{missing_for_agents, skips},
     network::{Lab, Network},
 };
 
 fn is_skipped(agent: &str) -> bool {
-    let agent = Path::new("/usr/lib/ocf/resource.d/heartbeat").join(agent);
-    let why =
-        Lab::impossible().or((!agent.exists()).then(|| format!("{} is not installed", agent.display())));
-    why.inspect(|why| println!("skipped, because {why}")).is_some()
+    skips(Lab::impossible().or_else(|| missing_for_agents(&[agent])))
 }
 
 /// Standard output and standard error of a command.

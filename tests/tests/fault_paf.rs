@@ -6,6 +6,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
+    needs::{missing_for_agents, missing_program, skips},
     network::Lab,
 };
 
@@ -187,10 +188,12 @@ fn shell(dir: &Path, lines: &str) -> Result<(), String> {
 
 #[test]
 fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
-    let needed = ["/usr/lib/ocf/resource.d/heartbeat/pgsqlms".to_owned(), format!("{POSTGRES}/initdb")];
-    let missing = needed.iter().find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    let initdb = format!("{POSTGRES}/initdb");
+    if skips(
+        Lab::impossible()
+            .or_else(|| missing_for_agents(&["pgsqlms"]))
+            .or_else(|| missing_program(&[&initdb, "su"])),
+    ) {
         return;
     }
     let all = Databases::new();

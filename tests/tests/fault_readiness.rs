@@ -2,13 +2,13 @@
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some},
+    needs::{missing_program, skips},
     network::Lab,
 };
 
 #[test]
 fn a_firewall_that_spares_only_established_connections_is_reported_and_stops_nothing() {
-    if let Some(why) = Lab::impossible() {
-        println!("skipped, because {why}");
+    if skips(Lab::impossible().or_else(|| missing_program(&["nft"]))) {
         return;
     }
     let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();

@@ -1,9 +1,10 @@
 //! A push or a shutdown is refused if it would harm a running service, and accepted otherwise.
 
-use std::{fs, net::IpAddr, path::Path};
+use std::{fs, net::IpAddr};
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_true, witness::Witness},
+    needs::{missing_for_agents, skips},
     network::{Lab, floating_v4},
 };
 
@@ -76,14 +77,7 @@ fn a_running_group_gets_no_address_that_a_foreign_host_has() {
 
 #[test]
 fn an_agent_refuses_a_push_only_for_new_parameters_that_it_can_judge() {
-    if !["/usr/sbin/nginx", "/usr/lib/ocf/resource.d/heartbeat/nginx"]
-        .iter()
-        .all(|path| Path::new(path).exists())
-    {
-        println!("skipped, because nginx or its agent is not installed");
-        return;
-    }
-    if !possible() {
+    if skips(Lab::impossible().or_else(|| missing_for_agents(&["nginx"]))) {
         return;
     }
     let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();

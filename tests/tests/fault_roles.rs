@@ -12,6 +12,7 @@ use std::{
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
+    needs::{missing_for_agents, missing_program, skips},
     network::{Lab, Network},
 };
 
@@ -71,10 +72,7 @@ check_interval = "3s"
 
 #[test]
 fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
-    let needed = ["/usr/lib/ocf/resource.d/heartbeat/redis", "/usr/bin/redis-server"];
-    let missing = needed.into_iter().find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    if skips(Lab::impossible().or_else(|| missing_for_agents(&["redis"]))) {
         return;
     }
     let directory = tempfile::Builder::new().prefix("tasuki-redis-").tempdir().unwrap();
@@ -257,10 +255,10 @@ fn new_databases(dir: &Path) {
 
 #[test]
 fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() {
-    let needed = ["/usr/lib/ocf/resource.d/heartbeat/pgsql".to_owned(), format!("{POSTGRES}/initdb")];
-    let missing = needed.iter().find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    let initdb = format!("{POSTGRES}/initdb");
+    if skips(
+        Lab::impossible().or_else(|| missing_for_agents(&["pgsql"])).or_else(|| missing_program(&[&initdb])),
+    ) {
         return;
     }
     let dir = tempfile::Builder::new().prefix("tasuki-pg-").tempdir().unwrap();
@@ -348,10 +346,11 @@ check_interval = "3s"
 
 #[test]
 fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_the_others_wrote() {
-    let needed = ["/usr/lib/ocf/resource.d/heartbeat/galera", "/usr/sbin/mariadbd", GALERA, "/usr/bin/rsync"];
-    let missing = needed.into_iter().find(|path| !Path::new(path).exists());
-    if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {
-        println!("skipped, because {why}");
+    if skips(
+        Lab::impossible()
+            .or_else(|| missing_for_agents(&["galera"]))
+            .or_else(|| missing_program(&[GALERA, "mysql_install_db"])),
+    ) {
         return;
     }
     let dir = tempfile::Builder::new().prefix("tasuki-galera-").tempdir().unwrap();

@@ -5,6 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, SERVERS, await_true},
+    needs::{missing_for_agents, skips},
     network::Lab,
 };
 
@@ -94,9 +95,7 @@ impl Scene {
 
 #[test]
 fn an_agents_stray_is_critical_and_not_doubled_until_it_is_stopped_on_request() {
-    let agent = "/usr/lib/ocf/resource.d/heartbeat/anything";
-    if !fs::exists(agent).unwrap() {
-        println!("skipped, because {agent} is not installed");
+    if skips(missing_for_agents(&["anything"])) {
         return;
     }
     let Some(scene) = Scene::new() else { return };

@@ -38,6 +38,7 @@ mod fault_roles;
 mod fault_shared_disk;
 mod fault_strays;
 mod fault_systemd;
+mod fault_timeouts;
 mod fault_upgrade;
 mod fault_vote_elsewhere;
 mod fault_witness;

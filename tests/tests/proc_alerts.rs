@@ -20,6 +20,7 @@ use nix::{
 use serde_json::Value;
 use tasuki_tests::{
     hosts::await_true,
+    needs::{missing_program, skips},
     process::{Server, Trio, succeeded, web},
 };
 
@@ -239,6 +240,9 @@ fn a_real_mail_server_takes_them_after_a_log_in_and_markup_stays_text() {
     };
     if !geteuid().is_root() {
         return println!("skipped, because Exim gives its mailbox away only as root");
+    }
+    if skips(missing_program(&["python3"])) {
+        return;
     }
     let mut trio = Trio::new().unwrap();
     let start_command = "[\"sh\", \"-c\", \"echo 'it is <b>bold</b> & Å' >&2; exit 1\"]";

@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{GROUP, LIMIT, await_some, program},
+    needs::{missing_for_agents, skips},
     process::{Trio, succeeded, web},
 };
 
@@ -196,7 +197,7 @@ fn unusable_devices_are_refused_before_there_is_a_cluster() {
 
 #[test]
 fn ocf_values_that_contradict_the_metadata_are_warnings() {
-    if !is_installed("/usr/lib/ocf/resource.d/heartbeat/Filesystem") {
+    if skips(missing_for_agents(&["Filesystem"])) {
         return;
     }
     let mut trio = Trio::new().unwrap();

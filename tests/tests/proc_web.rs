@@ -12,6 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use tasuki_tests::{
     browser::Browser,
     hosts::await_some,
+    needs::{missing_program, skips},
     process::{Server, Trio, succeeded, web},
 };
 
@@ -60,8 +61,7 @@ impl Drop for Proxy {
 
 #[test]
 fn a_plain_nginx_serves_it_and_the_builder_keeps_its_draft() {
-    if Command::new("nginx").arg("-v").output().is_err() {
-        println!("skipped, because nginx is missing");
+    if skips(missing_program(&["nginx", "curl"])) {
         return;
     }
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return };

@@ -25,6 +25,7 @@ mod proc_metrics;
 mod proc_probes;
 mod proc_requests;
 mod proc_single;
+mod proc_timeouts;
 mod proc_timing;
 mod proc_vote;
 mod proc_web;

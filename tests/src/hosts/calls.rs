@@ -55,6 +55,13 @@ impl Calls {
         })
     }
 
+    /// A group's last failures, newest last, one sentence each.
+    pub fn failures(&self, data: &Path, group: &str) -> io::Result<Vec<String>> {
+        let request = wire::ExplainGroupRequest { group: group.to_owned() };
+        let answer = self.call(async { GroupClient::new(channel(data).await?).explain(request).await })?;
+        Ok(answer.failures)
+    }
+
     /// The latest incidents, without their outages and alerts.
     pub fn incidents(&self, data: &Path) -> io::Result<Vec<wire::IncidentRecord>> {
         let request = wire::ListIncidentsRequest::default();

@@ -22,7 +22,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::network::Lab;
+use crate::{diagnosis::timed_out, network::Lab};
 
 /// Concurrent clients.
 const CLIENTS: &str = "4";
@@ -140,7 +140,7 @@ impl Bench {
                     return Ok(longest);
                 }
             } else if began.elapsed() > limit {
-                return Err(io::Error::other(format!("no {more} more commits within {limit:?}")));
+                return Err(timed_out(format!("no {more} more commits within {limit:?}")));
             }
             thread::sleep(POLL_INTERVAL);
         }

@@ -15,6 +15,7 @@ use tasuki_tests::{
         ClusterOptions, SERVERS, await_some, await_true, postgres,
         replicated::{ReplicatedDatabase, UnderTasuki},
     },
+    needs::missing_program,
     network::{Lab, Network},
 };
 
@@ -67,7 +68,8 @@ impl Stage {
 
     pub fn form_with(options: ClusterOptions) -> Option<Self> {
         let no_postgres = || postgres::programs().is_none().then(|| "PostgreSQL is not installed".to_owned());
-        if let Some(why) = Lab::impossible().or_else(no_postgres) {
+        let no_tool = || missing_program(&["curl", "fsfreeze", "mkfs.ext4", "openssl", "python3", "setpriv"]);
+        if let Some(why) = Lab::impossible().or_else(no_postgres).or_else(no_tool) {
             println!("skipped, because {why}");
             return None;
         }
