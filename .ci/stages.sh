@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # The stages of the tests, which .config/nextest.toml defines. Sourced by .ci/run and .ci/tests.
 
-ci_stages=(computing waiting timing chaos other)
+# `without-root` has no profile of its own: it runs the tests of `waiting` as an ordinary user.
+ci_stages=(computing without-root waiting timing chaos other)
 whole_stages=(load disk-load seeds upgrades containers machines)
 
 is_stage() { [[ $1 != *" "* && " ${ci_stages[*]} ${whole_stages[*]} " == *" $1 "* ]]; }
