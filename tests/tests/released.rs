@@ -12,6 +12,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tasuki_tests::{
+    diagnosis::Registration,
     hosts::{await_true, mirrored::MirroredCluster, program},
     network::machine::Machine,
     process::succeeded,
@@ -23,10 +24,10 @@ const RELEASED_DIR: &str = "/tmp/tasuki-released";
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 /// When the viewer's certificate in the 0.1.0 archive expires, in seconds since 1970.
 const CERTIFICATE_ENDS: u64 = 1_828_828_800;
-/// Shortly before the servers of the level-10 archive renew their certificates, in the last third of their year.
-const LEVEL_10_SERVERS_RENEW: u64 = 1_819_000_000;
-/// The same for its clients' certificates, which last 3,000 days.
-const LEVEL_10_CLIENTS_RENEW: u64 = 1_970_000_000;
+/// Shortly before the servers of the later archives begin to renew their certificates, in the last third of their year.
+const SERVERS_RENEW: u64 = 1_819_000_000;
+/// The same for their clients' certificates, which last 3,000 days.
+const CLIENTS_RENEW: u64 = 1_970_000_000;
 
 /// One archive at a time: removing [`RELEASED_DIR`] would detach the other test's mount on it.
 static PLACE_IN_USE: Mutex<()> = Mutex::new(());
@@ -39,6 +40,8 @@ fn before(seconds_since_1970: u64) -> bool {
 struct Opened {
     machine: Machine,
     guards: Vec<Child>,
+    /// For the diagnosis of a wait that times out.
+    _registrations: [Registration; 3],
     dir: TempDir,
     _dir_lock: MutexGuard<'static, ()>,
 }
@@ -46,6 +49,11 @@ struct Opened {
 impl Opened {
     /// Starts the servers of an archive and waits for their groups. `None` if the test has to be skipped.
     fn start(release: &str) -> Option<Self> {
+        Self::start_with_maintenance(release, None)
+    }
+
+    /// The same for an archive that has a group in maintenance. That group starts only once the maintenance is ended.
+    fn start_with_maintenance(release: &str, group: Option<&str>) -> Option<Self> {
         let unpacks = Command::new("zstd").arg("--version").output().is_ok();
         if let Some(why) =
             MirroredCluster::impossible().or((!unpacks).then(|| "zstd is not installed".to_owned()))
@@ -64,7 +72,10 @@ impl Opened {
         let machine = Machine::switch_on(None).unwrap();
         let mount = machine.command("mount").arg("--bind").arg(dir.path()).arg(RELEASED_DIR).output();
         succeeded(&mount.unwrap()).unwrap();
-        let mut opened = Self { machine, guards: Vec::new(), dir, _dir_lock: dir_lock };
+        let _registrations = SERVERS.map(|server| {
+            Registration::new(server, dir.path().join(server), dir.path().join(format!("{server}.log")))
+        });
+        let mut opened = Self { machine, guards: Vec::new(), _registrations, dir, _dir_lock: dir_lock };
         for server in SERVERS {
             let log = fs::File::create(opened.dir.path().join(format!("{server}.log"))).unwrap();
             let mut guard = opened.command(server);
@@ -73,6 +84,12 @@ impl Opened {
                 .arg(Path::new(RELEASED_DIR).join(format!("run-{server}")));
             guard.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
             opened.guards.push(guard.spawn().unwrap());
+        }
+        if let Some(group) = group {
+            let status = || succeeded(&opened.ask(&["group", "status", group])).unwrap_or_default();
+            await_true("stored maintenance", || Ok(status().to_lowercase().contains("maintenance"))).unwrap();
+            let end = || opened.ask(&["group", "maintenance", group, "--end"]);
+            await_true("quorum to end the maintenance", || Ok(end().status.success())).unwrap();
         }
         opened.await_whole();
         Some(opened)
@@ -294,16 +311,35 @@ fn json_may_grow_but_not_lose_or_change_anything() {
 #[test]
 fn data_of_registry_level_10_opens_without_loss() {
     let Some(cluster) = Opened::start("level-10") else { return };
+    assert_groups(&cluster, &[]);
+    assert_nothing_is_lost(&cluster);
+}
+
+#[test]
+fn data_of_0_2_0_opens_without_loss() {
+    let Some(cluster) = Opened::start_with_maintenance("0.2.0", Some("pinned")) else { return };
+    assert_groups(&cluster, &["pinned", "store"]);
+    let (old, new) = (cluster.kept_json("incidents.json"), cluster.json(&["incident", "list"]));
+    assert!(contained(&old, &new), "an incident is lost or has changed:\n{old}\nnow:\n{new}");
+    assert_nothing_is_lost(&cluster);
+}
+
+/// `further` are the groups that the level-10 archive does not have.
+fn assert_groups(cluster: &Opened, further: &[&str]) {
     let status = cluster.json(&["cluster", "status"]);
     let groups = status["groups"].as_array().unwrap().iter().map(|group| group["name"].as_str().unwrap());
     let expected = ["batch", "dummy#1", "ledger", "queue#1", "queue#2", "report#1", "web"];
-    assert_eq!(groups.collect::<BTreeSet<_>>(), expected.into());
+    assert_eq!(groups.collect::<BTreeSet<_>>(), expected.iter().chain(further).copied().collect());
     assert!(contained(&json!([{"name": "batch", "state": "offline"}]), &status["groups"]), "{status:#}");
+}
+
+/// Checks all that the archives from level 10 on have in common, and then changes the cluster.
+fn assert_nothing_is_lost(cluster: &Opened) {
     cluster.assert_files(2);
 
     let mut certificates = cluster.kept_json("certificates.json");
     certificates["certificates"].as_array_mut().unwrap().retain(|certificate| {
-        before(if certificate["role"] == "server" { LEVEL_10_SERVERS_RENEW } else { LEVEL_10_CLIENTS_RENEW })
+        before(if certificate["role"] == "server" { SERVERS_RENEW } else { CLIENTS_RENEW })
     });
     for (old, command) in [
         (cluster.kept_json("history.json"), &["history", "-n", "4000"][..]),
@@ -325,7 +361,7 @@ fn data_of_registry_level_10_opens_without_loss() {
     let token = cluster.stdout_of(&["lock", "nightly", "--", "sh", "-c", "echo $TASUKI_LOCK_TOKEN"]);
     assert!(token.trim().parse::<u64>().unwrap() > old_token, "{token}");
 
-    if before(LEVEL_10_CLIENTS_RENEW) {
+    if before(CLIENTS_RENEW) {
         succeeded(&cluster.status_as("mei")).unwrap();
     }
     assert!(!cluster.status_as("gone").status.success(), "a revoked certificate was accepted");

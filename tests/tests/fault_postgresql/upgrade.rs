@@ -1,7 +1,7 @@
-//! The upgrade from the previous release, whose agent is a Python program in `ocf/` beside its binary.
+//! The upgrade from an earlier release, whose agent is in `ocf/` beside its binary. In 0.1.0 that is a Python program.
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -48,7 +48,12 @@ fn the_earlier_agent_is_replaced_without_a_restart_of_postgresql() {
         let before = started();
         stage.database.cluster().node(server).unwrap().signal(Signal::SIGKILL).unwrap();
         until("the new supervisor", || {
-            !stage.lab().processes(server, &["__postgresql", "supervise"]).unwrap().is_empty()
+            // The link of a process whose executable was replaced ends in "(deleted)".
+            let supervisors = stage.lab().processes(server, &["__postgresql", "supervise"]).unwrap();
+            supervisors.iter().any(|supervisor| {
+                fs::read_link(format!("/proc/{}/exe", supervisor.pid))
+                    .is_ok_and(|exe| exe.ends_with("tasuki"))
+            })
         });
         stage.database.cluster().await_whole().unwrap();
         stage.write();
