@@ -97,6 +97,15 @@ impl Lifecycle {
         self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
     }
 
+    /// Whether a failed resource must be stopped before it starts again, because a push has changed it since its start.
+    /// It may still be active, and only a stop with its old settings can end that (R47). A program without a stop
+    /// command is killed by its next start anyway.
+    pub(super) fn needs_stop_before_start(&self, name: &ResourceName) -> bool {
+        let kind = self.config.resources.get(name).map(|config| &config.kind);
+        !matches!(kind, Some(ResourceKind::Exec(exec)) if exec.stop.is_none())
+            && changes(&self.config, &self.wanted, &self.server).contains_key(name)
+    }
+
     /// Whether a resource was removed from the configuration.
     pub(super) fn is_removed(&self, name: &ResourceName) -> bool {
         !self.wanted.resources.contains_key(name)

@@ -50,11 +50,21 @@ impl Lifecycle {
             } else {
                 resource.set(ResourceState::OnlinePending, why, now);
                 if pause.is_zero() {
-                    actions.push(Action::Start(name.clone()));
+                    self.retry_start(name, actions);
                 } else {
                     resource.due = Some(now + pause);
                 }
             }
+        }
+    }
+
+    /// Starts a pending resource again, after a stop if it needs one. Its dependants keep running.
+    fn retry_start(&mut self, name: &ResourceName, actions: &mut Vec<Action>) {
+        if !self.needs_stop_before_start(name) {
+            actions.push(Action::Start(name.clone()));
+        } else if let Some(resource) = self.resources.get_mut(name) {
+            resource.state = ResourceState::OnlineFailure;
+            self.restart.insert(name.clone());
         }
     }
 
@@ -102,7 +112,7 @@ impl Lifecycle {
                     resource.due = None;
                     changed = true;
                     if resource.state == ResourceState::OnlinePending {
-                        actions.push(Action::Start(name));
+                        self.retry_start(&name, actions);
                     }
                 } else if resource.settles() && is_over(resource.patience) {
                     let why = format!("{}, and its start_timeout has expired", resource.detail);
@@ -138,6 +148,11 @@ impl Lifecycle {
     /// restarts.
     pub(super) fn retry_failed(&mut self, now: Timestamp) {
         (self.failed, self.retry_at) = (None, None);
+        let has_failed = |name: &&ResourceName| self.is_in_state(name, ResourceState::OnlineFailure);
+        let changed =
+            self.resources.keys().filter(has_failed).filter(|name| self.needs_stop_before_start(name));
+        let changed: Vec<ResourceName> = changed.filter(|_| self.phase == Phase::Up).cloned().collect();
+        self.restart.extend(changed);
         let mut restart = Vec::new();
         for (name, resource) in &mut self.resources {
             let config = self.config.resources.get(name);
@@ -156,6 +171,8 @@ impl Lifecycle {
                 }
                 // Programs with open files on a lost disk stop before the disk comes back (R34).
                 ResourceState::OnlineFailure if up && is_disk => restart.push(name.clone()),
+                // Its stop is queued.
+                ResourceState::OnlineFailure if self.restart.contains(name) => {}
                 ResourceState::OnlineFailure if up => resource.set(ResourceState::Offline, "", now),
                 _ => {}
             }

@@ -232,3 +232,86 @@ fn a_listener_learns_of_other_end_points_while_it_runs_or_by_a_start() {
         ],
     );
 }
+
+/// The standard group, running, with an OCF resource as `db`. Also returns a push of a setting that cannot be reloaded.
+fn with_agent(retries: u32) -> (Lifecycle, Event) {
+    let mut config = group().config().clone();
+    config.resources.insert("db".into(), resource(agent(1, 5), retries));
+    let mut group = Lifecycle::new(config.clone(), &"kiki".into(), &Failures::default(), Timestamp(0));
+    group.on(begin(&["ip", "db", "watch"]), Timestamp(0));
+    config.resources.insert("db".into(), resource(agent(2, 6), retries));
+    (group, Event::Configured(Box::new(config)))
+}
+
+fn db_fails() -> Event {
+    Event::Ended("db".into(), "its monitor failed".into())
+}
+
+/// `db` has just been told to stop. Its dependent keeps running throughout.
+fn assert_stops_as_started_and_starts_as_pushed(group: &mut Lifecycle) {
+    assert_eq!(group.config().resources[&"db".into()].kind, agent(1, 5));
+    run_scenario(group, &[(stopped("db"), "start db, report"), (started("db"), "report")]);
+    assert_eq!(group.config().resources[&"db".into()].kind, agent(2, 6));
+    assert_eq!(group.state(), GroupState::Online);
+}
+
+#[test]
+fn r47_a_push_to_a_failed_resource_stops_it_with_its_old_settings_first() {
+    let (mut group, push) = with_agent(0);
+    run_scenario(&mut group, &[(db_fails(), "report"), (push, "stop db, report")]);
+    assert_stops_as_started_and_starts_as_pushed(&mut group);
+}
+
+#[test]
+fn r47_a_resource_that_fails_after_a_push_is_stopped_with_its_old_settings_first() {
+    let (mut group, push) = with_agent(1);
+    run_scenario(&mut group, &[(push, "report"), (db_fails(), "count db, stop db, report")]);
+    assert_stops_as_started_and_starts_as_pushed(&mut group);
+}
+
+#[test]
+fn r47_a_push_between_two_retries_stops_the_resource_with_its_old_settings_first() {
+    let (mut group, push) = with_agent(5);
+    let start_fails = Event::StartFailed("db".into(), "exit code 1".into());
+    run_scenario(
+        &mut group,
+        &[(db_fails(), "count db, start db, report"), (start_fails, "count db, report"), (push, "report")],
+    );
+    let retry = group.due().unwrap();
+    assert_eq!(describe(&group.on(Event::Tick, retry)), "stop db, report");
+    assert_stops_as_started_and_starts_as_pushed(&mut group);
+}
+
+#[test]
+fn r47_a_failed_resource_that_a_push_removes_is_stopped() {
+    let (mut group, _) = with_agent(0);
+    let mut config = group.config().clone();
+    config.resources.remove(&"watch".into());
+    run_scenario(
+        &mut group,
+        &[
+            (Event::Ended("watch".into(), "exit code 1".into()), "report"),
+            (Event::Configured(Box::new(config)), "stop watch, report"),
+            (stopped("watch"), "report"),
+        ],
+    );
+    assert_eq!(group.state(), GroupState::Online);
+}
+
+/// The start finds a resource that has recovered by itself, so a stop could interrupt a healthy service.
+#[test]
+fn a_failed_resource_is_not_stopped_for_a_push_that_changes_another_one() {
+    let (mut group, _) = with_agent(1);
+    let mut config = group.config().clone();
+    config.resources.get_mut(&"watch".into()).unwrap().kind = program("/bin/new");
+    run_scenario(
+        &mut group,
+        &[
+            (Event::Configured(Box::new(config)), "report"),
+            (db_fails(), "count db, start db, report"),
+            (started("db"), "report"),
+            (db_fails(), "report"),
+            (Event::Reset, "start db, report"),
+        ],
+    );
+}
