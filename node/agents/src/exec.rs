@@ -45,7 +45,7 @@ impl Programs {
         self.launcher.settings().map_err(failed)
     }
 
-    /// The programs that the guard has killed without running their stop commands, dependents first.
+    /// The programs that have ended with a stop command left to run, dependents first.
     pub(super) fn pending_stops(&self) -> Result<Vec<Name>, AgentError> {
         self.launcher.pending_stops().map_err(failed)
     }

@@ -96,6 +96,12 @@ impl ContainmentRecords {
         Some(self.escapes.read(group, resource).ok()??.content)
     }
 
+    /// When the guard would run the stop command of a start that was never stopped; `None` if there is no such start.
+    pub(crate) fn outstanding_stop(&self, name: &Name) -> Option<UndoWhen> {
+        let stop = self.stop_of(name)?;
+        Some(if stop.is_needed(self.escape_of(name).as_ref()) { UndoWhen::Always } else { stop.when })
+    }
+
     /// Whether the resource may act although its cgroup is frozen.
     pub(crate) fn may_act_outside(&self, name: &Name, has_processes: impl FnOnce() -> bool) -> bool {
         self.escape_of(name).is_some()

@@ -45,6 +45,16 @@ impl UndoWhen {
         }
     }
 
+    /// For a program whose start is running or has failed. What an `earlier` start left outside the cgroup is still
+    /// there, unless that start was stopped.
+    #[must_use]
+    pub fn while_starting(config: &ExecConfig, earlier: Option<Self>) -> Self {
+        match Self::of(config, None) {
+            Self::Always => Self::Always,
+            own => earlier.unwrap_or(own),
+        }
+    }
+
     #[must_use]
     pub fn applies(self, has_processes: bool, acts_outside: bool) -> bool {
         acts_outside || self == Self::Always || self == Self::CgroupIsEmpty && !has_processes
@@ -198,6 +208,17 @@ mod tests {
             let runs = [when.applies(true, false), when.applies(false, false), when.applies(true, true)];
             assert_eq!(runs, expected, "{config:?}, {left_processes:?}");
         }
+    }
+
+    #[test]
+    fn r47_a_restart_keeps_the_reasons_for_the_stop_of_the_earlier_start() {
+        use UndoWhen::{Always, CgroupIsEmpty, KnownOutside};
+        let daemon = ExecConfig::of(vec!["start".into()]);
+        let setting = ExecConfig { only_configures: true, ..daemon.clone() };
+        let earlier = [None, Some(KnownOutside), Some(CgroupIsEmpty), Some(Always)];
+        let of = |config| earlier.map(|earlier| UndoWhen::while_starting(config, earlier));
+        assert_eq!(of(&daemon), [KnownOutside, KnownOutside, CgroupIsEmpty, Always]);
+        assert_eq!(of(&setting), [Always; 4]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ use std::{
 
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig, ProgramLimits, without_secrets},
-    group::containment::shared_daemons,
+    group::containment::{UndoWhen, shared_daemons},
     ids::{BootId, Epoch, GroupName, ResourceName},
     time::WallTime,
 };
@@ -150,7 +150,8 @@ impl Launcher {
     /// thawed if it has the same epoch, and killed otherwise.
     ///
     /// # Errors
-    /// If it is not up. None of its processes run then, unless the error says so.
+    /// If it is not up. None of its processes run then, unless the error says so. If an earlier start was never
+    /// stopped, the stop command stays recorded: a container may have outlived that program (R47).
     pub async fn start(&self, program: Program<'_>) -> Result<StartedProgram, ExecError> {
         let cell = self.cell(&program, Part::Main);
         let not_isolated = self.isolation.permit().await;
@@ -162,13 +163,17 @@ impl Launcher {
             return Ok(StartedProgram::without_remarks(self.watch_adopted(&program, process)));
         }
         drop(not_isolated);
+        let earlier_stop = self.containment.outstanding_stop(&cell.name());
         // Remove the remains of an interrupted start.
         self.kill(&cell).await?;
         let cell = self.confinement.new_cell(program.group, program.resource, &program.config.limits);
-        let started = self.start_in(&program, &cell).await;
+        let started = self.start_in(&program, &cell, earlier_stop).await;
         if started.is_err() {
             self.kill(&cell).await?;
-            self.forget(program.group, program.resource)?;
+            match earlier_stop {
+                Some(_) => self.forget_processes(program.group, program.resource)?,
+                None => self.forget(program.group, program.resource)?,
+            }
         }
         started
     }
@@ -184,7 +189,12 @@ impl Launcher {
         run.spawn_program(&path, output)
     }
 
-    async fn start_in(&self, program: &Program<'_>, cell: &Cell) -> Result<StartedProgram, ExecError> {
+    async fn start_in(
+        &self,
+        program: &Program<'_>,
+        cell: &Cell,
+        earlier_stop: Option<UndoWhen>,
+    ) -> Result<StartedProgram, ExecError> {
         let config = program.config;
         let open_files = config.limits.open_files;
         let run =
@@ -197,9 +207,8 @@ impl Launcher {
         if let Some(names) = shared_daemons(config) {
             cell.declare_shared_daemons(&names).map_err(ExecError::io("list of its shared daemons"))?;
         }
-        self.containment.remove(&cell.name()).map_err(ExecError::io("record of what runs"))?;
         self.write_record(program, Phase::Starting, None, None)?;
-        self.record_stop(program, stop.as_ref(), None)?;
+        self.record_stop_before_start(program, stop.as_ref(), earlier_stop)?;
         let begun = run.spawn_program(&path, file)?;
         let process = begun.id;
         self.write_record(program, Phase::Starting, process, None)?;
@@ -221,7 +230,7 @@ impl Launcher {
                 return Err(exit_error(&run, status, &output));
             }
             self.write_record(program, Phase::Up, process, None)?;
-            self.record_stop(program, stop.as_ref(), Some(true))?;
+            self.record_stop(program, stop.as_ref(), true)?;
             self.search.on_start(&cell.name());
             let ended = Some(self.watch_child(program, executed, output));
             return Ok(StartedProgram { ended, remarks: unlimited.into_iter().collect() });
@@ -237,7 +246,7 @@ impl Launcher {
             self.reject_unconfined_service(program, &run).await?;
         }
         self.write_record(program, Phase::Up, process, Some(runs))?;
-        self.record_stop(program, stop.as_ref(), Some(runs))?;
+        self.record_stop(program, stop.as_ref(), runs)?;
         self.search.on_start(&cell.name());
         Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(remarks).collect() })
     }
@@ -474,9 +483,13 @@ impl Launcher {
     /// The stop command goes first: without the program's record, nothing else would remove it.
     fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let removed = self.containment.remove(&(group.clone(), resource.clone()));
-        removed
-            .and_then(|()| self.records.remove(group, resource))
-            .map_err(ExecError::io("record of what runs"))
+        removed.map_err(ExecError::io("record of what runs"))?;
+        self.forget_processes(group, resource)
+    }
+
+    /// A stop command that is recorded stays, as one of the [`pending_stops`](Self::pending_stops).
+    fn forget_processes(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
+        self.records.remove(group, resource).map_err(ExecError::io("record of what runs"))
     }
 }
 

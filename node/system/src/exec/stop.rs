@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tasuki_core::{
+    group::containment::UndoWhen,
     ids::{Epoch, GroupName, ResourceName},
     time::Timestamp,
 };
@@ -39,9 +40,11 @@ impl Launcher {
             self.kill(&cell).await?;
         }
         self.search_now(&cell.name()).await;
-        let acts_outside = self.containment.escape_of(&cell.name()).is_some();
         let record = self.records.read(program.group, program.resource).ok().flatten();
         let record = record.map(|record| record.content);
+        // After a failed restart, only the stop command's record has that knowledge.
+        let acts_outside = self.containment.escape_of(&cell.name()).is_some()
+            || record.is_none() && self.containment.outstanding_stop(&cell.name()) == Some(UndoWhen::Always);
         let process = record.as_ref().and_then(|record| record.process);
         // Only if it is alive: its pid may have been reused.
         if let Some(leader) = process.filter(|process| process.open().is_some()) {

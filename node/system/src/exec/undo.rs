@@ -40,15 +40,36 @@ impl Launcher {
         })
     }
 
-    /// `left_processes` is `None` while the start command runs.
+    /// Replaces the records of an earlier start. Until the new start succeeds, the guard runs the stop command whenever
+    /// it would have run the `earlier` one.
+    pub(super) fn record_stop_before_start(
+        &self,
+        program: &Program<'_>,
+        stop: Option<&StopCommand>,
+        earlier: Option<UndoWhen>,
+    ) -> Result<(), ExecError> {
+        let (group, resource, records) = (program.group, program.resource, &self.containment);
+        let replaced = match stop {
+            Some(stop) => {
+                let when = UndoWhen::while_starting(program.config, earlier);
+                records.stops.write(group, resource, program.epoch, StopCommand { when, ..stop.clone() })
+            }
+            None => records.stops.remove(group, resource),
+        };
+        replaced
+            .and_then(|()| records.escapes.remove(group, resource))
+            .map_err(ExecError::io("record of its stop command"))
+    }
+
+    /// For a program that is up. `left_processes` is whether its start has left any in its cgroup.
     pub(super) fn record_stop(
         &self,
         program: &Program<'_>,
         stop: Option<&StopCommand>,
-        left_processes: Option<bool>,
+        left_processes: bool,
     ) -> Result<(), ExecError> {
         let Some(stop) = stop else { return Ok(()) };
-        let when = match UndoWhen::of(program.config, left_processes) {
+        let when = match UndoWhen::of(program.config, Some(left_processes)) {
             // A mark can be removed, so its absence proves nothing.
             UndoWhen::CgroupIsEmpty if self.confinement.is_marked() => UndoWhen::KnownOutside,
             when => when,
@@ -66,7 +87,7 @@ impl Launcher {
         }
         let record = self.records.read(program.group, program.resource).ok().flatten();
         let left = record.and_then(|record| record.content.left).unwrap_or(true);
-        self.record_stop(program, self.stop_command(program).as_ref(), Some(left))
+        self.record_stop(program, self.stop_command(program).as_ref(), left)
     }
 
     /// The programs whose effect only their stop command ends, and that need a lease.
@@ -83,7 +104,8 @@ impl Launcher {
         Ok(settings.map(|stop| (stop.group, stop.resource)).filter(|name| !runs_on(name)).collect())
     }
 
-    /// The programs that the guard has killed without running their stop commands, dependents first.
+    /// The programs that have a stop command left to run, because the guard killed them or their restart failed.
+    /// Dependents come first.
     ///
     /// # Errors
     /// If the records cannot be read.

@@ -34,6 +34,8 @@ pub const TESTS: &[Test] = &[
     ("a_stop_command_ends_what_runs", stop_command),
     ("stopped_is_what_no_longer_runs_whatever_its_stop_command_says", stopped_all_the_same),
     ("where_nothing_ran_a_failed_stop_command_is_a_failed_stop", stop_of_what_only_configures),
+    ("r47_a_failed_restart_keeps_the_stop_command_of_the_earlier_start", failed_restart),
+    ("a_failed_first_start_leaves_no_stop_command_to_run", failed_first_start),
     ("what_has_ended_is_started_anew_and_not_taken_for_up", restart_of_a_daemon),
     ("a_daemon_that_left_its_control_group_is_brought_back", brought_back),
     ("what_another_service_manager_runs_is_not_up", lives_elsewhere),
@@ -275,6 +277,53 @@ fn stop_of_what_only_configures() {
     assert!(error.contains("unset.sh: exit code 1"), "{error}");
     fs::write(&set, "").unwrap();
     assert_eq!(block_on(dirs.launcher().stop(resource.program())).unwrap(), None);
+}
+
+/// Like a container and its client: the file `container` outlives the program, and only `stop` removes it. The start
+/// fails while the file `broken` exists.
+fn container(dirs: &ServerDirs) -> Resource {
+    let dir = dirs.path().display();
+    let start = format!("[ -e {dir}/broken ] && exit 1; touch {dir}/container; sleep 1112 &");
+    let mut config = config(&dirs.script("start.sh", &start), true);
+    config.stop = Some(vec![dirs.script("stop.sh", &format!("rm {dir}/container")).display().to_string()]);
+    Resource::new(config)
+}
+
+fn failed_restart() {
+    let dirs = ServerDirs::new(false);
+    if dirs.confinement().is_marked() {
+        return println!("skipped, because no control groups can be made here");
+    }
+    let (resource, launcher) = (container(&dirs), dirs.launcher());
+    let container_runs = || dirs.path().join("container").exists();
+    resource.start(&launcher).unwrap();
+    dirs.confinement().cell(&resource.group, &resource.resource, Part::Main).kill().unwrap();
+    eventually("its end", || resource.members(&dirs).is_empty().then_some(()));
+
+    // The program fails twice, and then cannot even be found.
+    fs::write(dirs.path().join("broken"), "").unwrap();
+    for _ in 0..2 {
+        assert!(matches!(resource.start(&launcher), Err(ExecError::Failed { .. })));
+    }
+    fs::remove_file(dirs.path().join("start.sh")).unwrap();
+    assert!(matches!(resource.start(&launcher), Err(ExecError::Missing { .. })));
+    assert!(container_runs(), "a restart must not interrupt a container that may be healthy");
+    assert!(matches!(launcher.probe(resource.program()), Ok(ProgramStatus::Stopped)));
+
+    // The guard reads the same record.
+    block_on(launcher.undo(&resource.group, &resource.resource)).unwrap();
+    assert!(!container_runs(), "the stop command was forgotten");
+    block_on(launcher.stop(resource.program())).unwrap();
+    assert!(launcher.running().unwrap().is_empty());
+}
+
+fn failed_first_start() {
+    each_confinement(|marked| {
+        let dirs = ServerDirs::new(marked);
+        fs::write(dirs.path().join("broken"), "").unwrap();
+        assert!(container(&dirs).start(&dirs.launcher()).is_err());
+        assert!(dirs.launcher().running().unwrap().is_empty());
+    });
 }
 
 fn restart_of_a_daemon() {
