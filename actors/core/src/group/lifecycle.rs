@@ -234,7 +234,7 @@ impl Lifecycle {
                 }
                 for (name, (state, detail)) in up {
                     let Some(resource) = self.resources.get_mut(name) else { continue };
-                    (resource.state, resource.detail) = (state, detail);
+                    (resource.state, resource.detail, resource.was_started) = (state, detail, true);
                 }
                 self.phase = Phase::Up;
                 self.restart = self.affected_by_lost_disks();
@@ -281,7 +281,7 @@ impl Lifecycle {
                 self.on_started(&name, now);
             }
             Event::Stopped(name) if self.is_in_state(&name, ResourceState::OfflinePending) => {
-                self.set_state(&name, ResourceState::Offline, "", now);
+                self.on_stopped(&name, now);
             }
             Event::StartFailed(name, why) if self.is_in_state(&name, ResourceState::OnlinePending) => {
                 self.on_start_failed(&name, FailureKind::Start, why, now, &mut actions);

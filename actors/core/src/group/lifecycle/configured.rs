@@ -98,11 +98,14 @@ impl Lifecycle {
     }
 
     /// Whether a failed resource must be stopped before it starts again, because a push has changed it since its start.
-    /// It may still be active, and only a stop with its old settings can end that (R47). A program without a stop
-    /// command is killed by its next start anyway.
+    /// It may still be active, and only a stop with its old settings can end that (R47).
+    ///
+    /// Settings that never started it get no such stop: it might fail for the same mistake that the push corrects. A
+    /// program without a stop command is killed by its next start anyway.
     pub(super) fn needs_stop_before_start(&self, name: &ResourceName) -> bool {
         let kind = self.config.resources.get(name).map(|config| &config.kind);
-        !matches!(kind, Some(ResourceKind::Exec(exec)) if exec.stop.is_none())
+        self.resources.get(name).is_some_and(|resource| resource.was_started)
+            && !matches!(kind, Some(ResourceKind::Exec(exec)) if exec.stop.is_none())
             && changes(&self.config, &self.wanted, &self.server).contains_key(name)
     }
 

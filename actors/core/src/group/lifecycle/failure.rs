@@ -172,7 +172,7 @@ impl Lifecycle {
                 // Programs with open files on a lost disk stop before the disk comes back (R34).
                 ResourceState::OnlineFailure if up && is_disk => restart.push(name.clone()),
                 // Its stop is queued.
-                ResourceState::OnlineFailure if self.restart.contains(name) => {}
+                ResourceState::OnlineFailure if resource.was_started && self.restart.contains(name) => {}
                 ResourceState::OnlineFailure if up => resource.set(ResourceState::Offline, "", now),
                 _ => {}
             }

@@ -32,6 +32,8 @@ pub(super) struct Resource {
     pub missing: Option<String>,
     /// It is pending since an isolation, and may still be frozen. Its start follows those of its dependencies (R48).
     pub awaits_needs: bool,
+    /// It was started or adopted, and has not been stopped since. So it may be active even after a failure.
+    pub was_started: bool,
 }
 
 impl Resource {
@@ -49,6 +51,7 @@ impl Resource {
             rounds,
             missing: None,
             awaits_needs: false,
+            was_started: false,
         }
     }
 

@@ -315,3 +315,40 @@ fn a_failed_resource_is_not_stopped_for_a_push_that_changes_another_one() {
         ],
     );
 }
+
+/// A stop with the wrong settings could fail too, and `on_stop_failure` would then stop healthy groups.
+#[test]
+fn a_resource_that_never_started_is_corrected_or_removed_without_a_stop() {
+    for (removes, expected) in [(false, "start watch, report"), (true, "report")] {
+        let mut config = group().config().clone();
+        config.resources.get_mut(&"watch".into()).unwrap().kind = agent(1, 5);
+        let mut group = Lifecycle::new(config.clone(), &"kiki".into(), &Failures::default(), Timestamp(0));
+        config.resources.get_mut(&"watch".into()).unwrap().kind = agent(2, 5);
+        config.resources.retain(|name, _| !removes || name.as_str() != "watch");
+        run_scenario(
+            &mut group,
+            &[
+                (begin(&["ip", "db"]), "start watch, report"),
+                (Event::StartFailed("watch".into(), "no such file".into()), "report"),
+                (Event::Configured(Box::new(config)), expected),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_wrong_push_is_corrected_without_a_second_stop() {
+    let (mut group, wrong_push) = with_agent(0);
+    let correction = Event::Configured(Box::new(group.config().clone()));
+    run_scenario(
+        &mut group,
+        &[
+            (db_fails(), "report"),
+            (wrong_push, "stop db, report"),
+            (stopped("db"), "start db, report"),
+            (Event::StartFailed("db".into(), "no such file".into()), "report"),
+            (correction, "start db, report"),
+            (started("db"), "report"),
+        ],
+    );
+}
