@@ -63,9 +63,14 @@ pub(crate) struct Escape {
 }
 
 impl Escape {
-    /// Whether there is evidence of a part that no kill reaches. An older node writes an empty record for a client.
+    /// Whether there is evidence of a part that no kill reaches.
     fn needs_stop(&self) -> bool {
-        self.has_client || *self == Self::default() || self.lookalikes.iter().any(ProcessId::is_alive)
+        self.shows_client() || self.lookalikes.iter().any(ProcessId::is_alive)
+    }
+
+    /// An older node writes an empty record for a client.
+    fn shows_client(&self) -> bool {
+        self.has_client || *self == Self::default()
     }
 }
 
@@ -99,7 +104,9 @@ impl ContainmentRecords {
     /// When the guard would run the stop command of a start that was never stopped; `None` if there is no such start.
     pub(crate) fn outstanding_stop(&self, name: &Name) -> Option<UndoWhen> {
         let stop = self.stop_of(name)?;
-        Some(if stop.is_needed(self.escape_of(name).as_ref()) { UndoWhen::Always } else { stop.when })
+        // A lookalike does not count, because this answer would outlast it.
+        let had_client = self.escape_of(name).is_some_and(|escape| escape.shows_client());
+        Some(if had_client { UndoWhen::Always } else { stop.when })
     }
 
     /// Whether the resource may act although its cgroup is frozen.
