@@ -105,6 +105,37 @@ fn r52_raw_data_on_a_newcomer_is_kept_until_a_rebuild_names_its_server() {
 }
 
 #[test]
+fn r52_a_former_primary_serves_again_after_its_peer_was_replaced() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(4)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let disk = RawDisk::new(&cluster, "raw", areas.path());
+    for server in 0..3 {
+        File::create(disk.data_area(server)).unwrap().set_len(16 << 20).unwrap();
+    }
+    disk.push("initial_mkfs = false").unwrap();
+    assert_eq!(disk.await_in_sync().unwrap(), 0);
+    disk.move_to(1).unwrap();
+    assert_eq!(disk.await_in_sync().unwrap(), 1);
+
+    let moved = disk.section("initial_mkfs = false").replace(NAMES[1], NAMES[2]);
+    cluster.push(0, &(cluster.config() + &moved)).unwrap();
+    disk.await_status("the first server as primary again", |status| {
+        status["owner"] == NAMES[0] && status["good"] == serde_json::json!([NAMES[0], NAMES[2]])
+    })
+    .unwrap();
+    disk.device(0).unwrap();
+    let write = "printf new! | timeout 30 dd of=/dev/tasuki/raw conv=fsync,notrunc";
+    succeeded(&cluster.lab().run(0, &["sh", "-ec", write]).unwrap()).unwrap();
+    assert!(fs::read(disk.data_area(2)).unwrap().starts_with(b"new!"));
+}
+
+#[test]
 fn a_disk_that_the_kernel_holds_is_cut_off_and_moves_with_its_data() {
     if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");

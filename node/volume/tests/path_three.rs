@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use tasuki_core::{
     ids::{Epoch, Generation, Lineage, ServerName, VolumeName},
-    mirror::{geometry::Geometry, state::PeerMode},
+    mirror::{Role, geometry::Geometry, state::PeerMode},
 };
 use tasuki_storage::volume::{Management, MemoryArea, Owner};
 use tasuki_volume::{
@@ -227,5 +227,66 @@ fn r31_a_primary_that_one_of_two_peers_has_left_for_another_acknowledges_nothing
         assert_eq!(write(&handle, EXTENT, block(3)).await, Err(BlockError::Io));
         assert!(read(&other, 0, 4096).await.unwrap() == block(1));
         assert!(read(&other, EXTENT, 4096).await.unwrap() != block(3));
+    });
+}
+
+/// Kiki has been primary with lala. Mimi replaces lala while kiki is a secondary, and kiki becomes primary again.
+async fn serves_after_a_replica_move(three: &Three) {
+    let kiki = &three.servers[0].volume;
+    kiki.set_topology(&BTreeSet::from([three.name(2).clone()]), &Arc::default());
+    kiki.store_epoch(Epoch(3)).await.unwrap();
+    kiki.set_peer(three.name(2), PeerMode::Absent).await;
+    kiki.become_primary(Epoch(3)).await.unwrap();
+    assert!(!kiki.view().frozen, "it waits for the removed peer");
+    let handle = kiki.door();
+    write(&handle, EXTENT, block(2)).await.unwrap();
+    flush(&handle).await.unwrap();
+}
+
+#[test]
+fn r52_a_demoted_primary_does_not_wait_for_a_peer_that_was_removed_since() {
+    run(async {
+        let three = Three::new().await;
+        drop(three.promote(0, 1, &[1]).await);
+        three.servers[0].volume.become_secondary().await.unwrap();
+        serves_after_a_replica_move(&three).await;
+    });
+}
+
+#[test]
+fn r52_an_overthrown_primary_does_not_wait_for_a_peer_that_was_removed_since() {
+    run(async {
+        let three = Three::new().await;
+        drop(three.promote(0, 1, &[1]).await);
+        three.servers[1].volume.store_epoch(Epoch(2)).await.unwrap();
+        three.meet(1, 0, 2).await;
+        assert_eq!(three.servers[0].volume.view().role, Role::Secondary);
+        three.servers[1].volume.become_secondary().await.unwrap();
+        // Its state machine learns of the takeover later.
+        three.servers[0].volume.become_secondary().await.unwrap();
+        serves_after_a_replica_move(&three).await;
+    });
+}
+
+/// The configuration that a node has just read may be out of date, so only the state machine releases a peer. A node
+/// that dies before it has done so leaves that to the next one, which learns of the peer from the view (R46).
+#[test]
+fn r52_a_primary_waits_for_a_removed_peer_and_shows_it_until_it_is_released() {
+    run(async {
+        let three = Three::new().await;
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        let (kiki, seen) = (&three.servers[0].volume, three.seen(0));
+        let shown = || kiki.view().peers.into_iter().map(|peer| peer.server).collect::<Vec<_>>();
+        kiki.set_topology(&BTreeSet::from([three.name(2).clone()]), &Arc::default());
+        three.cable(1).cut();
+        three.wait_for_event(0, seen, |event| is_lost(event, three.name(1))).await;
+        let mut waits = begin_write(&handle, 0, block(1)).await;
+        kiki.answers().await.unwrap();
+        assert!(kiki.view().frozen && waits.try_recv().is_err());
+        assert_eq!(shown(), [three.name(1).clone(), three.name(2).clone()]);
+
+        kiki.set_peer(three.name(1), PeerMode::Absent).await;
+        waits.await.unwrap().unwrap();
+        assert_eq!(shown(), [three.name(2).clone()]);
     });
 }

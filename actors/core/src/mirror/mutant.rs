@@ -29,11 +29,13 @@ pub(crate) enum MirrorMutant {
     NotCompared,
     /// R46: a new node keeps the epoch although a peer is not good, and takes that peer for lost.
     AdoptsAnyPeer,
+    /// R52: a new node releases a good peer that its configuration does not have yet.
+    ReleasesGoodPeer,
 }
 
 #[cfg(test)]
 impl MirrorMutant {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::OlderFacts,
         Self::NoneGood,
         Self::AnyEpoch,
@@ -46,6 +48,7 @@ impl MirrorMutant {
         Self::TargetStaysGood,
         Self::NotCompared,
         Self::AdoptsAnyPeer,
+        Self::ReleasesGoodPeer,
     ];
 }
 

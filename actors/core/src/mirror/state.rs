@@ -76,6 +76,8 @@ pub struct Mirror {
     /// Present from `Promote` until the volume is closed.
     tenure: Option<Tenure>,
     peers: BTreeMap<ServerName, Peer>,
+    /// The peers that the data path has from an earlier epoch of this term, and may still be waiting for (R52).
+    inherited_peers: BTreeSet<ServerName>,
     /// The proposal in flight. There is at most one (R26).
     pending: Option<PendingProposal>,
     /// Replicas proposed as "UpToDate", with the revision that the proposal read. They count as good until a
@@ -102,6 +104,7 @@ impl Mirror {
             owner: None,
             tenure: None,
             peers: BTreeMap::new(),
+            inherited_peers: BTreeSet::new(),
             pending: None,
             claimed: BTreeMap::new(),
             storing: None,

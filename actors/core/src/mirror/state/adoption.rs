@@ -52,6 +52,7 @@ impl Mirror {
             && (self.rules.peers.iter().all(is_in_sync) || mutant::is_active(MirrorMutant::AdoptsAnyPeer));
         if !is_settled {
             self.tenure = Some(Tenure { inherits_device: true, ..Tenure::of(*group_epoch) });
+            self.inherited_peers = view.peers.iter().map(|peer| peer.server.clone()).collect();
             return (Adoption::Promote, Vec::new());
         }
         let stream = |name| if is_in_sync(name) { Stream::InStep } else { Stream::Calling };

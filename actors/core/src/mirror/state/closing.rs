@@ -90,5 +90,6 @@ impl Mirror {
         self.storing = None;
         self.claimed.clear();
         self.peers.clear();
+        self.inherited_peers.clear();
     }
 }

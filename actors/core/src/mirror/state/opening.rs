@@ -243,7 +243,7 @@ impl Mirror {
         if let Some(own) = &mut self.own {
             own.epoch = epoch;
         }
-        self.peers.clear();
+        self.inherited_peers.extend(std::mem::take(&mut self.peers).into_keys());
         if tenure.ends.is_some() {
             return;
         }

@@ -142,6 +142,12 @@ impl Peer {
     }
 }
 
+/// Tells the data path to go on without a peer that has left the group.
+fn release(peer: &ServerName, todo: &mut Vec<Action>) {
+    todo.push(Action::SetPeer { peer: peer.clone(), mode: PeerMode::Absent });
+    todo.push(Action::Disconnect { peer: peer.clone() });
+}
+
 impl Mirror {
     pub(super) fn on_peer_connected(&mut self, welcome: Welcome, differing: u64) {
         if let Some(peer) = self.peers.get_mut(&welcome.server)
@@ -231,12 +237,12 @@ impl Mirror {
     /// Adds and removes peers to match the configuration.
     pub(super) fn sync_peers_with_config(&mut self, todo: &mut Vec<Action>) {
         let Some(epoch) = self.epoch() else { return };
+        self.release_inherited_peers(todo);
         let rules = &self.rules;
         self.peers.retain(|name, _| {
             let keep = rules.peers.contains(name);
             if !keep {
-                todo.push(Action::SetPeer { peer: name.clone(), mode: PeerMode::Absent });
-                todo.push(Action::Disconnect { peer: name.clone() });
+                release(name, todo);
             }
             keep
         });
@@ -244,6 +250,22 @@ impl Mirror {
             if !self.peers.contains_key(name) {
                 self.peers.insert(name.clone(), Peer::default());
                 todo.push(Action::Connect { peer: name.clone(), epoch });
+            }
+        }
+    }
+
+    /// Releases the inherited peers that the configuration no longer has. A new node's configuration may be older than
+    /// its data path's, so each peer must be outdated first, like one that is lost (R52).
+    fn release_inherited_peers(&mut self, todo: &mut Vec<Action>) {
+        for name in std::mem::take(&mut self.inherited_peers) {
+            if self.rules.peers.contains(&name) {
+                continue;
+            }
+            let is_outdated = !self.may_be_good(&name) && self.generation_is_stored(&name);
+            if is_outdated || mutant::is_active(MirrorMutant::ReleasesGoodPeer) {
+                release(&name, todo);
+            } else {
+                self.inherited_peers.insert(name);
             }
         }
     }

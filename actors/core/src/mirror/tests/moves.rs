@@ -250,6 +250,8 @@ pub fn pairs(sides: usize) -> Vec<(Side, Side)> {
 pub struct Held {
     /// Servers that do not apply the registry.
     pub registry: Vec<Side>,
+    /// A server that the configuration of a new node does not have yet.
+    pub configuration: Option<Side>,
     /// Commands do not reach the log.
     pub proposals: bool,
     /// Frames stay in flight.

@@ -94,8 +94,10 @@ impl World {
     }
 
     pub fn look(&mut self, side: Side) {
-        let Some(process) = &self.servers[side].process else { return };
+        let Some(process) = &mut self.servers[side].process else { return };
         let shown = self.shown[process.shown].clone();
+        let is_known = |peer: &ServerName| self.held.configuration.is_none_or(|held| name(held) != *peer);
+        process.machine.rules.peers.retain(|peer| shown.servers.contains(peer) && is_known(peer));
         self.tell(side, Event::Registry { volume: shown.facts.clone(), owner: shown.owner.clone() });
     }
 

@@ -32,7 +32,9 @@ impl World {
                 let ownership = self.state.groups.get(&group()).map(|entry| entry.ownership.value.clone());
                 let ownership = ownership.unwrap_or_default();
                 let facts = self.state.volumes.get(&volume());
+                let config = self.state.groups.get(&group()).and_then(|entry| entry.config.as_ref());
                 let shown = Shown {
+                    servers: config.map(|config| config.value.servers.clone()).unwrap_or_default(),
                     facts: facts.map(|item| (item.value.clone(), item.modified)),
                     owner: ownership.owner.map(|owner| (owner, ownership.epoch)),
                     release: ownership.release.is_some(),

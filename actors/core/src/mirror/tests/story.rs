@@ -70,6 +70,7 @@ impl World {
             ["kill", who] => self.make(&Move::Kill(side(who))),
             ["restart", "node", "of", who] => self.make(&Move::RestartNode(side(who))),
             ["late", "open", "by", who] => self.commit_late_open(side(who)),
+            ["remove", "the", "last", "server"] => self.remove_last_server(),
             ["power", who] => self.make(&Move::Power(side(who), 0)),
             ["start", who] => self.make(&Move::Return(side(who))),
             ["freeze", who] => self.make(&Move::Freeze(side(who))),
@@ -110,6 +111,7 @@ impl World {
         match *what {
             ["proposals"] => held.proposals = hold,
             ["registry", "of", who] => held.registry.push(side(who)),
+            ["configuration", "of", who] => held.configuration = hold.then(|| side(who)),
             ["frames"] => held.frames = hold,
             ["words"] => held.words = hold,
             ["local"] => held.local = hold,

@@ -57,6 +57,8 @@ pub struct Shown {
     pub facts: Option<(Volume, Revision)>,
     pub owner: Option<(ServerName, Epoch)>,
     pub release: bool,
+    /// The group's servers.
+    pub servers: Vec<ServerName>,
 }
 
 /// A command in flight to the log.
@@ -284,6 +286,14 @@ impl World {
             server.disk.size = size;
         }
         server.disk.failed = false;
+        true
+    }
+
+    /// A push removes the last server from the group.
+    pub fn remove_last_server(&mut self) -> bool {
+        let mut config = config(self.sides());
+        config.groups.values_mut().for_each(|group| drop(group.servers.pop()));
+        self.must(Command::SetConfig { config });
         true
     }
 

@@ -213,6 +213,8 @@ impl Engine {
             self.hang_up(slot).await;
         }
         let was = self.primary.take();
+        // The next term sets the modes of its own peers only. A peer that is removed meanwhile must not stay required.
+        self.peers.borrow_mut().iter_mut().for_each(|peer| peer.mode = PeerMode::Absent);
         self.group().close(&self.copy.volume);
         self.publish();
         if was.is_none() || self.route.get() != IoRoute::Own {
@@ -300,7 +302,9 @@ impl Engine {
     /// Updates the status, and the disk's timeout.
     pub fn publish(&self) {
         let (peers, configured) = (self.peers.borrow(), self.copy.journal().peers());
-        let views = peers.iter().filter(|peer| configured.contains(&peer.server)).map(|peer| PeerView {
+        // A new node must learn of a removed peer that its predecessor has not released (R46).
+        let is_shown = |peer: &&Peer| configured.contains(&peer.server) || peer.mode != PeerMode::Absent;
+        let views = peers.iter().filter(is_shown).map(|peer| PeerView {
             server: peer.server.clone(),
             link: peer.link(),
             mode: peer.mode,
