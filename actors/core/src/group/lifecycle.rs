@@ -368,6 +368,7 @@ impl Lifecycle {
         match self.phase {
             Phase::Up => {
                 self.handle_deferred_failures(now, &mut actions);
+                self.queue_stops_before_retries();
                 self.restart_next(now, &mut actions);
                 self.prune_removed();
                 self.start_next(now, &mut actions);

@@ -97,6 +97,18 @@ impl Lifecycle {
         self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
     }
 
+    /// Queues the stop of each failed resource that waits for its retry, if a push has removed or changed it.
+    pub(super) fn queue_stops_before_retries(&mut self) {
+        if self.is_stuck() {
+            return;
+        }
+        let failed =
+            self.resources.keys().filter(|name| self.is_in_state(name, ResourceState::OnlineFailure));
+        let outdated = failed.filter(|name| self.is_removed(name) || self.needs_stop_before_start(name));
+        let to_stop: Vec<ResourceName> = outdated.cloned().collect();
+        self.restart.extend(to_stop);
+    }
+
     /// Whether a failed resource must be stopped before it starts again, because a push has changed it since its start.
     /// It may still be active, and only a stop with its old settings can end that (R47).
     ///

@@ -148,36 +148,31 @@ impl Lifecycle {
     /// restarts.
     pub(super) fn retry_failed(&mut self, now: Timestamp) {
         (self.failed, self.retry_at) = (None, None);
-        let has_failed = |name: &&ResourceName| self.is_in_state(name, ResourceState::OnlineFailure);
-        let changed =
-            self.resources.keys().filter(has_failed).filter(|name| self.needs_stop_before_start(name));
-        let changed: Vec<ResourceName> = changed.filter(|_| self.phase == Phase::Up).cloned().collect();
-        self.restart.extend(changed);
-        let mut restart = Vec::new();
+        let is_group_up = self.phase == Phase::Up;
+        let mut to_stop = Vec::new();
         for (name, resource) in &mut self.resources {
             let config = self.config.resources.get(name);
             let is_disk = config.is_some_and(|config| config.kind.is_storage());
-            let up = self.phase == Phase::Up;
             match resource.state {
                 // It may still be running, so stop it first. During a release it stops in the normal order.
-                ResourceState::OfflineFailure if up => {
+                ResourceState::OfflineFailure if is_group_up => {
                     resource.stop_retries = 0;
                     resource.set(ResourceState::OnlineFailure, "", now);
-                    restart.push(name.clone());
+                    to_stop.push(name.clone());
                 }
                 ResourceState::OfflineFailure => {
                     resource.stop_retries = 0;
                     resource.state = ResourceState::Unknown;
                 }
                 // Programs with open files on a lost disk stop before the disk comes back (R34).
-                ResourceState::OnlineFailure if up && is_disk => restart.push(name.clone()),
-                // Its stop is queued.
-                ResourceState::OnlineFailure if resource.was_started && self.restart.contains(name) => {}
-                ResourceState::OnlineFailure if up => resource.set(ResourceState::Offline, "", now),
+                ResourceState::OnlineFailure if is_group_up && is_disk => to_stop.push(name.clone()),
+                // It may still be active. It stays failed until its start, so that a push or a release stops it (R47).
+                ResourceState::OnlineFailure if resource.was_started => {}
+                ResourceState::OnlineFailure if is_group_up => resource.set(ResourceState::Offline, "", now),
                 _ => {}
             }
         }
-        self.restart.extend(self.order.with_dependents(&restart));
+        self.restart.extend(self.order.with_dependents(&to_stop));
     }
 
     /// Handles a monitor's failure: restarts its targets while restarts remain, then escalates to the leader.

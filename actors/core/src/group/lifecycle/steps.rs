@@ -197,7 +197,8 @@ impl Lifecycle {
         }
     }
 
-    /// Starts every resource whose dependencies are online, unless a failure blocks it.
+    /// Starts every resource whose dependencies are online, unless a failure blocks it. If none does, a resource that
+    /// is still failed is waiting for its retry.
     pub(super) fn start_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         // An added resource may be a removed one under a new name, so wait for removals first.
         if self.is_stuck() || self.resources.keys().any(|name| self.is_removed(name)) {
@@ -207,7 +208,8 @@ impl Lifecycle {
             .resources
             .iter()
             .filter(|(name, r)| {
-                let starts = r.state == ResourceState::Offline && self.has_its_needs(name);
+                let is_down = matches!(r.state, ResourceState::Offline | ResourceState::OnlineFailure);
+                let starts = is_down && self.has_its_needs(name);
                 (starts || r.awaits_needs && self.are_needs_up(name)) && !self.restart.contains(*name)
             })
             .map(|(name, _)| name.clone())

@@ -352,3 +352,143 @@ fn a_wrong_push_is_corrected_without_a_second_stop() {
         ],
     );
 }
+
+/// `db` and its dependant `watch` have run and failed. `db` is starting again, and `watch` waits for it.
+fn waiting_for_db(watch: ResourceKind) -> Lifecycle {
+    let mut config = group().config().clone();
+    config.resources.insert("db".into(), resource(exec(), 0));
+    config.resources.get_mut(&"watch".into()).unwrap().kind = watch;
+    let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
+    run_scenario(
+        &mut group,
+        &[
+            (begin(&["ip", "db", "watch"]), "report"),
+            (db_fails(), "report"),
+            (Event::Ended("watch".into(), "its monitor failed".into()), "report"),
+            (Event::Reset, "start db, report"),
+        ],
+    );
+    group
+}
+
+fn push_of(group: &Lifecycle, name: &str, kind: ResourceKind) -> Event {
+    let mut config = group.wanted().clone();
+    config.resources.get_mut(&name.into()).unwrap().kind = kind;
+    Event::Configured(Box::new(config))
+}
+
+#[test]
+fn r47_a_failed_resource_that_is_changed_while_it_waits_is_stopped_with_its_old_settings() {
+    let mut group = waiting_for_db(agent(1, 5));
+    let push = push_of(&group, "watch", agent(2, 5));
+    run_scenario(&mut group, &[(push, "stop watch, report")]);
+    assert_eq!(group.config().resources[&"watch".into()].kind, agent(1, 5));
+    run_scenario(&mut group, &[(stopped("watch"), "report"), (started("db"), "start watch, report")]);
+    assert_eq!(group.config().resources[&"watch".into()].kind, agent(2, 5));
+}
+
+#[test]
+fn r47_a_failed_resource_that_is_renamed_while_it_waits_stops_before_its_replacement_starts() {
+    for kind in [agent(1, 5), exec()] {
+        let mut group = waiting_for_db(kind);
+        let mut config = group.wanted().clone();
+        let watch = config.resources.remove(&"watch".into()).unwrap();
+        config.resources.insert("renamed".into(), watch);
+        run_scenario(
+            &mut group,
+            &[
+                (Event::Configured(Box::new(config)), "stop watch, report"),
+                (started("db"), "report"),
+                (stopped("watch"), "start renamed, report"),
+            ],
+        );
+    }
+}
+
+#[test]
+fn r47_a_release_stops_a_failed_resource_that_waits_for_its_dependency() {
+    run_scenario(
+        &mut waiting_for_db(agent(1, 5)),
+        &[
+            (Event::Release, "stop watch, report"),
+            (stopped("watch"), "stop db, report"),
+            (stopped("db"), "stop ip, report"),
+            (stopped("ip"), "report, released"),
+        ],
+    );
+}
+
+/// A later stop, without the disk, could fail and block the failover.
+#[test]
+fn r34_a_failed_resource_stops_before_its_failed_disk_and_not_again_at_the_release() {
+    let disk = TypedConfig { name: "disk".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+    let mut config = group().config().clone();
+    config.resources =
+        [("disk".into(), resource(ResourceKind::Typed(disk), 0)), ("db".into(), resource(agent(1, 5), 0))]
+            .into();
+    run_scenario(
+        &mut Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0)),
+        &[
+            (begin(&["disk", "db"]), "report"),
+            (db_fails(), "report"),
+            (Event::Ended("disk".into(), "it is not mounted".into()), "report"),
+            (Event::Reset, "stop db, report"),
+            (stopped("db"), "stop disk, report"),
+            (stopped("disk"), "start disk, report"),
+            (Event::Release, "stop disk, report"),
+            (stopped("disk"), "report, released"),
+        ],
+    );
+}
+
+#[test]
+fn an_unchanged_failed_resource_starts_after_its_dependency_without_a_stop() {
+    let mut group = waiting_for_db(agent(1, 5));
+    let push = push_of(&group, "db", program("/bin/new"));
+    run_scenario(
+        &mut group,
+        &[(push, "report"), (started("db"), "start watch, report"), (started("watch"), "report")],
+    );
+    assert_eq!(group.state(), GroupState::Online);
+}
+
+#[test]
+fn a_resource_that_never_started_is_corrected_without_a_stop_while_it_waits() {
+    let mut config = with_agent(0).0.config().clone();
+    config.resources.get_mut(&"watch".into()).unwrap().kind = agent(1, 5);
+    let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
+    let correction = push_of(&group, "watch", agent(2, 5));
+    run_scenario(
+        &mut group,
+        &[
+            (begin(&["ip", "db"]), "start watch, report"),
+            (Event::StartFailed("watch".into(), "no such file".into()), "report"),
+            (db_fails(), "report"),
+            (Event::Reset, "start db, report"),
+            (correction, "report"),
+            (started("db"), "start watch, report"),
+        ],
+    );
+}
+
+/// A failed stop cancels the queued ones, and a removed resource that stayed would block every start.
+#[test]
+fn a_removed_failed_program_is_still_stopped_after_another_stop_has_failed() {
+    let mut group = waiting_for_db(exec());
+    let mut config = group.wanted().clone();
+    config.resources.retain(|name, _| name.as_str() == "ip");
+    run_scenario(
+        &mut group,
+        &[
+            (started("db"), "start watch, report"),
+            (started("watch"), "report"),
+            (db_fails(), "report"),
+            (Event::Configured(Box::new(config)), "stop watch, report"),
+            (Event::StopFailed("watch".into(), "timeout".into()), "report"),
+            (Event::Reset, "stop watch, report"),
+            (stopped("watch"), "stop db, report"),
+            (stopped("db"), "report"),
+        ],
+    );
+    assert_eq!(group.state(), GroupState::Online);
+}

@@ -33,7 +33,8 @@ fn the_restart_of_a_member_is_not_blocked_by_an_earlier_failure() {
     run_scenario(
         &mut group,
         &[
-            (Event::Restart("db".into()), "stop db, report"),
+            (Event::Restart("db".into()), "stop watch, report"),
+            (stopped("watch"), "stop db, report"),
             (stopped("db"), "start db, report"),
             (started("db"), "start watch, report"),
             (started("watch"), "report"),
