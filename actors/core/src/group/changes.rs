@@ -7,16 +7,23 @@
 
 pub mod local;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
 use super::{end_points::learning, order::GroupOrder};
 use crate::{
-    config::{GroupConfig, ResourceKind},
+    config::{GroupConfig, ResourceConfig, ResourceKind},
     ids::{ResourceName, ServerName},
     types::{Rank, changed_parameters},
 };
+
+/// The keys of table-driven types that only set a timeout or tune the health check.
+const SUPERVISION_KEYS: [&str; 6] =
+    ["check_interval", "check_level", "check_timeout", "clean_timeout", "start_timeout", "stop_timeout"];
 
 /// The effect on one resource of a running group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +106,26 @@ pub fn reloadable(
         Some((name, parameters))
     });
     asked.collect()
+}
+
+/// Whether two configurations of a resource start and stop the same instance on a server. They may differ in how it is
+/// supervised: in timeouts, health checks and recovery.
+pub(super) fn is_same_instance(old: &ResourceConfig, new: &ResourceConfig, server: &ServerName) -> bool {
+    let instance = |config: &ResourceConfig| without_supervision(for_server(&config.kind, server));
+    old.attributes == new.attributes && instance(old) == instance(new)
+}
+
+fn without_supervision(mut kind: ResourceKind) -> ResourceKind {
+    match &mut kind {
+        ResourceKind::Exec(exec) => {
+            (exec.start_timeout, exec.stop_timeout) = (Duration::ZERO, Duration::ZERO);
+            (exec.check, exec.watch, exec.recover) = (None, false, None);
+        }
+        ResourceKind::Typed(typed) => typed.values.retain(|key, _| !SUPERVISION_KEYS.contains(&key.as_str())),
+        // An address has no such settings, and a failed disk is stopped whatever has changed.
+        ResourceKind::FloatingIp(_) | ResourceKind::MirrorDisk(_) => {}
+    }
+    kind
 }
 
 /// A resource's configuration for one server, without the overrides for others.

@@ -6,7 +6,7 @@ use super::{Action, Lifecycle, Resource};
 use crate::{
     config::{GroupConfig, ResourceKind},
     group::{
-        changes::{ResourceChange, changes, reloadable},
+        changes::{ResourceChange, changes, is_same_instance, reloadable},
         end_points::{EndPointsFile, learning},
         order::GroupOrder,
     },
@@ -109,8 +109,9 @@ impl Lifecycle {
         self.restart.extend(to_stop);
     }
 
-    /// Whether a failed resource must be stopped before it starts again, because a push has changed it since its start.
-    /// It may still be active, and only a stop with its old settings can end that (R47).
+    /// Whether a failed resource must be stopped before it starts again, because a push has replaced its instance. The
+    /// old instance may still be active, and only a stop with its old settings can end that (R47). After any other
+    /// change, the start adopts an instance that has recovered.
     ///
     /// Settings that never started it get no such stop: it might fail for the same mistake that the push corrects. A
     /// program without a stop command is killed by its next start anyway.
@@ -118,7 +119,13 @@ impl Lifecycle {
         let kind = self.config.resources.get(name).map(|config| &config.kind);
         self.resources.get(name).is_some_and(|resource| resource.was_started)
             && !matches!(kind, Some(ResourceKind::Exec(exec)) if exec.stop.is_none())
-            && changes(&self.config, &self.wanted, &self.server).contains_key(name)
+            && self.is_replaced(name)
+    }
+
+    /// Whether the latest configuration of a resource describes another instance than its effective one, or none.
+    fn is_replaced(&self, name: &ResourceName) -> bool {
+        let both = self.config.resources.get(name).zip(self.wanted.resources.get(name));
+        !both.is_some_and(|(old, new)| is_same_instance(old, new, &self.server))
     }
 
     /// Whether a resource was removed from the configuration.

@@ -1,7 +1,7 @@
 //! Tests of configuration changes to a running group.
 
 use super::*;
-use crate::config::Value;
+use crate::config::{CheckConfig, Value};
 use crate::group::changes::{ResourceChange, changes};
 
 /// Starts the standard test group, then changes its configuration.
@@ -491,4 +491,74 @@ fn a_removed_failed_program_is_still_stopped_after_another_stop_has_failed() {
         ],
     );
     assert_eq!(group.state(), GroupState::Online);
+}
+
+fn program_with_stop(change: impl FnOnce(&mut ExecConfig)) -> ResourceKind {
+    let ResourceKind::Exec(mut exec) = exec() else { unreachable!() };
+    exec.stop = Some(vec!["/bin/stop".into()]);
+    change(&mut exec);
+    ResourceKind::Exec(exec)
+}
+
+/// The standard group, running, with this kind of `db` and no retries.
+fn running_db(kind: ResourceKind) -> Lifecycle {
+    let mut config = group().config().clone();
+    config.resources.insert("db".into(), resource(kind, 0));
+    let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
+    group.on(begin(&["ip", "db", "watch"]), Timestamp(0));
+    group
+}
+
+/// The start adopts a service that has recovered by itself.
+#[test]
+fn a_failed_resource_is_not_stopped_for_a_new_timeout_or_check() {
+    let agent_with = |key: &str, value| {
+        let ResourceKind::Typed(mut typed) = agent(1, 5) else { unreachable!() };
+        typed.values.insert(key.to_owned(), value);
+        (agent(1, 5), ResourceKind::Typed(typed))
+    };
+    let program_with = |change: fn(&mut ExecConfig)| (program_with_stop(|_| {}), program_with_stop(change));
+    for (old, new) in [
+        agent_with("start_timeout", Value::Duration(9000)),
+        agent_with("stop_timeout", Value::Duration(9000)),
+        agent_with("check_interval", Value::Duration(9000)),
+        agent_with("check_timeout", Value::Duration(9000)),
+        agent_with("check_level", Value::Integer(10)),
+        program_with(|exec| exec.start_timeout *= 2),
+        program_with(|exec| exec.stop_timeout *= 2),
+        program_with(|exec| {
+            let (interval, timeout) = (Duration::from_secs(9), Duration::from_secs(9));
+            exec.check = Some(CheckConfig { command: vec!["/bin/check".into()], interval, timeout });
+        }),
+    ] {
+        let mut group = running_db(old);
+        let push = push_of(&group, "db", new.clone());
+        run_scenario(&mut group, &[(db_fails(), "report"), (push, "start db, report")]);
+        assert_eq!(group.config().resources[&"db".into()].kind, new);
+    }
+}
+
+#[test]
+fn r47_a_failed_resource_is_stopped_for_another_instance_or_another_stop() {
+    let program_with = |change: fn(&mut ExecConfig)| (program_with_stop(|_| {}), program_with_stop(change));
+    for (old, new) in [
+        (agent(1, 5), agent(2, 5)),
+        (agent(1, 5), exec()),
+        program_with(|exec| exec.start = vec!["/bin/new".into()]),
+        program_with(|exec| exec.stop = Some(vec!["/bin/new".into()])),
+        program_with(|exec| exec.stop = None),
+        program_with(|exec| exec.user = Some("other".into())),
+        program_with(|exec| exec.environment = [("PORT".into(), "81".into())].into()),
+    ] {
+        let mut group = running_db(old);
+        let push = push_of(&group, "db", new);
+        run_scenario(&mut group, &[(db_fails(), "report"), (push, "stop db, report")]);
+    }
+    let mut group = running_db(agent(1, 5));
+    let mut config = group.wanted().clone();
+    config.resources.get_mut(&"db".into()).unwrap().attributes.insert("PORT".into(), "81".into());
+    run_scenario(
+        &mut group,
+        &[(db_fails(), "report"), (Event::Configured(Box::new(config)), "stop db, report")],
+    );
 }
