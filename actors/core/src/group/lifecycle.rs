@@ -234,7 +234,7 @@ impl Lifecycle {
                 }
                 for (name, (state, detail)) in up {
                     let Some(resource) = self.resources.get_mut(name) else { continue };
-                    (resource.state, resource.detail, resource.was_started) = (state, detail, true);
+                    (resource.state, resource.detail, resource.was_active) = (state, detail, true);
                 }
                 self.phase = Phase::Up;
                 self.restart = self.affected_by_lost_disks();

@@ -41,7 +41,11 @@ impl Lifecycle {
                 }
                 None if runs => drop(config.resources.insert(name, before)),
                 None => drop(self.resources.remove(&name)),
-                Some(_) => {}
+                Some(after) => {
+                    if let Some(resource) = self.resources.get_mut(&name) {
+                        resource.was_active &= is_same_instance(&before, after, &self.server);
+                    }
+                }
             }
         }
         (self.config, self.wanted) = (config, new);
@@ -113,11 +117,11 @@ impl Lifecycle {
     /// old instance may still be active, and only a stop with its old settings can end that (R47). After any other
     /// change, the start adopts an instance that has recovered.
     ///
-    /// Settings that never started it get no such stop: it might fail for the same mistake that the push corrects. A
+    /// Settings with which it was never active get no such stop: it might fail for the same mistake that the push corrects. A
     /// program without a stop command is killed by its next start anyway.
     pub(super) fn needs_stop_before_start(&self, name: &ResourceName) -> bool {
         let kind = self.config.resources.get(name).map(|config| &config.kind);
-        self.resources.get(name).is_some_and(|resource| resource.was_started)
+        self.resources.get(name).is_some_and(|resource| resource.was_active)
             && !matches!(kind, Some(ResourceKind::Exec(exec)) if exec.stop.is_none())
             && self.is_replaced(name)
     }
@@ -156,6 +160,11 @@ impl Lifecycle {
     pub(super) fn refresh_config_for_starts(&mut self, actions: &[Action]) {
         for action in actions {
             let Action::Start(name) = action else { continue };
+            if self.is_replaced(name)
+                && let Some(resource) = self.resources.get_mut(name)
+            {
+                resource.was_active = false;
+            }
             if let Some(wanted) = self.wanted.resources.get(name)
                 && self.config.resources.get(name) != Some(wanted)
             {

@@ -167,7 +167,7 @@ impl Lifecycle {
                 // Programs with open files on a lost disk stop before the disk comes back (R34).
                 ResourceState::OnlineFailure if is_group_up && is_disk => to_stop.push(name.clone()),
                 // It may still be active. It stays failed until its start, so that a push or a release stops it (R47).
-                ResourceState::OnlineFailure if resource.was_started => {}
+                ResourceState::OnlineFailure if resource.was_active => {}
                 ResourceState::OnlineFailure if is_group_up => resource.set(ResourceState::Offline, "", now),
                 _ => {}
             }

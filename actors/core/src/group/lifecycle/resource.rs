@@ -32,8 +32,10 @@ pub(super) struct Resource {
     pub missing: Option<String>,
     /// It is pending since an isolation, and may still be frozen. Its start follows those of its dependencies (R48).
     pub awaits_needs: bool,
-    /// It was started or adopted, and has not been stopped since. So it may be active even after a failure.
-    pub was_started: bool,
+    /// The instance that its effective settings describe was started, or found by a probe, and has not been stopped
+    /// since. So it may be active even after a failure. A probe also finds the remains of an interrupted start, so
+    /// this does not prove that the settings work.
+    pub was_active: bool,
 }
 
 impl Resource {
@@ -51,7 +53,7 @@ impl Resource {
             rounds,
             missing: None,
             awaits_needs: false,
-            was_started: false,
+            was_active: false,
         }
     }
 

@@ -94,13 +94,13 @@ impl Lifecycle {
         } else {
             resource.set(up, short, now);
         }
-        (resource.missing, resource.was_started) = (missing, true);
+        (resource.missing, resource.was_active) = (missing, true);
     }
 
     pub(super) fn on_stopped(&mut self, name: &ResourceName, now: Timestamp) {
         let Some(resource) = self.resources.get_mut(name) else { return };
         resource.set(ResourceState::Offline, "", now);
-        resource.was_started = false;
+        resource.was_active = false;
     }
 
     /// Records the check result of a resource that has not passed its first check. Returns whether it

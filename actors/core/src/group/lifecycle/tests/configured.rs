@@ -562,3 +562,68 @@ fn r47_a_failed_resource_is_stopped_for_another_instance_or_another_stop() {
         &[(db_fails(), "report"), (Event::Configured(Box::new(config)), "stop db, report")],
     );
 }
+
+fn db_fails_to_start() -> Event {
+    Event::StartFailed("db".into(), "no such file".into())
+}
+
+#[test]
+fn a_stop_command_that_came_with_a_wrong_push_is_not_run() {
+    let mut group = running_db(exec());
+    let wrong_push = push_of(&group, "db", program_with_stop(|exec| exec.user = Some("unknown".into())));
+    let correction = push_of(&group, "db", program_with_stop(|_| {}));
+    run_scenario(
+        &mut group,
+        &[
+            (db_fails(), "report"),
+            (wrong_push, "start db, report"),
+            (db_fails_to_start(), "report"),
+            (correction, "start db, report"),
+        ],
+    );
+}
+
+#[test]
+fn wrong_settings_that_first_apply_after_an_isolation_are_corrected_without_a_stop() {
+    let resumed = |name: &str| Event::Resumed { stopped: [name.into()].into(), isolated_for: Duration::ZERO };
+    let mut group = running_db(agent(1, 5));
+    let (wrong_push, correction) = (push_of(&group, "db", agent(2, 6)), push_of(&group, "db", agent(3, 6)));
+    run_scenario(
+        &mut group.clone(),
+        &[
+            (wrong_push.clone(), "report"),
+            (resumed("db"), "start db, report"),
+            (db_fails_to_start(), "report"),
+            (correction.clone(), "start db, report"),
+        ],
+    );
+    // The push arrives while `db` waits for its address.
+    run_scenario(
+        &mut group,
+        &[
+            (Event::Ended("ip".into(), "it is gone".into()), "report"),
+            (resumed("db"), "report"),
+            (wrong_push, "report"),
+            (Event::Reset, "start ip, report"),
+            (started("ip"), "start db, report"),
+            (db_fails_to_start(), "report"),
+            (correction, "start db, report"),
+        ],
+    );
+}
+
+#[test]
+fn r47_a_failed_start_with_a_new_timeout_does_not_cancel_the_stop_of_the_old_instance() {
+    let mut group = running_db(agent(1, 5));
+    let (new_timeout, new_instance) =
+        (push_of(&group, "db", agent(1, 6)), push_of(&group, "db", agent(2, 6)));
+    run_scenario(
+        &mut group,
+        &[
+            (db_fails(), "report"),
+            (new_timeout, "start db, report"),
+            (db_fails_to_start(), "report"),
+            (new_instance, "stop db, report"),
+        ],
+    );
+}
