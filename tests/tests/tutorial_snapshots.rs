@@ -10,6 +10,7 @@ use tasuki_tests::{
         witness::Witness,
     },
     ledger,
+    needs::{missing_program, skips},
     tutorial::Page,
 };
 
@@ -65,6 +66,10 @@ impl Pair {
 
     /// A section's block, with this cluster's names and paths.
     fn block(&self, heading: &str) -> String {
+        self.block_for_disk(heading, DISK)
+    }
+
+    fn block_for_disk(&self, heading: &str, disk: &str) -> String {
         let dir = self.stage.areas.path().display();
         self.page
             .block(heading, "sh")
@@ -72,8 +77,16 @@ impl Pair {
             .replace("/backup", &format!("{dir}/backup"))
             .replace("/var/tmp", &dir.to_string())
             .replace("/srv/database", &self.stage.mount.to_string_lossy())
-            .replace("database-disk", DISK)
+            .replace("database-disk", disk)
             .replace(" database", &format!(" {GROUP}"))
+    }
+
+    /// Replaces the backup with one that the page makes of an empty disk with this name and size.
+    #[track_caller]
+    fn back_up_empty_disk(&self, server: usize, disk: &str, bytes: u64) {
+        let faults =
+            format!(r#"rm -rf backup/{DATE}; tasuki() {{ :; }}; cp() {{ truncate -s {bytes} "$3"; }}"#);
+        assert!(self.type_block(server, &faults, &self.block_for_disk("## Back up", disk)));
     }
 
     /// Types a block after `faults`, which may redefine its commands. Returns whether it has succeeded.
@@ -102,21 +115,18 @@ date() {{ echo {DATE}; }}
 
 /// Why this host cannot test a file system, if it cannot.
 fn impossible(file_system: &str) -> Option<String> {
-    let missing =
-        |tool: &str| Command::new(tool).arg("-V").output().is_err().then(|| format!("{tool} is missing"));
     let is_known =
         || fs::read_to_string("/proc/filesystems").unwrap().contains(&format!("\t{file_system}\n"));
     let loads = || Command::new("modprobe").arg(file_system).output().is_ok_and(|done| done.status.success());
     MirroredCluster::impossible()
-        .or_else(|| missing(&format!("mkfs.{file_system}")))
-        .or_else(|| missing("wipefs"))
+        .or_else(|| missing_program(&[&format!("mkfs.{file_system}"), "blockdev", "wipefs"]))
         .or_else(|| (!is_known() && !loads()).then(|| format!("this kernel cannot mount {file_system}")))
 }
 
 /// `read_options` are the mount options that the page gives for an image beside the live disk.
 fn back_up_and_restore(file_system: &str, mebibytes: u32, read_options: &str) {
-    if let Some(why) = impossible(file_system) {
-        return println!("skipped, because {why}");
+    if skips(impossible(file_system)) {
+        return;
     }
     let pair = Pair::form(file_system, mebibytes);
     let stage = &pair.stage;
@@ -150,6 +160,28 @@ fn back_up_and_restore(file_system: &str, mebibytes: u32, read_options: &str) {
     is_harmless("the backup is missing", primary, "mv backup away");
     pair.sh(primary, "mv away backup");
     is_harmless("this is the secondary", secondary, "");
+
+    let bytes: u64 = pair.sh(primary, &format!("stat --format=%s {image}")).trim().parse().unwrap();
+    pair.sh(primary, &format!("mv backup/{DATE} away"));
+    pair.back_up_empty_disk(primary, "other", bytes);
+    is_harmless("the backup is of another disk", primary, "");
+    let rename = format!(
+        "(cd backup/{DATE}; mv other.img {DISK}.img; mv other.info {DISK}.info; sha256sum {DISK}.* >SHA256SUMS)"
+    );
+    is_harmless("the backup is of another disk, and was renamed", primary, &rename);
+    let (checks, _) = restore.split_once("tasuki group maintenance").unwrap();
+    let checks_for_grown_disk = format!("{}true\n", checks.replace(" -eq ", " -le "));
+    for (case, other_bytes) in
+        [("the backup is larger", bytes + 4096), ("the backup is smaller", bytes - 4096)]
+    {
+        pair.back_up_empty_disk(primary, DISK, other_bytes);
+        is_harmless(case, primary, "");
+        assert_eq!(pair.type_block(primary, "", &checks_for_grown_disk), other_bytes < bytes, "{case}");
+    }
+    pair.sh(primary, &format!("rm -r backup/{DATE}; mv away backup/{DATE}"));
+    let is_served = || Ok(!stage.cluster.lab().processes(primary, &["ledger"])?.is_empty());
+    assert!(done(is_served()), "a restore that was refused has stopped the service");
+
     is_harmless("the service still runs", primary, "systemctl() { :; }");
 
     // The restore below proves that this leaves the first backup intact.
@@ -172,7 +204,6 @@ fn back_up_and_restore(file_system: &str, mebibytes: u32, read_options: &str) {
 
     // The last attempt has stopped the service.
     assert!(pair.type_block(primary, "systemctl() { :; }", &restore));
-    let is_served = || Ok(!stage.cluster.lab().processes(primary, &["ledger"])?.is_empty());
     done(stage.told(await_true("the service's restart", is_served)));
     done(stage.await_whole());
     assert_eq!(pair.files(primary), BACKED_UP);
