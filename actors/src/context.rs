@@ -115,6 +115,15 @@ pub struct TieBreakState {
     pub turn: AsyncMutex<u64>,
 }
 
+/// The state of the calls that precede a member's exit (R56).
+#[derive(Default)]
+pub(crate) struct Departure {
+    /// This member is about to exit, so no quorum may count on it.
+    pub(crate) has_begun: AtomicBool,
+    /// Held by the leader while it decides whether a member may exit, or whether the groups may start again.
+    pub(crate) deciding: AsyncMutex<()>,
+}
+
 /// Shared by all actors of one node.
 pub struct Context {
     pub options: NodeOptions,
@@ -163,6 +172,7 @@ pub struct Context {
     pub sync_moved: AtomicU64,
     /// The sync monitor's verdict on the sync service and the group actors (R8).
     pub healthy: AtomicBool,
+    pub(crate) departure: Departure,
     /// Set when this server has left and the node can exit.
     pub left: watch::Sender<bool>,
     /// The timing in effect in the sync service, once the lease actor has published it.
@@ -218,6 +228,7 @@ impl Context {
             local_incident: watch::Sender::new(None),
             sync_moved: AtomicU64::new(0),
             healthy: AtomicBool::new(true),
+            departure: Departure::default(),
             left: watch::Sender::new(false),
             current_timing: Mutex::default(),
             renewed: Mutex::default(),

@@ -213,7 +213,8 @@ impl NodeHandle {
             .map_or_else(|| "the supervision tree is not responding\n".into(), |tree| tree.render())
     }
 
-    /// Stops the node cleanly: hands over its groups, releases its lease and stops every actor.
+    /// Begins a clean stop, in which a server hands over its groups and releases its lease. A witness only waits until
+    /// no group needs its vote. See [`left`](Self::left).
     pub async fn stop(&self) {
         self.inner.stop().await;
     }

@@ -23,7 +23,7 @@ use crate::{
     handle::NodeHandle,
     ohas::{
         self, Parts,
-        registry::{presence_actor::PresenceMsg, raft_node::ToLeader},
+        registry::{departure, presence_actor::PresenceMsg, raft_node::ToLeader},
         sync::{
             self,
             gossip_actor::GossipMsg,
@@ -245,6 +245,9 @@ impl Inner {
                 }
                 None => {}
             }
+            if let Some(call) = departure::Call::read(method, &body) {
+                return call.answer(&self.context, from).await;
+            }
             let state = self.context.state();
             if method == PeerMethod::Propose && !state.speaks_for_others(from) {
                 let asked = serde_json::from_slice(&body).map_err(|e| PeerError::Refused(e.to_string()))?;
@@ -271,6 +274,11 @@ impl Inner {
 
     /// Leaves gracefully if there is a quorum. Otherwise the lease expires and the guard stops the resources.
     pub async fn stop(&self) {
+        if !self.context.options.role.runs_groups() {
+            departure::wait_until_vote_is_spare(&self.context).await;
+            self.context.left.send_replace(true);
+            return;
+        }
         let me = self.context.me().clone();
         let command = Command::ServerLeave { server: me.clone(), after: AfterStop::Nothing };
         let left = propose::propose(&self.context, Author::Server(me), command, None, Vec::new()).await;

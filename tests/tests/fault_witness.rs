@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::sys::signal::Signal;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
@@ -25,6 +26,17 @@ const SUFFERED: [Fault; 3] =
 
 fn detect() -> Duration {
     Duration::from_millis(env::var("TASUKI_DETECT").map_or(3000, |text| text.parse().unwrap()))
+}
+
+/// Two servers whose service runs on the first, and whose witness has not joined yet.
+fn pair_for(kind: &str) -> Option<Cluster> {
+    if let Some(why) = Lab::impossible() {
+        println!("skipped, because {why}");
+        return None;
+    }
+    let mut make = ClusterOptions::with_detect(detect()).unwrap();
+    (make.servers, make.cluster) = (2, Witness::section(kind));
+    Some(Cluster::prepare(make).unwrap().form().unwrap())
 }
 
 fn suffer_all(cluster: &Cluster, faults: &[Fault], what: &str) {
@@ -66,14 +78,7 @@ fn lose_the_witness(cluster: &Cluster, witness: &mut Witness<'_>, what: &str) {
 }
 
 fn two_servers_and_a_witness(kind: &str) {
-    if let Some(why) = Lab::impossible() {
-        println!("skipped, because {why}");
-        return;
-    }
-    let mut make = ClusterOptions::with_detect(detect()).unwrap();
-    make.servers = 2;
-    make.cluster = Witness::section(kind);
-    let cluster = Cluster::prepare(make).unwrap().form().unwrap();
+    let Some(cluster) = pair_for(kind) else { return };
     let mut witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     let what = format!("two servers and a witness ({kind})");
@@ -93,15 +98,53 @@ fn two_servers_with_a_voting_witness_survive_what_three_survive() {
     two_servers_and_a_witness("voter");
 }
 
+fn shut_down_idle_server(cluster: &Cluster) {
+    cluster.guard(1).unwrap().signal(Signal::SIGTERM).unwrap();
+    cluster.await_guard_end(1).unwrap();
+}
+
+/// Whether the first server has stopped its group by itself, as a guard without a lease would not.
+fn has_stopped_cleanly(cluster: &Cluster) -> bool {
+    let log = fs::read_to_string(cluster.log(0)).unwrap();
+    log.contains("kiki released demo") && cluster.service(0).is_err()
+}
+
+#[test]
+fn r56_a_voting_witness_that_ends_the_quorum_has_the_service_stopped_unless_it_only_restarts() {
+    let Some(cluster) = pair_for("voter") else { return };
+    let mut witness = Witness::join(&cluster).unwrap();
+    cluster.await_whole().unwrap();
+    let serves = || await_true("the service", || Ok(cluster.service(0).is_ok())).unwrap();
+    shut_down_idle_server(&cluster);
+    witness.end_by(Signal::SIGINT).unwrap();
+    assert!(!has_stopped_cleanly(&cluster), "for a restart");
+    witness.start().unwrap();
+    await_true("a quorum", || Ok(cluster.tasuki(0, &["registry", "get", "cluster/level"])?.status.success()))
+        .unwrap();
+    serves();
+
+    witness.end_by(Signal::SIGTERM).unwrap();
+    assert!(has_stopped_cleanly(&cluster), "{}", cluster.last_words(30));
+    witness.start().unwrap();
+    serves();
+}
+
+#[test]
+fn r56_a_server_that_cannot_hand_over_its_vote_has_the_service_stopped() {
+    let Some(cluster) = pair_for("register") else { return };
+    let mut witness = Witness::join(&cluster).unwrap();
+    cluster.await_whole().unwrap();
+    witness.end_by(Signal::SIGTERM).unwrap();
+    assert!(!has_stopped_cleanly(&cluster), "two servers are a quorum");
+    shut_down_idle_server(&cluster);
+    assert!(has_stopped_cleanly(&cluster), "{}", cluster.last_words(30));
+    cluster.start_guard(1).unwrap();
+    await_true("the service", || Ok(cluster.service(0).is_ok())).unwrap();
+}
+
 /// The procedure of docs/install/two-nodes.md, at the same address and then at another.
 fn replace_the_witness(kind: &str) {
-    if let Some(why) = Lab::impossible() {
-        println!("skipped, because {why}");
-        return;
-    }
-    let mut make = ClusterOptions::with_detect(detect()).unwrap();
-    (make.servers, make.cluster) = (2, Witness::section(kind));
-    let cluster = Cluster::prepare(make).unwrap().form().unwrap();
+    let Some(cluster) = pair_for(kind) else { return };
     let mut witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();

@@ -11,6 +11,8 @@
 //!   +---- cancelled --------+                    away, or back as a new incarnation <-------------+
 //! ```
 
+pub mod quorum;
+
 use std::collections::BTreeSet;
 
 use crate::{

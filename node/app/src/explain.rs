@@ -230,6 +230,12 @@ fn placement_reasons(
     if state.in_maintenance(name) {
         reasons.push(say!("it is in maintenance: it is not checked, recovered, started or moved"));
     }
+    if let Some(member) = state.quorum_ends_with() {
+        reasons.push(say!(
+            "the cluster has no quorum without {member}, which was shut down: no group runs until another voter is up",
+            member
+        ));
+    }
     match state.cluster_mode() {
         ClusterMode::Running => {}
         ClusterMode::Suspended => {

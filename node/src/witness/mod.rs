@@ -53,7 +53,17 @@ enum StopReason {
     Changed,
 }
 
-/// Serves every cluster in the directory until SIGTERM or SIGINT.
+/// The two ways to end the service of one cluster.
+#[derive(Clone)]
+struct StopRequests {
+    /// End at once.
+    now: CancellationToken,
+    /// End when no running group needs this witness's vote (R56).
+    when_spare: CancellationToken,
+}
+
+/// Serves every cluster in the directory until a signal. SIGTERM lets a cluster that has no quorum without this witness
+/// stop its groups first. SIGINT, or a second SIGTERM, does not wait.
 #[must_use]
 pub fn run(dir: &WitnessDirectory) -> ExitCode {
     // A witness shares its machine with other work, and a server that has lost its peer needs it for every lease.
@@ -103,25 +113,45 @@ async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
     let (mut terminate, mut interrupt) =
         (signals(SignalKind::terminate())?, signals(SignalKind::interrupt())?);
     let mut served: BTreeMap<PathBuf, ServedCluster> = BTreeMap::new();
+    let shutdown = CancellationToken::new();
     tracing::info!(folder = %dir.place().display(), "the witness starts");
     loop {
         match dir.clusters() {
-            Ok(clusters) => reconcile_clusters(&mut served, clusters).await,
+            Ok(clusters) => reconcile_clusters(&mut served, clusters, &shutdown).await,
             Err(error) => tracing::warn!(code = error.code(), "{error}; {}", error.remedy()),
         }
         tokio::select! {
             () = tokio::time::sleep(SCAN_INTERVAL) => {}
-            _ = terminate.recv() => break,
+            _ = terminate.recv() => {
+                shutdown.cancel();
+                tokio::select! {
+                    () = until_all_have_ended(&mut served) => {}
+                    _ = terminate.recv() => {}
+                    _ = interrupt.recv() => {}
+                }
+                break;
+            }
             _ = interrupt.recv() => break,
         }
     }
-    reconcile_clusters(&mut served, Vec::new()).await;
+    reconcile_clusters(&mut served, Vec::new(), &shutdown).await;
     tracing::info!("the witness has stopped");
     Ok(())
 }
 
+async fn until_all_have_ended(served: &mut BTreeMap<PathBuf, ServedCluster>) {
+    while let Some(mut cluster) = served.first_entry() {
+        let _a_panic_ends_it_too = (&mut cluster.get_mut().task).await;
+        cluster.remove();
+    }
+}
+
 /// Stops serving removed clusters, and starts serving new ones.
-async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<PathBuf>) {
+async fn reconcile_clusters(
+    served: &mut BTreeMap<PathBuf, ServedCluster>,
+    clusters: Vec<PathBuf>,
+    shutdown: &CancellationToken,
+) {
     let gone = served.iter().filter(|(path, one)| !clusters.contains(path) || one.is_replaced(path));
     let gone: Vec<PathBuf> = gone.map(|(path, _)| path.clone()).collect();
     let gone: Vec<ServedCluster> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
@@ -135,16 +165,17 @@ async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clust
         let Ok(dir) = File::open(&cluster) else { continue }; // it has left since the scan
         served.entry(cluster).or_insert_with_key(|cluster| {
             let stop = CancellationToken::new();
-            let task = tokio::spawn(keep_serving(cluster.clone(), stop.clone()));
+            let requests = StopRequests { now: stop.clone(), when_spare: shutdown.clone() };
+            let task = tokio::spawn(keep_serving(cluster.clone(), requests));
             ServedCluster { dir, stop, task }
         });
     }
 }
 
 /// Serves one cluster and restarts it after a failure, without affecting the others.
-async fn keep_serving(dir: PathBuf, stop: CancellationToken) {
+async fn keep_serving(dir: PathBuf, stop: StopRequests) {
     let mut pause = RETRY_DELAY.0;
-    while !stop.is_cancelled() {
+    while !stop.now.is_cancelled() && !stop.when_spare.is_cancelled() {
         match serve_cluster(&dir, stop.clone()).await {
             Ok(StopReason::Asked) => return,
             Ok(StopReason::Changed) => pause = RETRY_DELAY.0,
@@ -153,7 +184,8 @@ async fn keep_serving(dir: PathBuf, stop: CancellationToken) {
                 tracing::error!(%cluster, code = error.code(), "{error}; {}", error.remedy());
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
-                    () = stop.cancelled() => {}
+                    () = stop.now.cancelled() => {}
+                    () = stop.when_spare.cancelled() => {}
                 }
                 pause = (pause * 2).min(RETRY_DELAY.1);
             }
@@ -161,13 +193,17 @@ async fn keep_serving(dir: PathBuf, stop: CancellationToken) {
     }
 }
 
-async fn serve_cluster(dir: &Path, stop: CancellationToken) -> Result<StopReason, WitnessError> {
+async fn serve_cluster(dir: &Path, stop: StopRequests) -> Result<StopReason, WitnessError> {
     let membership = Membership::load(dir)?;
     let (cluster, name) = (membership.identity.cluster(), membership.identity.server());
     let role = membership.role();
     tracing::info!(cluster, %name, ?role, "the witness serves a cluster");
     match role {
-        Role::Register { .. } => register::serve(&membership, stop).await,
+        // A register has no vote, so no running group needs it.
+        Role::Register { .. } => {
+            let served = stop.when_spare.run_until_cancelled(register::serve(&membership, stop.now)).await;
+            served.unwrap_or(Ok(StopReason::Asked))
+        }
         Role::Voter { .. } => voter::serve(membership, stop).await,
         Role::Server => {
             Err(WitnessError::OtherRole { name: name.to_string(), cluster: cluster.to_owned(), server: true })

@@ -13,16 +13,12 @@ use tasuki_net::{
     listen::{bind_tcp, serve_tcp},
     peer::{Cuts, GrpcPeers, PeerSettings, UdpLinks, peer_service},
 };
-use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::{StopReason, machine::NoMachine};
+use super::{StopReason, StopRequests, machine::NoMachine};
 use crate::{level, ports::SystemClock, renewal::Renewal};
 
-pub(super) async fn serve(
-    membership: Membership,
-    stop: CancellationToken,
-) -> Result<StopReason, WitnessError> {
+pub(super) async fn serve(membership: Membership, stop: StopRequests) -> Result<StopReason, WitnessError> {
     let Membership { folder, identity, bootstrap } = &membership;
     let cluster = identity.cluster();
     let tree = |why: String| WitnessError::Tree { cluster: cluster.to_owned(), why };
@@ -73,12 +69,17 @@ pub(super) async fn serve(
     // From here on, an empty store means that its data was lost (R23).
     fs::write(&made, b"").map_err(WitnessError::files(&made))?;
     let routes = Routes::new(peer_service(node.clone(), identity, cuts));
-    let shutdown = stop.child_token();
+    let shutdown = stop.now.child_token();
     let mut tcp = tokio::spawn(serve_tcp(listeners, identity.clone(), routes, shutdown.clone()));
     let keys = Renewal::new(folder.clone(), identity.clone()).follow(node.watch());
+    let leave = async {
+        stop.when_spare.cancelled().await;
+        node.stop().await;
+    };
     let end = tokio::select! {
         () = keys => Err(tree("its registry has stopped".into())),
-        () = stop.cancelled() => Ok(StopReason::Asked),
+        () = stop.now.cancelled() => Ok(StopReason::Asked),
+        () = leave => Ok(StopReason::Asked),
         () = follow_config(&membership, &node, &links) => Ok(StopReason::Changed),
         _ = &mut ended => Err(tree("its actors have stopped".into())),
         served = &mut tcp => match served {

@@ -15,6 +15,7 @@ mod maintenance;
 mod mirror;
 mod prerequisites;
 mod recovery;
+mod shutdown;
 mod sizes;
 mod supervision_tree;
 mod two_servers;

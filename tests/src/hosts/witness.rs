@@ -78,14 +78,24 @@ impl<'a> Witness<'a> {
 
     /// Kills it, as a power loss would.
     pub fn kill(&mut self) -> io::Result<()> {
-        let processes = self.cluster.lab().client().processes()?;
-        for process in processes.iter().filter(|process| process.words.iter().any(|arg| arg == "witness")) {
-            process.signal(Signal::SIGKILL)?;
-        }
+        self.signal(Signal::SIGKILL)?;
         if let Some(mut child) = self.child.take() {
             child.wait()?;
         }
         Ok(())
+    }
+
+    /// Sends this signal, as systemd does for a stop or a restart, and waits for its exit.
+    pub fn end_by(&mut self, signal: Signal) -> io::Result<()> {
+        self.signal(signal)?;
+        let Some(child) = &mut self.child else { return Ok(()) };
+        await_true("the witness's exit", || Ok(child.try_wait()?.is_some()))
+    }
+
+    fn signal(&self, signal: Signal) -> io::Result<()> {
+        let processes = self.cluster.lab().client().processes()?;
+        let mut own = processes.iter().filter(|process| process.words.iter().any(|arg| arg == "witness"));
+        own.try_for_each(|process| process.signal(signal))
     }
 
     fn state(&self, server: usize) -> Option<i32> {

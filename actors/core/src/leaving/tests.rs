@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, time::Duration};
 use super::*;
 use crate::{
     config::{ClusterConfig, ClusterSettings, FinalAction, GroupConfig, ServerConfig},
-    ids::{BootId, Epoch, Incarnation, Lineage},
+    ids::{BootId, Epoch, Incarnation, Lineage, RaftId},
+    membership::view::{GossipState, PeerView, View},
     registry::{
         Command, Proposal, Reply, apply,
         state::{ClusterMode, FailedResource, GroupReport, GroupState, StartEvent},
@@ -221,4 +222,34 @@ fn a_server_that_left_over_a_failure_comes_back_and_one_that_was_shut_down_does_
         Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing },
     );
     assert_eq!(story.all()[0], Leave::Goes(AWAY), "its own init stops it");
+}
+
+#[test]
+fn r56_the_voters_that_stay_must_be_a_majority_of_each_voter_set() {
+    let stays = |sets: &[&[u64]], answers: &[(u64, bool)]| {
+        let sets: Vec<BTreeSet<RaftId>> =
+            sets.iter().map(|set| set.iter().copied().map(RaftId).collect()).collect();
+        quorum::quorum_stays(&sets, &answers.iter().map(|(id, stays)| (RaftId(*id), *stays)).collect())
+    };
+    assert_eq!(stays(&[&[1, 2, 3]], &[(1, true), (2, false)]), None);
+    assert_eq!(stays(&[&[1, 2, 3]], &[(1, true), (3, true)]), Some(true));
+    assert_eq!(stays(&[&[1, 2, 3]], &[(2, false), (3, false)]), Some(false));
+    assert_eq!(stays(&[&[1, 2]], &[(1, true), (2, false), (9, true)]), Some(false), "9 has no vote");
+    assert_eq!(
+        stays(&[&[1, 2, 3], &[1, 4, 5]], &[(1, true), (2, true), (4, false), (5, false)]),
+        Some(false)
+    );
+}
+
+#[test]
+fn r56_a_member_waits_only_for_groups_that_can_still_stop() {
+    let mut story = Story::begin();
+    let mut view = View::default();
+    assert!(!quorum::groups_have_stopped(&story.0, &view));
+    story.web_does_not_stop();
+    assert!(!quorum::groups_have_stopped(&story.0, &view), "mail still runs");
+    view.peers.insert("lala".into(), PeerView { gossip: GossipState::Alive, paths: BTreeMap::new() });
+    assert!(quorum::groups_have_stopped(&story.0, &view), "its server is silent");
+    story.released("mail", "lala");
+    assert!(quorum::groups_have_stopped(&story.0, &View::default()));
 }

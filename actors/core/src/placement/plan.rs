@@ -69,7 +69,7 @@ pub(super) struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub(super) fn begin(input: &Input<'a>, damped: &BTreeSet<ServerName>) -> Self {
-        let mode = input.state.cluster_mode();
+        let mode = input.state.placement_mode();
         let mut board = Board::new(input.state, Some(input.fit));
         board.damped = board.snapshot.servers.iter().map(|server| damped.contains(server.name)).collect();
         let filled = if mode == ClusterMode::Running { fill_pools(input.state) } else { None };

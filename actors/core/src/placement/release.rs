@@ -14,6 +14,7 @@ use super::{
 use crate::{
     config::{Automatic, FinalAction, GroupConfig, Placement, StartKind},
     ids::ServerName,
+    leaving::quorum,
     reason::Reason,
     recovery::{
         self,
@@ -65,17 +66,18 @@ impl<'b, 'a> Releases<'b, 'a> {
     pub(super) fn decide(mut self) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
         let owned: Vec<UnitId> =
             (0..self.board.snapshot.units.len()).filter(|unit| self.owner(*unit).is_some()).collect();
-        if self.mode != ClusterMode::Suspended {
-            for unit in &owned {
-                if self.board.is_leaving(*unit) {
+        let is_suspended = self.board.snapshot.state.cluster_mode() == ClusterMode::Suspended;
+        for unit in &owned {
+            if self.board.is_leaving(*unit) {
+                if !is_suspended {
                     self.escalate_stop_failure(*unit);
-                } else if let Some(release) = self.forced_release(*unit) {
-                    self.release(*unit, 0, release);
                 }
+            } else if let Some(release) = self.forced_release(*unit) {
+                self.release(*unit, 0, release);
             }
         }
         self.release_lost_dependents(owned.clone());
-        if self.mode != ClusterMode::Suspended {
+        if !is_suspended {
             for unit in owned {
                 if !self.board.is_leaving(unit) && !self.board.in_maintenance(unit) {
                     self.consider_release(unit);
@@ -96,14 +98,18 @@ impl<'b, 'a> Releases<'b, 'a> {
         let config = of.config?;
         let owner = &self.board.snapshot.servers[of.owner?];
         if matches!(self.mode, ClusterMode::Stopping(_)) {
-            return Some(Release::because(Reason::ClusterStopping));
+            return self.release_for_quorum_end(unit).or(Some(Release::because(Reason::ClusterStopping)));
+        }
+        let is_shut_down = owner.presence.is_some_and(|presence| presence.mode != ServerMode::Active);
+        // A suspension cannot keep a unit on a machine that is going down.
+        if self.mode == ClusterMode::Suspended && !is_shut_down {
+            return None;
         }
         if of.entry.target.value == Target::Offline {
             return Some(Release::because(Reason::NotConfigured));
         }
         // Only its server's shutdown or a forced standby stops a unit in maintenance.
-        let is_evicted = owner.presence.is_some_and(|presence| presence.mode != ServerMode::Active)
-            || owner.standby.is_some_and(|standby| standby.force);
+        let is_evicted = is_shut_down || owner.standby.is_some_and(|standby| standby.force);
         if !is_evicted && self.board.in_maintenance(unit) {
             return None;
         }
@@ -127,6 +133,16 @@ impl<'b, 'a> Releases<'b, 'a> {
             return Some(Release { to, read_set: vec![Key::PoolMembers], ..release });
         }
         None
+    }
+
+    /// R56: the release of a unit before a shutdown ends the quorum. The unit returns to its server with the quorum.
+    fn release_for_quorum_end(&self, unit: UnitId) -> Option<Release> {
+        let state = self.board.snapshot.state;
+        state.quorum_ends_with()?;
+        let owner = &self.board.snapshot.servers[self.owner(unit)?];
+        let to = owner.standby.is_none().then(|| owner.name.clone());
+        let read_set = Vec::from_iter(quorum::record_key(state));
+        Some(Release { to, read_set, ..Release::because(Reason::ClusterStopping) })
     }
 
     /// Moves a unit off a server on standby. A unit with no destination is stopped only with `force`.
@@ -174,7 +190,9 @@ impl<'b, 'a> Releases<'b, 'a> {
                 }
                 None => Release::because(Reason::DependencyStopped { on }),
             };
-            self.record_release(unit, depth, Release { read_set: read, ..release });
+            // A unit that stopped for its dependency would not start again by itself.
+            let release = self.release_for_quorum_end(unit).unwrap_or(Release { read_set: read, ..release });
+            self.record_release(unit, depth, release);
             left.extend(
                 self.affected_dependents(unit).into_iter().map(|(id, lost)| (id, Some(lost), depth + 1)),
             );

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     config::{DependencyTarget, GroupConfig, Placement},
     ids::ServerName,
+    leaving::quorum,
     reason::Reason,
     registry::{
         Command, Key,
@@ -137,11 +138,14 @@ impl<'b, 'a> Starts<'b, 'a> {
         let ownership = &of.entry.ownership.value;
         let name = |unit: UnitId| self.board.snapshot.units[unit].name.clone();
         let vacated = ownership.vacated.as_ref().map(|vacated| vacated.reason.clone());
-        let reason = match pulled_by {
-            Some(by) => Reason::PulledUp { by: name(by) },
-            None => vacated.unwrap_or(Reason::StillWanted),
+        let reason = match (pulled_by, vacated) {
+            (Some(by), _) => Reason::PulledUp { by: name(by) },
+            // The shutdown is over, and would be no reason for a start.
+            (None, None | Some(Reason::ClusterStopping)) => Reason::StillWanted,
+            (None, Some(reason)) => reason,
         };
         let mut keys = vec![Key::Presence(self.board.snapshot.servers[server].name.clone())];
+        keys.extend(quorum::record_key(self.board.snapshot.state));
         keys.extend(of.config.into_iter().flat_map(volumes_of).map(Key::Volume));
         if of.config.is_some_and(|config| !config.pools.is_empty()) {
             keys.push(Key::PoolMembers);

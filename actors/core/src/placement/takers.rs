@@ -60,7 +60,7 @@ pub(crate) struct Prospect<'a> {
 /// The prospects of the groups that `server` owns, and that are meant to keep running there.
 pub(crate) fn prospects<'a>(state: &'a State, server: &ServerName) -> BTreeMap<&'a GroupName, Prospect<'a>> {
     let is_leaving = state.presence(server).is_none_or(|presence| presence.mode != ServerMode::Active)
-        || matches!(state.cluster_mode(), ClusterMode::Stopping(_));
+        || matches!(state.placement_mode(), ClusterMode::Stopping(_));
     let board = Board::new(state, None);
     let Some(silent) = board.snapshot.server(server).filter(|_| !is_leaving) else { return BTreeMap::new() };
     let units = board.snapshot.units.iter().enumerate().filter(|(id, unit)| {

@@ -8,6 +8,7 @@ use std::{
 use tasuki_core::{
     config::ClusterConfig,
     ids::*,
+    leaving::quorum::set_quorum_ends_with,
     placement::{
         dependency::waits_for,
         plan::{Decision, Input, decide_damped},
@@ -122,6 +123,7 @@ impl World {
             }
             ["damp", server] => drop(self.damped.insert(server.into())),
             ["undamp", server] => drop(self.damped.remove(&server.into())),
+            ["resume", "cluster"] => self.operator(Command::SetMode { mode: ClusterMode::Running }),
             ["resume", server] => self.operator(Command::ServerResume { server: server.into() }),
             ["wait", minutes] => self.now += minutes.trim_end_matches("min").parse::<u64>().unwrap() * 60_000,
             ["stop", "cluster"] => {
@@ -221,6 +223,11 @@ impl World {
                 self.must(Command::SetConfig { config });
             }
             ["suspend", "cluster"] => self.operator(Command::SetMode { mode: ClusterMode::Suspended }),
+            ["quorum", "ends", "with", member] => {
+                self.raise_level();
+                self.must(set_quorum_ends_with(Some(&member.into())));
+            }
+            ["quorum", "stays"] => self.must(set_quorum_ends_with(None)),
             ["assess", ref command @ ..] => self.log.extend(super::impact::assessed(&self.state, command)),
             ["explain", unit] => self.explain(&unit.into()),
             ["stopped", unit] => {

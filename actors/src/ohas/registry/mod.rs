@@ -1,6 +1,7 @@
 //! The cluster registry: Raft, its membership, and this server's registration.
 
 pub mod announce_actor;
+pub(crate) mod departure;
 mod desired_voters;
 pub mod forced_reconfiguration;
 pub mod members_actor;

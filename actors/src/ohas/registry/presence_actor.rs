@@ -27,7 +27,9 @@ use tasuki_core::{
     },
     time::{Timestamp, WallTime},
 };
+use tokio::task::JoinHandle;
 
+use super::departure;
 use crate::{
     context::Context,
     follow::TaskGuard,
@@ -65,13 +67,15 @@ pub struct State {
     stale_revision: Option<Revision>,
     reporting: bool,
     leaving: bool,
+    /// The leader's poll of the voters, while the groups are stopped for lack of a lasting quorum (R56).
+    quorum_poll: Option<JoinHandle<()>>,
     /// The after-stop action last given to the guard.
     after_stop: Option<AfterStop>,
     /// Since when this server has been waiting to leave without a lease.
     no_lease_since: Option<Timestamp>,
     /// The incarnation and start time (by its own clock) of each server that is up.
     start_times: StartTimes,
-    _follow: [TaskGuard; 3],
+    _follow: [TaskGuard; 4],
 }
 
 /// How long a leaving server waits for the others to report that they have stopped.
@@ -103,6 +107,7 @@ impl Actor for PresenceActor {
         let follow = [
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
             TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || PresenceMsg::Look),
+            TaskGuard::changes(context.leading.subscribe(), me.clone(), || PresenceMsg::Look),
             TaskGuard::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
         ];
         let began = start_times(&context.state());
@@ -115,6 +120,7 @@ impl Actor for PresenceActor {
             stale_revision: None,
             reporting: false,
             leaving: false,
+            quorum_poll: None,
             after_stop: None,
             no_lease_since: None,
             start_times: began,
@@ -131,6 +137,7 @@ impl Actor for PresenceActor {
         match message {
             PresenceMsg::Look => {
                 state.compare_clocks();
+                state.watch_for_quorum();
                 state.reconcile(&me);
             }
             PresenceMsg::Presented(incarnation, outcome) => {
@@ -179,6 +186,17 @@ impl State {
             if leads && is_new && own.disagrees(*at) {
                 self.warn_of_clock(server, *at, own);
             }
+        }
+    }
+
+    /// R56: the leader lets the groups start again once the quorum does not depend on a member that leaves.
+    fn watch_for_quorum(&mut self) {
+        let is_due =
+            self.context.leading.borrow().is_some() && self.context.state().quorum_ends_with().is_some();
+        if is_due && self.quorum_poll.as_ref().is_none_or(JoinHandle::is_finished) {
+            let context = self.context.clone();
+            let poll = async move { departure::restart_groups_if_quorum_stays(&context).await };
+            self.quorum_poll = Some(task::spawn(poll));
         }
     }
 
@@ -399,7 +417,7 @@ impl State {
             };
             context.tell("server-leaving", server, what);
             task::spawn(async move {
-                leave(&context, &lease).await;
+                leave(&context, &lease, action).await;
                 if let ExitAction::Away(after) = action {
                     context.ports.guard.leave(after);
                     context.left.send_replace(true);
@@ -417,13 +435,14 @@ impl State {
 
 /// R7, in this order: stop the groups, void pending lease requests, end the lease in the guard and await its
 /// confirmation, release the shared disks (R37), then commit the stop.
-async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
+async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>, action: ExitAction) {
     let me = context.me().clone();
     let mut registry = context.registry.subscribe();
     // Without a quorum, this waits at most until the lease expires.
     while !leaving::has_stopped(&context.state(), &me) && context.holds_lease() {
         let _ = tokio::time::timeout(Duration::from_millis(100), registry.changed()).await;
     }
+    departure::begin(context);
     let others = leaving::all_leave(&context.state(), &me);
     let leads = context.leading.borrow().is_some();
     match &others {
@@ -435,6 +454,10 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
                 transfer_leadership(context).await;
             }
             give_up_vote(context).await;
+            // A server that restarts is back before long, and one without a lease is part of no quorum.
+            if matches!(action, ExitAction::Away(_)) && context.holds_lease() {
+                departure::wait_until_vote_is_spare(context).await;
+            }
         }
     }
     if let Some(lease) = lease.get() {

@@ -98,7 +98,7 @@ pub async fn ask_for_admission(context: &Context, lease: &Slot<LeaseMsg>, new: N
     }
 }
 
-async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<Bytes> {
+pub(crate) async fn call_leader(context: &Context, call: &impl Serialize, limit: Duration) -> Option<Bytes> {
     let address = {
         let raft = context.raft.borrow().clone()?;
         let leader = context.lease_grantor()?;
@@ -107,7 +107,7 @@ async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<
     };
     let body = serde_json::to_vec(call).ok()?;
     let answer = context.ports.peers.call(&address, PeerMethod::Propose, Bytes::from(body), limit).await;
-    answer.inspect_err(|error| tracing::debug!(%error, "the leader did not answer a lease call")).ok()
+    answer.inspect_err(|error| tracing::debug!(%error, "the leader did not answer a call")).ok()
 }
 
 /// Timeout for the lease actor's reply.

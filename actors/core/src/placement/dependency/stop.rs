@@ -157,7 +157,7 @@ impl Board<'_> {
     fn applies(&self, dependency: &StopDependency, server: Option<ServerId>) -> bool {
         let presence = server.and_then(|server| self.snapshot.servers[server].presence);
         !dependency.shutdown
-            || matches!(self.snapshot.state.cluster_mode(), ClusterMode::Stopping(_))
+            || matches!(self.snapshot.state.placement_mode(), ClusterMode::Stopping(_))
             || presence.is_some_and(|presence| presence.mode != ServerMode::Active)
     }
 

@@ -80,11 +80,13 @@ impl Level {
     /// A push that changes what a server's watchdog must fence withdraws that server's report of it. Every server reports
     /// a scan for foreign mounts when a shared disk gets an owner.
     pub const SHARED_DISKS: Self = Self(29);
+    /// A member whose shutdown ends the quorum has the groups stopped first.
+    pub const QUORUM_SHUTDOWN: Self = Self(30);
 }
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::SHARED_DISKS;
+pub const KNOWN: Level = Level::QUORUM_SHUTDOWN;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
