@@ -7,10 +7,12 @@
 //! | [`mirror_process`] | serves the mirrored disks, and outlives a node |
 //! | [`witness`] | runs a witness for one or more clusters |
 //! | [`config_builder`] | serves the configuration builder without a cluster |
+//! | [`exit_log`] | keeps false errors out of the log of a clean exit |
 
 mod compat;
 pub mod config_builder;
 mod drill;
+pub mod exit_log;
 mod level;
 pub mod mirror_process;
 pub mod ports;

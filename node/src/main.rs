@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{CommandFactory as _, FromArgMatches as _};
-use tasuki::{config_builder, mirror_process, wiring, witness};
+use tasuki::{config_builder, exit_log, mirror_process, wiring, witness};
 use tasuki_agents::{HEALTH_PORT_COMMAND, serve_health_port};
 use tasuki_app::shim;
 use tasuki_cli::{
@@ -27,6 +27,7 @@ use tasuki_system::{
     tethered::{HELD_COMMAND, exec_tethered},
 };
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 /// Capacity of the log queue, in lines, allocated at start. Further lines are dropped.
 const LOG_QUEUE_LINES: usize = 8192;
@@ -110,7 +111,7 @@ fn log_to_stderr() -> WorkerGuard {
     let (writer, writing) = lines.finish(std::io::stderr());
     tracing_subscriber::fmt()
         .with_env_filter(log::filter())
-        .with_writer(log::JournalPriority::new(writer))
+        .with_writer(log::JournalPriority::new(writer).with_filter(exit_log::is_logged))
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false)
         .init();

@@ -49,7 +49,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::{
-    drill, level,
+    drill, exit_log, level,
     mirror_process::VolumeHost,
     ports::{SystemClock, SystemFencer, SystemGuard, SystemProber, SystemWallClock, clones, sync_agent},
     renewal::Renewal,
@@ -328,6 +328,9 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     moved.abort();
     // Let the reply to a stop request go out, but do not wait for streams.
     let _who_is_not_told_by_then_sees_it = timeout(REPLY_DRAIN_TIMEOUT, join(tcp, uds)).await;
+    exit_log::begin_exit();
+    // Before the runtimes end, or the supervisors would restart the actors that end with them.
+    node.abandon().await;
     Ok(())
 }
 

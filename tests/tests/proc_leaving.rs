@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 use tasuki_system::process::stat;
 use tasuki_tests::{
@@ -34,6 +35,12 @@ fn kiki(trio: &Trio) -> (String, u64) {
 
 fn has_ended(server: &Server) -> bool {
     server.guard().and_then(|guard| stat(guard.as_raw())).is_none_or(|guard| guard.ended)
+}
+
+/// As `systemctl stop tasuki`.
+fn shut_down(server: &Server) {
+    kill(server.guard().unwrap(), Signal::SIGTERM).unwrap();
+    await_true("the guard's exit", || Ok(has_ended(server))).unwrap();
 }
 
 #[test]
@@ -76,4 +83,24 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
     await_true("all servers have left", || Ok(trio.servers.iter().all(has_ended))).unwrap();
     let killed = |server: &Server| server.log().contains("the lease expired before it was renewed");
     assert!(!trio.servers.iter().any(killed));
+}
+
+#[test]
+fn r56_the_service_is_stopped_when_the_idle_servers_shut_down_first_and_no_log_is_alarming() {
+    let mut trio = Trio::new().unwrap();
+    let config = trio.subnet.config("ups", &slow(trio.folder()));
+    trio.found_all(&config).unwrap();
+    let clean = trio.folder().join("clean");
+    let before: Vec<usize> = trio.servers.iter().map(|server| server.log().len()).collect();
+
+    shut_down(&trio.servers[1]);
+    assert!(!clean.exists(), "two of three are a quorum");
+    shut_down(&trio.servers[2]);
+    assert!(clean.exists(), "{}", trio.servers[0].log());
+    shut_down(&trio.servers[0]);
+    for (server, before) in trio.servers.iter().zip(before) {
+        let log = server.log();
+        let mut lines = log[before..].lines();
+        assert_eq!(lines.find(|line| line.contains("ERROR") || line.contains("panic")), None, "{log}");
+    }
 }

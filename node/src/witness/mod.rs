@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 pub use crate::compat::witness_paths::*;
+use crate::exit_log;
 
 /// How often the directory is scanned for added or removed clusters.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -123,6 +124,7 @@ async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
         tokio::select! {
             () = tokio::time::sleep(SCAN_INTERVAL) => {}
             _ = terminate.recv() => {
+                exit_log::begin_exit();
                 shutdown.cancel();
                 tokio::select! {
                     () = until_all_have_ended(&mut served) => {}
@@ -134,6 +136,7 @@ async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
             _ = interrupt.recv() => break,
         }
     }
+    exit_log::begin_exit();
     reconcile_clusters(&mut served, Vec::new(), &shutdown).await;
     tracing::info!("the witness has stopped");
     Ok(())

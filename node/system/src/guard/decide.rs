@@ -165,6 +165,11 @@ impl Decider {
         matches!(&self.phase, Phase::Stopping { cause, then: AfterCleanup::Serve, .. } if *cause != Cause::Leaving)
     }
 
+    /// Whether the node has stopped cleanly, and is about to exit.
+    pub(super) fn is_leaving(&self) -> bool {
+        matches!(self.phase, Phase::Leaving { .. })
+    }
+
     /// Whether the guard should exit.
     #[must_use]
     pub fn is_done(&self) -> bool {

@@ -254,8 +254,13 @@ impl Guard {
         }
         self.handle_packets();
         if let Some(status) = self.effects.reap() {
+            let is_expected = self.decider.is_leaving();
             self.handle(Event::NodeEnded);
-            tracing::warn!(status, "the node ended");
+            if is_expected {
+                tracing::info!(status, "the node ended");
+            } else {
+                tracing::warn!(status, "the node ended");
+            }
         }
         while let Ok(Some(signal)) = self.signals.read_signal() {
             if Signal::try_from(signal.ssi_signo.cast_signed()) != Ok(Signal::SIGCHLD) {
@@ -398,7 +403,9 @@ impl Guard {
                 };
                 let outcome = self.effects.stop_all(with_node, spare, deadline);
                 let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
-                if is_first || done {
+                if done && matches!(cause, Cause::GivenBack | Cause::Leaving) {
+                    tracing::info!(%cause, ?took, done, "stopped what ran");
+                } else if is_first || done {
                     tracing::warn!(%cause, ?took, done, "stopped what ran");
                 }
                 return Some(outcome);
