@@ -285,6 +285,9 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let mut tcp = tokio::spawn(port.clone().serve(listeners));
     let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), listen_addresses, port));
     let mut uds = handles.faces.spawn(serve_uds(local, api_routes, shutdown.clone()));
+    if let Err(error) = guard::report_api_answers(run) {
+        tracing::warn!(%error, "cannot tell the guard that the API answers");
+    }
     let clone_defence = handles.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
     let port_probes =
         handles.work.spawn(crate::readiness::probe_ports(node.clone(), identity.server().clone()));

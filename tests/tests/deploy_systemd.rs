@@ -110,7 +110,9 @@ fn cluster_of_one(changes: &Path) -> Option<SystemdContainer> {
     machine.write("/etc/tasuki/cluster.toml", CLUSTER);
     machine.sh("tasuki cluster init --config /etc/tasuki/cluster.toml --server kiki").unwrap();
     machine.sh("systemctl daemon-reload; systemctl start tasuki").unwrap();
-    machine.until("the cluster answers", || machine.is("tasuki cluster status"));
+    // The start returns only once the API answers.
+    machine.sh("tasuki cluster status").unwrap();
+    machine.until("it has a quorum", || machine.is("tasuki registry get cluster/level"));
     Some(machine)
 }
 
@@ -221,6 +223,30 @@ fn units_cause_no_ordering_cycle_and_no_needless_reload() {
 
     machine.sh("timeout 60 systemctl stop tasuki multi-user.target late").unwrap();
     assert_eq!(count("ordering cycle"), 0);
+}
+
+#[test]
+fn the_groups_stop_before_the_storage_and_the_daemons_that_they_may_need() {
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    let unit = |name: &str, stop_seconds: u32| {
+        format!(
+            "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
+             ExecStop=/bin/sh -c 'sleep {stop_seconds}; echo {name} >>/run/stopped'\n"
+        )
+    };
+    let needed = ["iscsid", "multipathd", "blk-availability", "docker", "libvirtd"];
+    for name in needed {
+        machine.write(&format!("/etc/systemd/system/{name}.service"), &unit(name, 0));
+    }
+    push(&machine, &[("db.service", &unit("db", 2))], &["db.service"]).unwrap();
+    wait_until_online(&machine);
+    let needed = needed.join(" ");
+    machine.sh(&format!("systemctl start {needed}")).unwrap();
+    // As at a shutdown, all the stops are queued at once.
+    machine.sh(&format!("timeout 60 systemctl stop tasuki {needed}")).unwrap();
+    let stopped = machine.sh("cat /run/stopped").unwrap();
+    assert_eq!((stopped.lines().next(), stopped.lines().count()), (Some("db"), 6), "{stopped}");
 }
 
 #[test]

@@ -200,7 +200,7 @@ impl GuardEffects {
         let (ours, theirs) = protocol::pair()?;
         let (program, arguments) = self.node_command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
-        command.args(arguments).stdin(theirs);
+        command.args(arguments).stdin(theirs).env_remove(super::NOTIFY_SOCKET);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
         command.env(MIRRORS_VARIABLE, "1").env(REAPS_VARIABLE, "1");

@@ -26,7 +26,7 @@ impl MirrorProcess {
         }
         let mut command = Command::new(program);
         command.arg(MIRROR_COMMAND).args([layout.data_dir(), layout.run_dir()]).stdin(Stdio::null());
-        command.env(GUARD_PID_VARIABLE, std::process::id().to_string());
+        command.env(GUARD_PID_VARIABLE, std::process::id().to_string()).env_remove(super::NOTIFY_SOCKET);
         // Only this thread reaps it, so the id cannot be reused meanwhile.
         let pid = Pid::from_raw(agent_call::spawn(command)?.as_raw()).ok_or(io::ErrorKind::InvalidData)?;
         self.0 = Some(pidfd_open(pid, PidfdFlags::empty()).inspect_err(|_| {

@@ -21,6 +21,7 @@ mod mirror_process;
 pub mod program;
 pub mod protocol;
 mod record_cache;
+mod service_manager;
 mod watchdog;
 
 use std::{
@@ -56,11 +57,13 @@ pub use self::{
     lease_file::LeaseReader,
     leftover_file::LeftoverFile,
     mirror_process::MIRROR_COMMAND,
+    service_manager::report_api_answers,
 };
 use self::{
     decide::{Action, Cause, Decider, Event, WatchdogRule},
     effects::{GuardEffects, Sparing},
     protocol::{ToGuard, ToNode},
+    service_manager::{NOTIFY_SOCKET, PendingStart},
     watchdog::Watchdog,
 };
 use crate::{
@@ -140,6 +143,7 @@ struct Guard {
     next_directory_check: Timestamp,
     /// When the guard asks for real-time priority again, after the kernel found it spinning.
     demoted_until: Option<Timestamp>,
+    pending_start: Option<PendingStart>,
     /// Held for as long as the guard lives.
     _lock: File,
 }
@@ -186,6 +190,8 @@ impl Guard {
                     .map_err(|source| GuardError::Watchdog { device: wanted.device.clone(), source })?,
             ),
         };
+        let pending_start = std::env::var_os(NOTIFY_SOCKET)
+            .map(|socket| PendingStart::new(socket, &options.run_dir, clock::now()));
         Ok(Self {
             decider: Decider::new(options.guard_budget, options.lease).with_watchdog(watchdog.is_some()),
             options,
@@ -197,6 +203,7 @@ impl Guard {
             last_pet: Timestamp::default(),
             next_directory_check: Timestamp::default(),
             demoted_until: None,
+            pending_start,
             _lock: lock,
         })
     }
@@ -280,6 +287,7 @@ impl Guard {
             self.next_directory_check = now + DIRECTORY_CHECK_INTERVAL;
             self.effects.watch_run_directory();
         }
+        self.pending_start.take_if(|start| start.advance(now));
         self.regain_priority(now);
     }
 
