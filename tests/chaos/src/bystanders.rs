@@ -35,8 +35,16 @@ pub(crate) fn drive() -> io::Result<Disk> {
 }
 
 pub(crate) fn install(cluster: &Cluster, second_instance: &str) -> Result<(), String> {
-    let unit = format!("[Service]\nExecStart=/bin/sh {SCRIPT} %i\n[Install]\nWantedBy=multi-user.target");
-    let units = UNITS.map(|name| format!("bystander@{name}")).join(" ");
+    // A container's first process ignores SIGTERM, and would hold up a shutdown.
+    let unit = format!(
+        "[Service]\nExecStart=/bin/sh {SCRIPT} %i\nKillSignal=SIGKILL\n[Install]\nWantedBy=multi-user.target"
+    );
+    let units = UNITS.map(|name| format!("bystander@{name}.service")).join(" ");
+    // A shutdown ends the bystanders. They are watched until Tasuki has stopped, and systemd stops them after that.
+    let watch = format!(
+        "[Unit]\nAfter={units}\nBefore=tasuki.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
+         ExecStop=/bin/rm -r {REGISTRY}\n[Install]\nWantedBy=multi-user.target"
+    );
     for server in cluster.servers() {
         let (archive, address) = (archive(&cluster.layout), address(server));
         let settings =
@@ -45,7 +53,8 @@ pub(crate) fn install(cluster: &Cluster, second_instance: &str) -> Result<(), St
             append(SCRIPT, include_str!("bystanders.sh")),
             append("/etc/bystanders", &settings),
             append("/etc/systemd/system/bystander@.service", &unit),
-            format!("systemctl enable --no-reload --now {units}"),
+            append("/etc/systemd/system/bystanders-watched.service", &watch),
+            format!("systemctl enable --no-reload --now {units} bystanders-watched"),
         ];
         cluster.prepare(server, &script.concat())?;
     }

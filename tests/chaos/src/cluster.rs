@@ -27,12 +27,16 @@ use crate::{
     layout::{DiskUse, Layout},
     machine::{Machine, Outcome},
     plan::Plan,
-    workloads::{MIXED_VERSIONS, Workload},
+    workloads::{MIXED_VERSIONS, Workload, append},
 };
 
 /// Where every machine has the programs of this build, which an upgrade installs.
 pub const NEW_PROGRAMS: [(&str, &str); 2] =
     [("/opt/tasuki", "/usr/bin/tasuki"), ("/opt/tasuki-guard", "/usr/bin/tasuki-guard")];
+/// Makes `tasuki.service` fit the previous release, whose guard does not tell systemd that it is ready.
+pub const OLDER_UNIT: &str = "/etc/systemd/system/tasuki.service.d/older.conf";
+/// Exists once systemd has stopped every unit, and would kill the remaining processes and turn the power off.
+pub const READY_FOR_POWER_OFF: &str = "/run/ready-for-power-off";
 /// The timeout of a script, which allows for a busy host.
 const SCRIPT_LIMIT: Duration = Duration::from_secs(60);
 const DATA_MEBIBYTES: usize = 256;
@@ -53,8 +57,7 @@ impl Cluster {
     /// Boots the machines, without starting Tasuki. The error says why this host cannot.
     pub fn boot(workload: &Workload, plan: &Plan) -> Result<Self, String> {
         let layout = workload.layout(&plan.features);
-        let older =
-            plan.features.iter().any(|feature| feature == MIXED_VERSIONS).then(older_program).flatten();
+        let older = installed_older_program(plan);
         let (mut machines, mut provided) = (Vec::new(), Vec::new());
         let shared = Arc::new(Medium::new(DATA_MEBIBYTES << 20));
         for host in workload.hosts {
@@ -69,6 +72,23 @@ impl Cluster {
         }
         let (history, client) = (Recorder::new(plan.clone(), layout.clone()), site.client().init());
         Ok(Self { layout, history, site: Mutex::new(site), machines, client })
+    }
+
+    /// Adds drop-ins to the units of fresh machines, before systemd has loaded those units.
+    pub(crate) fn adapt_units(&self) -> Result<(), String> {
+        let drop_in =
+            |path: &str, lines: &str| format!("mkdir -p $(dirname {path})\n{}", append(path, lines));
+        // The harness cuts the power itself. systemd's last SIGTERM would pass for the `stop` of a forgotten service.
+        let mut script = drop_in(
+            "/etc/systemd/system/systemd-poweroff.service.d/wait.conf",
+            &format!(
+                "[Unit]\nSuccessAction=none\n[Service]\nType=oneshot\nExecStart=/bin/touch {READY_FOR_POWER_OFF}"
+            ),
+        );
+        if installed_older_program(&self.history.read().plan).is_some() {
+            script += &drop_in(OLDER_UNIT, "[Service]\nType=simple");
+        }
+        self.machines.iter().try_for_each(|machine| self.prepare(machine, &script))
     }
 
     /// Panics for a name that the workload does not have.
@@ -198,6 +218,11 @@ impl Drop for Cluster {
 #[must_use]
 pub fn older_program() -> Option<PathBuf> {
     env::var_os("TASUKI_OLDER_PROGRAM").map(PathBuf::from)
+}
+
+/// That program, if the plan's machines begin with it.
+fn installed_older_program(plan: &Plan) -> Option<PathBuf> {
+    older_program().filter(|_| plan.features.iter().any(|feature| feature == MIXED_VERSIONS))
 }
 
 /// The loop devices that Tasuki has used on a machine since its boot. Others may have reused some of them.

@@ -67,6 +67,17 @@ pub enum Event {
         machine: String,
         on: bool,
     },
+    /// systemd has shut a machine down, or its time for that is over.
+    Shutdown {
+        machine: String,
+        ended: bool,
+    },
+    /// The starts in a service's log that no clean stop follows, read after a round. A running process is one of them.
+    StartsWithoutStop {
+        group: String,
+        server: String,
+        count: usize,
+    },
     /// A paused machine runs again.
     Resumed {
         machine: String,

@@ -61,6 +61,19 @@ pub struct Service {
     /// A shell command with which an administrator restarts it without Tasuki.
     pub restart_by_hand: Option<String>,
     pub reload_by_hand: Option<String>,
+    #[serde(default)]
+    pub log: RunLog,
+}
+
+/// Where a service, or systemd, records each start and each clean stop. The log must survive a reboot.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct RunLog {
+    /// A shell command that prints the log, oldest line first.
+    pub command: String,
+    /// A text that appears once for each start.
+    pub started: String,
+    /// A text that appears only in a clean stop.
+    pub stopped: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -143,6 +156,7 @@ impl Service {
             manual_failover: false,
             restart_by_hand: None,
             reload_by_hand: None,
+            log: RunLog::default(),
         }
     }
 
@@ -166,6 +180,13 @@ impl Service {
     pub fn includes(&self, name: &str) -> bool {
         let resource = name.split_once('#').map(|(resource, _)| resource);
         name == self.group || resource.is_some() && resource == self.instances.as_deref()
+    }
+}
+
+impl RunLog {
+    #[must_use]
+    pub fn new(command: &str, started: &str, stopped: &str) -> Self {
+        Self { command: command.to_owned(), started: started.to_owned(), stopped: stopped.to_owned() }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     outlet,
     plan::{Plan, Step},
     receiver,
-    samplers::{alertmanager, presence, reports, usage},
+    samplers::{alertmanager, presence, reports, stops, usage},
     workloads,
 };
 
@@ -234,6 +234,7 @@ fn finish_round(cluster: &Cluster) -> bool {
     cluster.history.record(Event::RoundEnded { recovered });
     read_all_rows(cluster);
     usage::record(cluster);
+    stops::record(cluster);
     reports::record_views(cluster);
     if !recovered {
         let diagnosis =

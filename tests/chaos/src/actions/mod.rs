@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(crate) use self::power::SHUTDOWN_EVERYWHERE;
 use crate::{
     cluster::Cluster,
     history::{Event, History, Impact, presences, reports},

@@ -1,13 +1,37 @@
-//! Machines lose power, or are paused as a hypervisor pauses them.
+//! Machines lose power, are shut down, or are paused as a hypervisor pauses them.
 
-use std::thread;
+use std::{
+    iter, thread,
+    time::{Duration, Instant},
+};
+
+use rand::{
+    SeedableRng as _,
+    rngs::Xoshiro256PlusPlus,
+    seq::{IndexedRandom as _, SliceRandom as _},
+};
 
 use super::{ANY_MACHINE, Action, Context, Kind};
-use crate::history::{Event, Impact};
+use crate::{
+    cluster::{Cluster, READY_FOR_POWER_OFF},
+    history::{Event, Impact},
+    machine::Machine,
+};
+
+pub const SHUTDOWN_EVERYWHERE: &str = "shutdown-everywhere";
+/// The times between two shutdowns: none, less than a stop, about a switchover, and more than a lease.
+const GAPS_MILLIS: [u64; 6] = [0, 0, 50, 300, 1_500, 4_000];
+/// Long enough for any other step to undo its fault, and for the stops after that.
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(90);
+/// A shutdown is polled, because a watch on a file would end with its machine.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub const ACTIONS: &[Action] = &[
     Action::new("power-loss", Kind::Failure, power_loss).on(ANY_MACHINE),
     Action::new("power-loss-everywhere", Kind::Failure, |step| power_cycle_all(step, || ())),
+    Action::new(SHUTDOWN_EVERYWHERE, Kind::Operation, shutdown_everywhere)
+        .on(ANY_MACHINE)
+        .variants(&["running", "suspended"]),
     Action::new("pause", Kind::Failure, pause).on(ANY_MACHINE).variants(&["unannounced", "announced"]),
 ];
 
@@ -34,6 +58,64 @@ pub fn power_cycle_all(step: &Context<'_>, meanwhile: impl FnOnce()) {
     step.cluster.machines.iter().for_each(|machine| step.cluster.power_on(machine));
 }
 
+/// systemd powers every machine off, as it does when a UPS runs low.
+fn shutdown_everywhere(step: &Context<'_>) {
+    step.on_every_server(Impact::Lost);
+    step.on_every_group(Impact::Unmanaged);
+    let is_suspended = step.how == "suspended";
+    if is_suspended {
+        step.admin("tasuki cluster suspend");
+    }
+    let schedule = shutdown_schedule(step);
+    thread::scope(|scope| {
+        for &(gap, machine) in &schedule {
+            thread::sleep(gap);
+            scope.spawn(|| shut_down(step.cluster, machine));
+        }
+    });
+    step.hold();
+    schedule.iter().for_each(|(_, machine)| step.cluster.power_on(machine));
+    if is_suspended {
+        step.insist("tasuki --idempotent cluster resume");
+    }
+}
+
+/// The machines in order, each with the time to wait before its shutdown begins. The step's machine is the last.
+fn shutdown_schedule<'a>(step: &Context<'a>) -> Vec<(Duration, &'a Machine)> {
+    // The step's position is no part of the seed, so that a shrunk plan keeps the schedule.
+    let seed = step.cluster.history.read().plan.seed;
+    let seed = step.step.to_string().bytes().fold(seed, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let mut machines: Vec<&Machine> = step.cluster.machines.iter().collect();
+    machines.shuffle(&mut rng);
+    machines.sort_by_key(|machine| machine.name() == step.machine.name());
+    let gap = || Duration::from_millis(*GAPS_MILLIS.choose(&mut rng).unwrap_or(&0));
+    [Duration::ZERO].into_iter().chain(iter::repeat_with(gap)).zip(machines).collect()
+}
+
+/// Shuts a machine down, and cuts its power when that has ended or its time is over.
+fn shut_down(cluster: &Cluster, machine: &Machine) {
+    let Some(init) = machine.init() else { return };
+    // What `systemctl poweroff` asks logind for, which these machines lack.
+    cluster.sh(machine, "systemctl start --no-block --job-mode=replace-irreversibly poweroff.target");
+    let began = Instant::now();
+    let ended = loop {
+        if machine.init() != Some(init) {
+            return; // Another step has cut its power.
+        }
+        let ended = machine.path(READY_FOR_POWER_OFF).exists();
+        if ended || began.elapsed() > SHUTDOWN_LIMIT {
+            break ended;
+        }
+        thread::sleep(POLL_INTERVAL);
+    };
+    cluster.history.record(Event::Shutdown { machine: machine.name().to_owned(), ended });
+    if !ended {
+        cluster.sh(machine, "systemctl list-jobs");
+    }
+    cluster.power_off(machine);
+}
+
 fn pause(step: &Context<'_>) {
     let (cluster, machine, name) = (step.cluster, step.machine, step.machine.name());
     let announced = step.how == "announced" && cluster.layout.witness.as_deref() != Some(name);
@@ -51,7 +133,7 @@ fn pause(step: &Context<'_>) {
     drop(paused);
     if announced {
         // A hypervisor's hook runs a moment after the machine.
-        thread::sleep(std::time::Duration::from_secs(1));
+        thread::sleep(Duration::from_secs(1));
         step.insist(&format!("tasuki --idempotent server pause {name} --end"));
     }
 }

@@ -1,7 +1,11 @@
 //! An administrator's work on whole servers.
 
 use super::{ANY_MACHINE, ANY_SERVER, Action, Context, Kind::Operation};
-use crate::{cluster::NEW_PROGRAMS, history::Impact, machine::Machine};
+use crate::{
+    cluster::{NEW_PROGRAMS, OLDER_UNIT},
+    history::Impact,
+    machine::Machine,
+};
 
 pub const ACTIONS: &[Action] = &[
     Action::new("standby", Operation, standby).on(ANY_SERVER),
@@ -85,6 +89,7 @@ fn rolling_upgrade(step: &Context<'_>) {
 fn upgrade_machine(step: &Context<'_>, machine: &Machine, how: &str) {
     let name = machine.name().to_owned();
     let install = NEW_PROGRAMS.map(|(new, path)| format!("mount --bind {new} {path}")).join(" && ");
+    let install = format!("{install} && rm -f {OLDER_UNIT} && systemctl daemon-reload");
     if step.cluster.keep_new_programs(machine).is_err() || !step.cluster.sh(machine, &install).succeeded() {
         return;
     }

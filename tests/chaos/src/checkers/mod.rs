@@ -9,6 +9,7 @@ mod durable;
 mod example;
 mod exclusive;
 mod firing;
+mod graceful;
 mod harmless;
 mod paging;
 pub mod recovers;
@@ -25,12 +26,13 @@ const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 11] = [
+static ALL: [Checker; 12] = [
     exclusive::CHECKER,
     durable::CHECKER,
     harmless::CHECKER,
     complete::CHECKER,
     undisturbed::CHECKER,
+    graceful::CHECKER,
     recovers::CHECKER,
     truthful::CHECKER,
     paging::CHECKER,

@@ -8,7 +8,7 @@ use crate::{
 
 pub const CHECKER: Checker = Checker { name: "undisturbed", check, exceptions: &[STALLED] };
 
-const STALLED: Exception = Exception {
+pub(super) const STALLED: Exception = Exception {
     page: "install/timing.md",
     sentence: "A server that pauses for longer than its lease [isolates its services](../services/ride-through.md), and loses each \
                group whose `failover_delay` is over before it returns.",

@@ -3,4 +3,5 @@
 pub mod alertmanager;
 pub mod presence;
 pub mod reports;
+pub mod stops;
 pub mod usage;

@@ -21,6 +21,7 @@ stop)
     for busy in "/run/chaos/$name".busy.*; do rm "$busy" 2>/dev/null && exit 1; done
     kill -KILL "$(cat "$pidfile")"
     while runs; do sleep 0.1; done
+    echo stopped >>"/var/log/$name.runs"
     ;;
 status) runs ;;
 monitor) runs || exit 7 ;;

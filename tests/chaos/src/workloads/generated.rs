@@ -7,7 +7,7 @@ use tasuki_tests::tutorial::THREE_SERVERS;
 use super::{Features, TRIO, Workload, append, form_cluster, mount_own_disk};
 use crate::{
     cluster::Cluster,
-    layout::{DiskUse, Layout, Part, Protocol, Service},
+    layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
 };
 
 pub const WORKLOAD: Workload = Workload {
@@ -51,7 +51,7 @@ const SETTING: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 150);
 /// in a cgroup of its own. The client passes SIGTERM on, and exits with the payload.
 const CONTAINER: &str = r#"pkill -f "service.py $1 "; mkdir -p /sys/fs/cgroup/machine.slice/$1
 setsid -f env -i /bin/sh -c 'echo 0 >/sys/fs/cgroup/machine.slice/$0/cgroup.procs; flock /run/$0.lock /usr/bin/python3 -IS /opt/service.py $0 $1' $1 $2 >/dev/null 2>&1
-trap 'pkill -KILL -f "service.py $1 "; exit' TERM
+trap 'pkill -KILL -f "service.py $1 "; echo stopped >>/var/log/$1.runs; exit' TERM
 sleep 0.5; flock /run/$1.lock true & wait"#;
 
 /// A service, with the lines of its configuration.
@@ -68,8 +68,12 @@ impl Group {
     /// Each number has its own address and ports.
     fn new(name: &str, number: u8, servers: &[&str]) -> Self {
         let (address, port) = (Ipv4Addr::new(10, 1, 0, 100 + number), 8100 + u16::from(number));
-        let service =
-            Service { rides_through: true, ..Service::new(name, servers, address, Protocol::Http { port }) };
+        let log = RunLog::new(&format!("cat /var/log/{name}.runs"), "started", "stopped");
+        let service = Service {
+            rides_through: true,
+            log,
+            ..Service::new(name, servers, address, Protocol::Http { port })
+        };
         Self { service, port, keys: String::new(), sections: String::new() }
     }
 

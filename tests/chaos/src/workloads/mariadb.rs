@@ -7,7 +7,7 @@ use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page, THREE_SERVERS};
 use super::{ACKNOWLEDGE_FLUSH, Features, PAIR, Workload, append, form_cluster};
 use crate::{
     cluster::Cluster,
-    layout::{DiskUse, Layout, Part, Protocol, Service},
+    layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
     outlet,
 };
 
@@ -78,6 +78,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
     layout.disk = Some(DiskUse::Mirror { name: "shop-disk".to_owned(), mount: "/var/lib/mysql".to_owned() });
     layout.services.push(Service {
         restart_by_hand: Some("systemctl restart mariadb".to_owned()),
+        log: RunLog::new("journalctl --merge --unit mariadb", "ready for connections", "Shutdown complete"),
         ..Service::new("shop", &PAIR, Ipv4Addr::new(10, 1, 0, 89), Protocol::MariaDb)
             .with(Part::Process("/usr/sbin/mariadbd ".to_owned()))
             .with(Part::Mount("/var/lib/mysql".to_owned()))

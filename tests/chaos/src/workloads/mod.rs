@@ -43,6 +43,8 @@ const CONFIG: &str = "/etc/tasuki/cluster.toml";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 88);
 const PAIR: [&str; 2] = ["kiki", "lala"];
 const TRIO: [&str; 3] = ["kiki", "lala", "momo"];
+/// Only a smart or a fast shutdown logs this. An immediate one logs "database system is shut down" too.
+const POSTGRES_STOPS: &str = "LOG:  shutting down";
 const SECOND_POSTGRES: &str = "export PGDATA=$PWD PATH=/usr/lib/postgresql/15/bin:$PATH
 as_postgres='setpriv --reuid postgres --regid postgres --clear-groups'
 chown postgres .; rm -f postmaster.pid .s.PGSQL.*
@@ -108,6 +110,7 @@ impl Workload {
         // The journal then survives a power loss.
         let journal = "mkdir -p /var/log/journal && systemctl kill --signal=USR1 systemd-journald";
         cluster.machines.iter().try_for_each(|machine| cluster.prepare(machine, journal))?;
+        cluster.adapt_units()?;
         bystanders::install(cluster, self.second_instance)?;
         (self.install)(cluster, &Features(features))
     }

@@ -3,12 +3,12 @@
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 
 use super::{
-    ACKNOWLEDGE_FLUSH, ADDRESS, CONFIG, Features, PAIR, SECOND_POSTGRES, Workload, create_postgres_ledger,
-    start_cluster,
+    ACKNOWLEDGE_FLUSH, ADDRESS, CONFIG, Features, PAIR, POSTGRES_STOPS, SECOND_POSTGRES, Workload,
+    create_postgres_ledger, start_cluster,
 };
 use crate::{
     cluster::Cluster,
-    layout::{DiskUse, Layout, Part, Protocol, Service},
+    layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
 };
 
 const BIN: &str = "/usr/lib/postgresql/15/bin";
@@ -40,6 +40,11 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         rides_through: true,
         restart_by_hand: Some(pg_ctl("restart")),
         reload_by_hand: Some(pg_ctl("reload")),
+        log: RunLog::new(
+            "ls -tr /var/log/postgresql/oracle-*.log | xargs cat",
+            "ready to accept connections",
+            POSTGRES_STOPS,
+        ),
         ..Service::new("oracle-failover", &PAIR, ADDRESS, Protocol::Postgres)
             .with(Part::Process(format!("{BIN}/postgres -D ")))
             .with(Part::Mount("/oracle".to_owned()))

@@ -3,11 +3,12 @@
 use tasuki_tests::tutorial::{Page, THREE_SERVERS};
 
 use super::{
-    ADDRESS, Features, SECOND_POSTGRES, TRIO, Workload, create_postgres_ledger, mount_own_disk, start_cluster,
+    ADDRESS, Features, POSTGRES_STOPS, SECOND_POSTGRES, TRIO, Workload, create_postgres_ledger,
+    mount_own_disk, start_cluster,
 };
 use crate::{
     cluster::Cluster,
-    layout::{DiskUse, Layout, Part, Protocol, Service},
+    layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
 };
 
 const MOUNT: &str = "/var/lib/postgresql";
@@ -33,6 +34,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
     let standby_file = format!("{MOUNT}/pg/data/standby.signal");
     let reload =
         format!("cd /; runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D {MOUNT}/pg/data reload");
+    let logs = format!("ls -tr {MOUNT}/pg/log/postgresql-*.log | xargs cat");
     layout.disk = Some(DiskUse::Instance { mount: MOUNT.to_owned() });
     layout.secrets.push("a long random password".to_owned());
     layout.services.push(Service {
@@ -43,6 +45,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         check_retries_itself: true,
         rides_through: true,
         reload_by_hand: Some(reload),
+        log: RunLog::new(&logs, "ready to accept read-only connections", POSTGRES_STOPS),
         ..Service::new("db", &TRIO, ADDRESS, Protocol::Postgres)
             .with(Part::Instance(POSTMASTER.to_owned()))
             .with(Part::Primary { process: POSTMASTER.to_owned(), standby_file })

@@ -5,7 +5,7 @@ use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page};
 use super::{ADDRESS, Features, PAIR, Workload, start_cluster};
 use crate::{
     cluster::Cluster,
-    layout::{Layout, Part, Protocol, Service},
+    layout::{Layout, Part, Protocol, RunLog, Service},
 };
 
 pub const WORKLOAD: Workload = Workload {
@@ -37,6 +37,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         rides_through: true,
         restart_by_hand: Some("systemctl restart haproxy".to_owned()),
         reload_by_hand: Some("systemctl reload haproxy".to_owned()),
+        log: RunLog::new("journalctl --merge --unit haproxy", "Started haproxy", "Deactivated successfully"),
         ..Service::new("front", &PAIR, ADDRESS, Protocol::Http { port: 80 })
             .with(Part::Instance("/usr/sbin/haproxy -Ws ".to_owned()))
     });

@@ -7,7 +7,7 @@ use tasuki_tests::tutorial::{Page, THREE_SERVERS};
 use super::{Features, PAIR, Workload, append, form_cluster};
 use crate::{
     cluster::Cluster,
-    layout::{Layout, Part, Protocol, Service},
+    layout::{Layout, Part, Protocol, RunLog, Service},
 };
 
 pub const WORKLOAD: Workload = Workload {
@@ -30,6 +30,7 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         notices_hang: Some(120_000),
         check_interval: Some(60_000),
         rides_through: true,
+        log: RunLog::new("cat /var/log/redis/redis-server.log", "Server initialized", "ready to exit"),
         ..Service::new("cache-main", &PAIR, Ipv4Addr::new(10, 1, 0, 93), Protocol::Redis)
             .with(Part::Instance(SERVER.to_owned()))
             .with(Part::Primary { process: SERVER.to_owned(), standby_file: String::new() })

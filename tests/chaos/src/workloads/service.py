@@ -1,18 +1,33 @@
 """service.py NAME PORT [DELAY]: a web service for generated groups, which listens after DELAY seconds.
 
 Files in /run/chaos make it misbehave: with NAME.sick it answers 503, and with NAME.broken it does not start.
+It records each start, and each stop by SIGTERM, in /var/log/NAME.runs.
 """
 
 import contextlib
 import os
+import signal
 import socket
 import sys
 import time
 
 
+def record(name: str, event: str) -> None:
+    with open(f"/var/log/{name}.runs", "a", encoding="ascii") as log:
+        print(event, file=log)
+
+
+def stop(name: str) -> None:
+    record(name, "stopped")
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.raise_signal(signal.SIGTERM)
+
+
 def main(name: str, port: str, delay: str = "0") -> None:
     if os.path.exists(f"/run/chaos/{name}.broken"):
         sys.exit(f"cannot connect to postgres://app:{os.environ.get('DB_PASSWORD', '')}@db/app")
+    signal.signal(signal.SIGTERM, lambda *_: stop(name))
+    record(name, "started")
     time.sleep(float(delay))
     # Every instance binds the same name in a directory of its own, as the monitors of podman's containers do.
     os.makedirs(f"/run/service/{name}", exist_ok=True)
