@@ -37,7 +37,7 @@ find /etc/systemd/system -name '*tasuki*' | grep . && failed "something was enab
 ok "installed, with users and folders; no unit is enabled"
 
 systemd-analyze verify --man=yes /usr/lib/systemd/system/tasuki.service /usr/lib/systemd/system/tasuki-witness.service \
-    >/tmp/verified 2>&1 || { cat /tmp/verified; failed "systemd does not take the units"; }
+    /usr/lib/systemd/system/tasuki-dependencies.target >/tmp/verified 2>&1 || { cat /tmp/verified; failed "systemd does not take the units"; }
 grep tasuki /tmp/verified && failed "systemd finds fault with the units"
 grep -qx 'TimeoutStopSec=infinity' /usr/lib/systemd/system/tasuki.service ||
     failed "systemd would kill a guard that still stops services, and leave them running"

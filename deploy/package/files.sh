@@ -67,7 +67,7 @@ install_files() {
     put 644 "$root/deploy/package/tmpfiles" /usr/lib/tmpfiles.d/tasuki.conf
     put 644 "$root/deploy/package/default" "${config_files[0]}"
     put 644 "$root/deploy/package/needrestart" "${config_files[1]}"
-    for file in "$root"/deploy/systemd/*.service; do put 644 "$file" "/usr/lib/systemd/system/${file##*/}"; done
+    for file in "$root"/deploy/systemd/*; do put 644 "$file" "/usr/lib/systemd/system/${file##*/}"; done
     for file in "$root"/deploy/firewalld/*.xml; do put 644 "$file" "/usr/lib/firewalld/services/${file##*/}"; done
     for file in tasuki.rules.yml tasuki.dashboard.json; do
         put 644 "$root/deploy/monitoring/$file" "/usr/share/tasuki/monitoring/$file"

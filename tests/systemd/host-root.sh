@@ -32,7 +32,7 @@ for unit in getty.target proc-sys-fs-binfmt_misc.automount sys-kernel-config.mou
     ln -s /dev/null "etc/systemd/system/$unit"
 done
 
-install -D -m 644 -t usr/lib/systemd/system "$deploy"/systemd/*.service
+install -D -m 644 -t usr/lib/systemd/system "$deploy"/systemd/*
 install -D -m 644 "$deploy/package/sysusers" usr/lib/sysusers.d/tasuki.conf
 install -D -m 644 "$deploy/package/tmpfiles" usr/lib/tmpfiles.d/tasuki.conf
 cp -r "$deploy/scripts" "$deploy"/samples/* "$examples"

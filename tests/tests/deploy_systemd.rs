@@ -107,6 +107,8 @@ fn cluster_of_one(changes: &Path) -> Option<SystemdContainer> {
     machine.cable("public", "10.1.0.85", "cable", machine.first());
     machine.on_network("ip link set cable up", "");
     machine.write("/etc/systemd/system/tasuki.service", include_str!("../../deploy/systemd/tasuki.service"));
+    let target = include_str!("../../deploy/systemd/tasuki-dependencies.target");
+    machine.write("/etc/systemd/system/tasuki-dependencies.target", target);
     machine.write("/etc/tasuki/cluster.toml", CLUSTER);
     machine.sh("tasuki cluster init --config /etc/tasuki/cluster.toml --server kiki").unwrap();
     machine.sh("systemctl daemon-reload; systemctl start tasuki").unwrap();
@@ -225,28 +227,58 @@ fn units_cause_no_ordering_cycle_and_no_needless_reload() {
     assert_eq!(count("ordering cycle"), 0);
 }
 
+/// A unit that takes this long to stop, and then appends its name to `/run/stopped`.
+fn unit_that_stops_in(seconds: u32) -> String {
+    format!(
+        "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
+         ExecStop=/bin/sh -c 'sleep {seconds}; echo %N >>/run/stopped'\n"
+    )
+}
+
+/// Queues the stops of Tasuki and of these units as a shutdown does. Returns the lines of `/run/stopped`.
+fn shut_down_with(machine: &SystemdContainer, units: &str) -> Vec<String> {
+    let stop = "timeout 60 systemctl stop --job-mode=replace-irreversibly tasuki tasuki-dependencies.target";
+    machine.sh(&format!("{stop} {units}")).unwrap();
+    machine.sh("cat /run/stopped").unwrap().lines().map(str::to_owned).collect()
+}
+
 #[test]
 fn the_groups_stop_before_the_storage_and_the_daemons_that_they_may_need() {
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };
-    let unit = |name: &str, stop_seconds: u32| {
-        format!(
-            "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
-             ExecStop=/bin/sh -c 'sleep {stop_seconds}; echo {name} >>/run/stopped'\n"
-        )
-    };
-    let needed = ["iscsid", "multipathd", "blk-availability", "docker", "libvirtd"];
-    for name in needed {
-        machine.write(&format!("/etc/systemd/system/{name}.service"), &unit(name, 0));
+    let needed = "iscsid multipathd blk-availability docker libvirtd";
+    for name in needed.split(' ') {
+        machine.write(&format!("/etc/systemd/system/{name}.service"), &unit_that_stops_in(0));
     }
-    push(&machine, &[("db.service", &unit("db", 2))], &["db.service"]).unwrap();
+    push(&machine, &[("db.service", &unit_that_stops_in(2))], &["db.service"]).unwrap();
     wait_until_online(&machine);
-    let needed = needed.join(" ");
     machine.sh(&format!("systemctl start {needed}")).unwrap();
-    // As at a shutdown, all the stops are queued at once.
-    machine.sh(&format!("timeout 60 systemctl stop tasuki {needed}")).unwrap();
-    let stopped = machine.sh("cat /run/stopped").unwrap();
-    assert_eq!((stopped.lines().next(), stopped.lines().count()), (Some("db"), 6), "{stopped}");
+    let stopped = shut_down_with(&machine, needed);
+    assert_eq!((stopped[0].as_str(), stopped.len()), ("db", 6), "{stopped:?}");
+}
+
+#[test]
+fn such_a_daemon_gets_its_stop_if_it_is_a_resource_itself() {
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    push(&machine, &[("docker.service", &unit_that_stops_in(0))], &["docker.service"]).unwrap();
+    wait_until_online(&machine);
+    assert_eq!(shut_down_with(&machine, "docker"), ["docker"]);
+    assert!(!machine.is("journalctl -u tasuki | grep 'did not stop in time'"));
+}
+
+#[test]
+fn r10_such_a_daemon_does_not_delay_the_restart_of_a_killed_guard() {
+    let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(machine) = cluster_of_one(changes.path()) else { return };
+    let never_starts = "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n";
+    machine.write("/etc/systemd/system/docker.service", never_starts);
+    machine.sh("systemctl daemon-reload; systemctl start --no-block docker").unwrap();
+    let guard = || machine.sh("systemctl show -p MainPID --value tasuki").unwrap();
+    let killed = guard();
+    machine.sh(&format!("kill -KILL {killed}")).unwrap();
+    machine.until("another guard", || !["0", &killed].contains(&guard().as_str()));
+    assert_eq!(machine.sh("systemctl show -p ActiveState --value docker").unwrap(), "activating");
 }
 
 #[test]

@@ -247,11 +247,16 @@ impl Bus {
 
     /// Queues a stop job without waiting for it.
     pub(super) async fn queue_stop(&self, unit: &str) -> Result<(), BusError> {
-        retried(|| self.queue_stop_once(unit)).await.map(drop)
+        retried(|| self.queue_stop_once(unit, "replace")).await.map(drop)
     }
 
-    async fn queue_stop_once(&self, unit: &str) -> Result<OwnedObjectPath, BusError> {
-        self.connection().await?.call(manager_method("StopUnit"), &(unit, "replace")).await
+    /// Lets the unit's stop job run without waiting for the units that are ordered after it.
+    pub(super) async fn stop_out_of_order(&self, unit: &str) -> Result<(), BusError> {
+        retried(|| self.queue_stop_once(unit, "ignore-dependencies")).await.map(drop)
+    }
+
+    async fn queue_stop_once(&self, unit: &str, mode: &str) -> Result<OwnedObjectPath, BusError> {
+        self.connection().await?.call(manager_method("StopUnit"), &(unit, mode)).await
     }
 
     async fn run_job_once(&self, verb: Verb, unit: &str) -> Result<String, BusError> {

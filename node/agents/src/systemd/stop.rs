@@ -31,6 +31,8 @@ const START_GRACE: Duration = Duration::from_secs(10);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a pending stop checks whether Tasuki itself is being stopped.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// While Tasuki is being stopped, how long a unit's stop waits for the units that are ordered after it.
+const ORDERING_GRACE: Duration = Duration::from_secs(10);
 /// How often a unit's triggers are stopped before those that keep coming back are reported.
 const MAX_TRIGGER_ROUNDS: usize = 10;
 
@@ -74,7 +76,7 @@ impl Services {
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let unit = &held.unit;
-        let trouble = match timeout_at(until, self.stop_unit(unit, remarks)).await {
+        let trouble = match timeout_at(until, self.stop_unit(unit, until, remarks)).await {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
             Err(_) => Some("it did not stop in time".to_owned()),
@@ -98,7 +100,12 @@ impl Services {
         Ok(())
     }
 
-    async fn stop_unit(&self, unit: &str, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop_unit(
+        &self,
+        unit: &str,
+        until: Instant,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
         let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
         // A trigger may start it at any moment.
         if seen.unit.activity() == Activity::Stopped && seen.triggers.is_empty() {
@@ -110,7 +117,7 @@ impl Services {
                 Err(error) if !error.is_no_such_unit() => Err(bus_error(error)),
                 _ => Ok(()),
             },
-            result = self.unblock_at_shutdown(unit) => result.map(|never| match never {}),
+            result = self.unblock_at_shutdown(unit, until) => result.map(|never| match never {}),
         }
     }
 
@@ -149,12 +156,19 @@ impl Services {
 
     /// Lifts the drop-in's ordering once Tasuki itself has a stop job, for which the unit's would wait. That
     /// takes a reload, which other stops do without.
-    async fn unblock_at_shutdown(&self, unit: &str) -> Result<Infallible, AgentError> {
+    ///
+    /// A unit such as `docker.service` is ordered before Tasuki through `tasuki-dependencies.target` too. That ordering
+    /// cannot be lifted, so a stop that has not begun after a while ignores all ordering.
+    async fn unblock_at_shutdown(&self, unit: &str, until: Instant) -> Result<Infallible, AgentError> {
         if self.drop_ins.written_at(unit).is_some() {
             while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {
                 sleep(SHUTDOWN_POLL_INTERVAL).await;
             }
             self.write_drop_in(unit, AtShutdown::Goes).await?;
+            sleep(ORDERING_GRACE.min(until.duration_since(Instant::now()) / 2)).await;
+            if self.bus.read_state(unit).await.is_ok_and(|seen| seen.unit.active == "active") {
+                self.bus.stop_out_of_order(unit).await.map_err(bus_error)?;
+            }
         }
         pending().await
     }
