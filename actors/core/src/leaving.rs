@@ -79,6 +79,12 @@ pub fn all_leave(state: &State, server: &ServerName) -> Option<BTreeSet<ServerNa
     others.map(|other| is_leaving(state, other).then(|| other.clone())).collect()
 }
 
+/// Like [`all_leave`], but `None` also while one of them still has something to stop, and so needs the quorum (R56).
+#[must_use]
+pub fn all_ready_to_exit(state: &State, server: &ServerName) -> Option<BTreeSet<ServerName>> {
+    all_leave(state, server).filter(|others| others.iter().all(|other| has_stopped(state, other)))
+}
+
 /// Whether a server is up and will stay away. One that is fenced runs nothing, whatever it owns.
 fn is_leaving(state: &State, server: &ServerName) -> bool {
     matches!(exit_action(state, server), Some(ExitAction::Away(_))) && !is_withheld(state, server)

@@ -186,8 +186,10 @@ fn one_that_leaves_waits_for_its_own_groups_and_for_those_of_others_that_leave_t
     story.released("web", "kiki");
     assert_eq!(story.all(), [Leave::Waits(AWAY); 3]);
     let others = BTreeSet::from(["kiki".into(), "lala".into()]);
-    assert_eq!(all_leave(&story.0, &"momo".into()), Some(others));
+    assert_eq!(all_leave(&story.0, &"momo".into()), Some(others.clone()));
+    assert_eq!(all_ready_to_exit(&story.0, &"momo".into()), None, "mail still needs the quorum");
     story.released("mail", "lala");
+    assert_eq!(all_ready_to_exit(&story.0, &"momo".into()), Some(others));
     assert_eq!(story.all(), [Leave::Goes(AWAY); 3]);
 }
 

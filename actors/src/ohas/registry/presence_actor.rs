@@ -443,7 +443,7 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>, action: ExitActio
         let _ = tokio::time::timeout(Duration::from_millis(100), registry.changed()).await;
     }
     departure::begin(context);
-    let others = leaving::all_leave(&context.state(), &me);
+    let others = leaving::all_ready_to_exit(&context.state(), &me);
     let leads = context.leading.borrow().is_some();
     match &others {
         // The leader leaves last: the others need it to commit their stops.
