@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tasuki_core::{
-    config::{ClusterConfig, Role},
+    config::{Automatic, ClusterConfig, Role},
     ids::ServerName,
     registry::{Command, level::KNOWN, state::ClusterMode},
 };
@@ -26,6 +26,7 @@ fn pair_with_witness() -> ClusterConfig {
     let mut config = config(3, DETECT);
     config.servers.get_mut(&"mimi".into()).unwrap().role = Role::Voter { port: 4 };
     config.groups.values_mut().for_each(|group| group.servers = servers(&["kiki", "lala"]));
+    config.settings.startup_wait = DETECT * 8;
     config
 }
 
@@ -123,6 +124,50 @@ async fn r56_a_voter_that_has_crashed_counts_like_one_that_was_shut_down() {
         sleep(DETECT * 5).await;
         site.shut_down(shut_down).await;
         assert_eq!(site.starts_and_stops(), (1, 1), "{crashed} has crashed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn r56_a_group_waits_for_its_server_after_the_quorum_is_back() {
+    let site = Site::new(pair_with_witness()).await;
+    for name in ["mimi", "lala", "kiki"] {
+        site.shut_down(name).await;
+    }
+    for name in ["mimi", "lala"] {
+        site.cluster.boot(&name.into()).await;
+    }
+    site.cluster.until("the quorum is back", |state| state.quorum_ends_with().is_none()).await;
+    sleep(DETECT * 3).await;
+    site.cluster.boot(&"kiki".into()).await;
+    until("it starts again", || site.cluster.machine(&"kiki".into()).starts() == 2).await;
+    assert_eq!(site.cluster.machine(&"lala".into()).starts(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn r56_a_group_starts_elsewhere_if_its_server_does_not_return() {
+    let site = Site::new(pair_with_witness()).await;
+    for name in ["mimi", "lala", "kiki"] {
+        site.shut_down(name).await;
+    }
+    for name in ["mimi", "lala"] {
+        site.cluster.boot(&name.into()).await;
+    }
+    site.cluster.until_online("web", &servers(&["lala"])).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_boot_after_all_have_shut_down_at_once_starts_a_group_with_manual_failover() {
+    let mut config = three_servers();
+    config.groups.values_mut().for_each(|group| group.failover = Automatic::Manual);
+    for order in ORDERS {
+        let site = Site::new(config.clone()).await;
+        join_all(order.map(|name| site.shut_down(name))).await;
+        for name in order {
+            site.cluster.boot(&name.into()).await;
+            sleep(DETECT * 2).await;
+        }
+        let started = || site.cluster.machine(&"kiki".into()).starts() == 2;
+        until(&format!("it starts after {order:?}"), started).await;
     }
 }
 

@@ -224,16 +224,17 @@ impl Board<'_> {
 
     /// Whether a server is ineligible only because it may still be starting.
     pub(super) fn may_come_up(&self, unit: UnitId, server: ServerId) -> bool {
-        let refused = self.check_eligible(unit, server).err();
-        matches!(
-            refused,
-            Some(
+        match self.check_eligible(unit, server) {
+            Err(
                 Rejection::NotJoined
-                    | Rejection::Down { .. }
-                    | Rejection::NoLease
-                    | Rejection::RuleUnmet { unreported: true, .. }
-            )
-        )
+                | Rejection::Down { .. }
+                | Rejection::NoLease
+                | Rejection::RuleUnmet { unreported: true, .. },
+            ) => true,
+            // The last server to shut down has no quorum to record its stop.
+            Err(Rejection::Leaving) => !self.is_lease_renewed(server),
+            _ => false,
+        }
     }
 
     /// The resources of which a unit promotes an instance.

@@ -232,11 +232,15 @@ pub(super) fn verdict(
     }
     let Some(server) = order.first().copied() else { return Verdict::NoServer };
     let was_chosen = chosen == Some(board.snapshot.servers[server].name);
-    let cold = vacated.is_some_and(|vacated| vacated.reason == Reason::ClusterStarted) && !was_chosen;
-    if cold
-        && since_start < startup_wait(board)
-        && better_server_may_start(board, reach, unit, config, server)
-    {
+    let is_better_server_late = || match vacated.map(|vacated| &vacated.reason) {
+        Some(Reason::ClusterStarted) => better_server_may_start(board, reach, unit, config, server),
+        // R56: it ran there until the quorum ended.
+        Some(Reason::ClusterStopping) => {
+            chosen.is_some_and(|chosen| may_be_ready_soon(board, reach, unit, chosen))
+        }
+        _ => false,
+    };
+    if !was_chosen && since_start < startup_wait(board) && is_better_server_late() {
         return Verdict::WaitsForHome;
     }
     let by = |(_, on): &&(UnitId, Option<ServerId>)| on.is_none_or(|on| on == server);
@@ -292,16 +296,20 @@ fn better_server_may_start(
         let other = board.snapshot.server(name);
         other.is_none_or(|other| other != server && board.may_come_up(unit, other))
     };
-    let starting = |name: &ServerName| {
-        let home = board.snapshot.server(name).filter(|home| *home != server);
-        home.is_some_and(|home| {
-            board.check_eligible(unit, home).is_ok()
-                && board.dependencies_hold(unit, home).is_err()
-                && reach.dependencies_may_hold(board, unit, home)
-        })
-    };
     match config.placement {
-        Placement::Ordered => config.servers.first().is_some_and(|home| missing(home) || starting(home)),
+        Placement::Ordered => config.servers.first().is_some_and(|home| {
+            board.snapshot.server(home) != Some(server) && may_be_ready_soon(board, reach, unit, home)
+        }),
         Placement::Balanced => config.servers.iter().any(missing),
     }
+}
+
+/// Whether a server cannot take a unit only because it, or one of the unit's dependencies there, is still starting.
+fn may_be_ready_soon(board: &Board<'_>, reach: &Reach, unit: UnitId, server: &ServerName) -> bool {
+    board.snapshot.server(server).is_none_or(|server| {
+        board.may_come_up(unit, server)
+            || board.check_eligible(unit, server).is_ok()
+                && board.dependencies_hold(unit, server).is_err()
+                && reach.dependencies_may_hold(board, unit, server)
+    })
 }

@@ -46,7 +46,7 @@ impl Change<'_> {
         // A server that stopped cleanly reported that itself.
         let lost = presence.down_because.as_ref().map_or(rebooted, |why| *why != Reason::SaidSo);
         let after_loss = lost && self.state.level() >= Level::SET_ASIDE;
-        let alone = !self.state.servers.keys().any(|other| other != server && self.is_up(other));
+        let alone = !self.state.servers.keys().any(|other| other != server && self.may_serve(other));
         let now = self.state.revision.next();
         let inherited = self.state.lease_bound(server).filter(|_| !fresh_start);
         self.change_presence(server, |p| {
@@ -208,6 +208,15 @@ impl Change<'_> {
             let report = MonitorReport { state: MonitorState::Unknown, detail: format!("{server} is down") };
             self.set_monitor_report(&monitor, server, report);
         }
+    }
+
+    /// Whether a server is up, and has not finished a shutdown. When all shut down, the last one has no quorum to record
+    /// its stop, and would keep the next boot from counting as a start of the cluster.
+    fn may_serve(&self, server: &ServerName) -> bool {
+        let has_left = self.state.level() >= Level::QUORUM_SHUTDOWN
+            && self.state.presence(server).is_some_and(|presence| presence.mode != ServerMode::Active)
+            && self.state.owned_by(server).next().is_none();
+        self.is_up(server) && !has_left
     }
 
     pub(super) fn is_up(&self, server: &ServerName) -> bool {

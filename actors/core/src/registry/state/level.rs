@@ -80,7 +80,8 @@ impl Level {
     /// A push that changes what a server's watchdog must fence withdraws that server's report of it. Every server reports
     /// a scan for foreign mounts when a shared disk gets an owner.
     pub const SHARED_DISKS: Self = Self(29);
-    /// A member whose shutdown ends the quorum has the groups stopped first.
+    /// A member whose shutdown ends the quorum has the groups stopped first. A server that has finished its shutdown
+    /// does not keep the next boot from starting the cluster.
     pub const QUORUM_SHUTDOWN: Self = Self(30);
 }
 
