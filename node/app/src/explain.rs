@@ -230,12 +230,7 @@ fn placement_reasons(
     if state.in_maintenance(name) {
         reasons.push(say!("it is in maintenance: it is not checked, recovered, started or moved"));
     }
-    if let Some(member) = state.quorum_ends_with() {
-        reasons.push(say!(
-            "the cluster has no quorum without {member}, which was shut down: no group runs until another voter is up",
-            member
-        ));
-    }
+    reasons.extend(quorum_ended_by_shutdown(state));
     match state.cluster_mode() {
         ClusterMode::Running => {}
         ClusterMode::Suspended => {
@@ -251,6 +246,15 @@ fn placement_reasons(
         Some(_) => {}
     }
     reasons
+}
+
+/// Why no group runs, if a shutdown has ended the quorum.
+pub(crate) fn quorum_ended_by_shutdown(state: &State) -> Option<String> {
+    let member = state.quorum_ends_with()?;
+    Some(say!(
+        "the cluster has no quorum without {member}, which was shut down: the groups stay stopped until the quorum is back",
+        member
+    ))
 }
 
 /// The effect of a silent server on the group. Empty below feature level 12.

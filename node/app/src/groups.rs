@@ -179,6 +179,6 @@ impl App {
         let (view, node) = (self.node.view(), self.node.status());
         explanation.group =
             explanation.group.with_wait(state, &status::SilentServers::of(state, &view, &node));
-        explanation.with_quorum_loss(&view, &node)
+        explanation.with_quorum_loss(state, &view, &node)
     }
 }

@@ -194,6 +194,8 @@ kinds! { CHANGES:
     final_action_taken(resource, action) = "final action of {resource}: {action}";
     escalation_restarted(resource) = "{resource} is tried again from the first"
         => "recovery of {resource} restarts from the first escalation step";
+    quorum_ending(server) = "the cluster has no quorum without {server}, which is shutting down: all groups stop first";
+    quorum_restored() = "the quorum is back: the groups start again";
     attribute_set(name, owner, value) = "an agent notes {name} of {owner}: {value}"
         => "attribute {name} of {owner} set to {value}";
     attribute_deleted(name, owner) = "an agent notes {name} of {owner} no more"
@@ -337,6 +339,7 @@ pub(super) const IN_THE_PAST: &[(Placement, &str, &str)] = &[
     (Placement::Arrived, "network_lost", "moved when {resource} lost its network on {server}"),
     (Placement::Left, "owner_lost", "{server} was lost"),
     (Placement::Left, "owner_leaving", "{server} was shut down"),
+    (Placement::Left, "cluster_stopping", "stopped for a shutdown"),
     (Placement::Left, "network_lost", "{resource} lost its network on {server}"),
 ];
 

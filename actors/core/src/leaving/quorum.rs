@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The cluster attribute that names the member whose shutdown ends the quorum.
-const ATTRIBUTE: &str = "tasuki-quorum-ends-with";
+pub(crate) const ATTRIBUTE: &str = "tasuki-quorum-ends-with";
 
 impl State {
     /// The member whose shutdown ends the quorum, while groups are stopped for that reason.

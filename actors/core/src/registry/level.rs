@@ -19,6 +19,7 @@ use super::{Command, Key, Refusal, State, keys::KeysCommand, mirror::VolumeComma
 use crate::{
     config::ClusterConfig,
     ids::{Revision, ServerName},
+    leaving::quorum,
     reason::Reason,
 };
 
@@ -73,6 +74,7 @@ fn of_command(command: &Command) -> Level {
         | Command::MonitorSuspend { .. }
         | Command::MonitorResume { .. }
         | Command::MonitorFail { .. } => Level::SET_ASIDE,
+        Command::Note { name, .. } if name == quorum::ATTRIBUTE => Level::QUORUM_SHUTDOWN,
         Command::Note { .. } => Level::ROLES,
         Command::Alerts { command: super::alerts::AlertCommand::Delivered { .. } } => Level::INCIDENTS,
         Command::Alerts { .. } => Level::SHARED,

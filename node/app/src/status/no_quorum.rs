@@ -3,7 +3,10 @@
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     membership::view::View,
-    registry::state::{GroupState, ResourceState, Target},
+    registry::{
+        State,
+        state::{GroupState, ResourceState, Target},
+    },
 };
 
 use super::GroupStatus;
@@ -44,7 +47,7 @@ impl GroupStatus {
 
 impl Explanation {
     /// Changes nothing on a server that has a lease.
-    pub(crate) fn with_quorum_loss(mut self, view: &View, node: &NodeStatus) -> Self {
+    pub(crate) fn with_quorum_loss(mut self, state: &State, view: &View, node: &NodeStatus) -> Self {
         if !lacks_quorum(node) {
             return self;
         }
@@ -53,6 +56,7 @@ impl Explanation {
         // The stored reasons are those of the last placement, and would mislead.
         self.because =
             vec![say!("{me} has no quorum: it starts nothing, and does not know what the others do", me)];
+        self.because.extend(crate::explain::quorum_ended_by_shutdown(state));
         for other in &mut self.not_there {
             let is_silent = view.peers.get(&other.server).is_none_or(|peer| peer.is_silent());
             let why =

@@ -8,6 +8,7 @@ use crate::{
     drill::record::DrillStep,
     events::{Event, kinds},
     ids::{PoolName, ServerName},
+    leaving::quorum,
     membership::adaptive_detect::DetectSetting,
     registry::{
         access::RevocationScope,
@@ -113,6 +114,9 @@ impl Command {
             }
             Self::MonitorResume { monitor } => kinds::monitor_resumed(monitor),
             Self::MonitorFail { monitor, server } => kinds::monitor_failure_simulated(monitor, server),
+            Self::Note { name, server: None, value, .. } if name == quorum::ATTRIBUTE => {
+                value.as_ref().map_or_else(kinds::quorum_restored, kinds::quorum_ending)
+            }
             Self::Note { name, server, value, .. } => {
                 let owner = server.as_ref().map_or("the cluster", ServerName::as_str);
                 match value {
