@@ -11,6 +11,7 @@ mod prop_clocks;
 mod prop_damping;
 mod prop_decisions;
 mod prop_dependencies;
+mod prop_drain;
 mod prop_explain;
 mod prop_placement;
 mod prop_recovery;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::is_stop_blocked;
 use crate::{
-    ids::{RaftId, ServerName},
+    ids::{RaftId, Revision, ServerName},
     membership::{
         fencing::is_withheld,
         view::{PeerView, View},
@@ -52,6 +52,12 @@ pub fn set_quorum_ends_with(member: Option<&ServerName>) -> Command {
 /// The key of that record, for the read set of a decision (R12). `None` below its feature level.
 pub(crate) fn record_key(state: &State) -> Option<Key> {
     (state.level() >= Level::QUORUM_SHUTDOWN).then(|| Key::Note(ATTRIBUTE.to_owned()))
+}
+
+/// Whether the history shows that the record has been set or deleted after a revision.
+pub(crate) fn has_ended_since(state: &State, since: Revision) -> bool {
+    let mut later = state.history.iter().rev().take_while(|change| change.revision > since);
+    record_key(state).is_some_and(|key| later.any(|change| change.keys.contains(&key)))
 }
 
 /// Whether the voters that stay are a quorum; `None` while that depends on voters that have not answered.

@@ -150,7 +150,8 @@ impl Rank {
 
 impl Board<'_> {
     /// The eligible servers of a unit, ignoring dependencies, each with its position in the unit's list. A
-    /// normally exclusive unit shares a server only after a failover, and only if no other is eligible.
+    /// normally exclusive unit shares a server only if [it may](Self::may_share), and only if no other is eligible or
+    /// a drain has planned it so.
     pub(super) fn candidates(&self, unit: UnitId, event: StartEvent) -> Vec<(ServerId, usize)> {
         let Some(config) = self.snapshot.units[unit].config.filter(|config| config.enabled) else {
             return Vec::new();
@@ -162,8 +163,8 @@ impl Board<'_> {
             .collect();
         if config.exclusive == Exclusive::Normal {
             let alone = |(server, _): &(ServerId, usize)| self.would_share(unit, *server).is_none();
-            if !self.may_share(event) || servers.iter().any(alone) {
-                servers.retain(alone);
+            if !self.may_share(unit, event) || servers.iter().any(alone) {
+                servers.retain(|one| alone(one) || self.planned_server(unit) == Some(one.0));
             }
         }
         servers

@@ -13,6 +13,7 @@ use crate::{
     config::{DependencyTarget, Exclusive, StartKind},
     ids::{GroupName, PoolName, ServerName, VolumeName},
     mirror::mutant::{self, MirrorMutant},
+    reason::Reason,
     registry::{
         former::{FormerResources, Persistence},
         mirror::volumes_of,
@@ -247,8 +248,7 @@ impl Board<'_> {
 
     /// Whether an exclusive unit would have to share this server with another one.
     pub(super) fn would_share(&self, unit: UnitId, server: ServerId) -> Option<UnitId> {
-        let exclusive = self.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive);
-        (exclusive != Exclusive::No).then(|| self.exclusive_at(unit, server).next()).flatten()
+        (self.exclusivity(unit) != Exclusive::No).then(|| self.exclusive_at(unit, server).next()).flatten()
     }
 
     /// The other exclusive units on a server or moving to it. A unit that is moving keeps precedence over one
@@ -270,15 +270,33 @@ impl Board<'_> {
                 && !moves(unit)
                 && !stuck(*other)
                 && moves(*other)
-                && (self.is_leaving(*other) || self.dependencies_hold(*other, server).is_ok())
+                && (self.is_leaving(*other)
+                    || self.dependencies_hold(*other, server).is_ok()
+                    || self.restarts_on(*other, server))
                 && self.check_eligible(*other, server).is_ok()
         });
         there.chain(incoming)
     }
 
-    /// Whether a normally exclusive unit may share a server when it has no other.
-    pub(super) fn may_share(&self, event: StartEvent) -> bool {
-        event == StartEvent::Failover
+    pub(super) fn exclusivity(&self, unit: UnitId) -> Exclusive {
+        self.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive)
+    }
+
+    /// Whether a normally exclusive unit may share a server when it has no other. It may if it has to give up its
+    /// server: in a failover, for a standby or shutdown, or because a dependency has stopped.
+    pub(super) fn may_share(&self, unit: UnitId, event: StartEvent) -> bool {
+        let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
+        let reason =
+            self.release_of(unit).map(|(_, reason)| reason).or(vacated.map(|vacated| &vacated.reason));
+        let is_displaced = matches!(
+            reason,
+            Some(
+                Reason::ServerOnStandby { .. }
+                    | Reason::ServerLeaving { .. }
+                    | Reason::DependencyStopped { .. }
+            )
+        );
+        event == StartEvent::Failover || is_displaced || self.is_drained(unit)
     }
 }
 
@@ -402,8 +420,7 @@ fn can_be_promoted(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<
 
 /// A completely exclusive unit never shares a server with another exclusive unit.
 fn exclusive(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
-    let of =
-        |unit: UnitId| board.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive);
+    let of = |unit: UnitId| board.exclusivity(unit);
     if of(unit) == Exclusive::No {
         return Ok(());
     }

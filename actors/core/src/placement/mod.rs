@@ -5,10 +5,12 @@
 
 mod board;
 pub mod candidate;
+mod colocated;
 mod constraint;
 mod damping;
 mod decision;
 pub mod dependency;
+mod drain;
 pub mod final_action;
 pub mod forecast;
 mod health;

@@ -180,9 +180,20 @@ impl Board<'_> {
             }
     }
 
-    /// A unit's eligible servers, ignoring dependencies.
+    /// Whether more related units could run if a unit that is about to start went to another server than this.
+    pub(super) fn strands_others(&self, unit: UnitId, server: ServerId) -> bool {
+        RelatedUnits::around(self, unit).is_some_and(|related| {
+            let runnable = |server: ServerId| related.max_runnable_with(unit, Some(server));
+            self.eligible_servers(unit).into_iter().map(runnable).max() > Some(runnable(server))
+        })
+    }
+
+    /// A unit's eligible servers, ignoring dependencies. For one that is being released to such a server, only that one.
     fn eligible_servers(&self, unit: UnitId) -> Vec<ServerId> {
-        self.candidates(unit, self.start_event(unit)).into_iter().map(|(server, _)| server).collect()
+        let candidates = self.candidates(unit, self.start_event(unit));
+        let servers: Vec<ServerId> = candidates.into_iter().map(|(server, _)| server).collect();
+        let destination = self.release_of(unit).and_then(|(to, _)| self.snapshot.server(to.as_ref()?));
+        destination.filter(|to| servers.contains(to)).map_or(servers, |to| vec![to])
     }
 
     /// Sorts units, dependencies first.
@@ -204,11 +215,9 @@ impl Board<'_> {
 
     /// Whether two units may share a server.
     fn may_colocate(&self, unit: UnitId, other: UnitId) -> bool {
-        let of =
-            |unit: UnitId| self.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive);
-        match (of(unit), of(other)) {
+        match (self.exclusivity(unit), self.exclusivity(other)) {
             (Exclusive::No, _) | (_, Exclusive::No) => true,
-            (Exclusive::Normal, Exclusive::Normal) => self.may_share(self.start_event(unit)),
+            (Exclusive::Normal, Exclusive::Normal) => self.may_share(unit, self.start_event(unit)),
             _ => false,
         }
     }

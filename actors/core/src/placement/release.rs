@@ -7,6 +7,7 @@ use super::{
     constraint::Rejection,
     decision::{Decision, read_set},
     dependency::LostDependency,
+    drain::DrainStep,
     final_action::{WithheldFinalAction, WithholdReason},
     rules::RuleMove,
     snapshot::{ServerId, UnitId},
@@ -68,14 +69,16 @@ impl<'b, 'a> Releases<'b, 'a> {
             (0..self.board.snapshot.units.len()).filter(|unit| self.owner(*unit).is_some()).collect();
         let is_suspended = self.board.snapshot.state.cluster_mode() == ClusterMode::Suspended;
         for unit in &owned {
-            if self.board.is_leaving(*unit) {
-                if !is_suspended {
-                    self.escalate_stop_failure(*unit);
-                }
-            } else if let Some(release) = self.forced_release(*unit) {
-                self.release(*unit, 0, release);
+            if self.board.is_leaving(*unit) && !is_suspended {
+                self.escalate_stop_failure(*unit);
             }
         }
+        // A unit's own reason to leave comes before the loss of a dependency, after which it would wait for a pullup.
+        self.release_forced(&owned);
+        if self.mode == ClusterMode::Running && self.pools_settled {
+            self.drain_standby_servers(&owned);
+        }
+        self.deepen_dependents();
         self.release_lost_dependents(owned.clone());
         if !is_suspended {
             for unit in owned {
@@ -90,6 +93,22 @@ impl<'b, 'a> Releases<'b, 'a> {
 
     fn owner(&self, unit: UnitId) -> Option<ServerId> {
         self.board.snapshot.units[unit].owner
+    }
+
+    /// Releases the units that may not stay on their owners.
+    fn release_forced(&mut self, owned: &[UnitId]) {
+        let staying = owned.iter().copied().filter(|unit| !self.board.is_leaving(*unit));
+        let forced: Vec<(UnitId, Release)> =
+            staying.filter_map(|unit| Some((unit, self.forced_release(unit)?))).collect();
+        // A destination must suit all units that leave, not only those whose names sort earlier.
+        for (unit, release) in &forced {
+            self.board.release(*unit, None, release.reason.clone());
+        }
+        for (unit, _) in forced {
+            if let Some(release) = self.forced_release(unit) {
+                self.record_release(unit, 0, release);
+            }
+        }
     }
 
     /// The release of a unit that may not stay on its owner, whatever its health.
@@ -123,8 +142,8 @@ impl<'b, 'a> Releases<'b, 'a> {
             let release = Release::because(Reason::ServerLeaving { server });
             return Some(Release { to, event: StartEvent::Failover, ..release });
         }
-        if let Some(standby) = owner.standby {
-            return self.release_from_standby(unit, standby.force);
+        if owner.standby.is_some() {
+            return None; // the drain decides
         }
         let refused = self.board.check_eligible(unit, of.owner?);
         if self.pools_settled && matches!(refused, Err(Rejection::OtherPool { .. })) {
@@ -145,21 +164,44 @@ impl<'b, 'a> Releases<'b, 'a> {
         Some(Release { to, read_set, ..Release::because(Reason::ClusterStopping) })
     }
 
-    /// Moves a unit off a server on standby. A unit with no destination is stopped only with `force`.
-    fn release_from_standby(&self, unit: UnitId, force: bool) -> Option<Release> {
-        let of = &self.board.snapshot.units[unit];
-        let server = self.board.snapshot.servers[of.owner?].name.clone();
-        let pools = of.config.is_some_and(|config| !config.pools.is_empty());
-        if pools && !self.pools_settled {
-            return None;
+    /// Moves the units off the servers on standby, and restarts the units elsewhere that stop with them.
+    fn drain_standby_servers(&mut self, owned: &[UnitId]) {
+        let mut planned = BTreeSet::new();
+        for unit in owned {
+            if self.board.is_drained(*unit) && !planned.contains(unit) {
+                let units = self.board.drained_with(*unit);
+                self.drain(&units);
+                planned.extend(units);
+            }
         }
-        let destination =
-            self.board.evacuation_target(unit).map(|to| self.board.snapshot.servers[to].name.clone());
-        let to = destination.or_else(|| self.next_server(unit, StartEvent::Start).filter(|_| force));
-        let mut read = vec![Key::Standby(server.clone())];
-        read.extend(pools.then_some(Key::PoolMembers));
-        let release = Release { to, read_set: read, ..Release::because(Reason::ServerOnStandby { server }) };
-        (release.to.is_some() || force).then_some(release)
+    }
+
+    fn drain(&mut self, units: &BTreeSet<UnitId>) {
+        let snapshot = &self.board.snapshot;
+        let drained = units.iter().filter(|unit| self.board.is_drained(**unit));
+        let servers: BTreeSet<ServerId> = drained.filter_map(|unit| self.owner(*unit)).collect();
+        let mut read: Vec<Key> =
+            servers.into_iter().map(|server| Key::Standby(snapshot.servers[server].name.clone())).collect();
+        let is_pooled = |unit: &UnitId| snapshot.units[*unit].config.is_some_and(|it| !it.pools.is_empty());
+        read.extend(units.iter().any(is_pooled).then_some(Key::PoolMembers));
+        for DrainStep { unit, to, stops_with } in self.board.plan_drain(units) {
+            let Some(owner) = self.owner(unit) else { continue };
+            let snapshot = &self.board.snapshot;
+            let reason = match stops_with {
+                Some(on) => Reason::DependencyStopped { on: snapshot.units[on].name.clone() },
+                None => Reason::ServerOnStandby { server: snapshot.servers[owner].name.clone() },
+            };
+            let to = to.map(|to| snapshot.servers[to].name.clone());
+            self.record_release(unit, 0, Release { to, read_set: read.clone(), ..Release::because(reason) });
+        }
+    }
+
+    /// Gives the releases that have been decided so far their depths.
+    fn deepen_dependents(&mut self) {
+        let depths = self.board.dependency_depths(&self.decided.iter().map(|(_, unit, _)| *unit).collect());
+        for (depth, unit, _) in &mut self.decided {
+            *depth = depths[unit];
+        }
     }
 
     /// Releases the units that have lost a stop dependency, transitively.

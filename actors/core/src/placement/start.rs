@@ -142,6 +142,9 @@ impl<'b, 'a> Starts<'b, 'a> {
             (Some(by), _) => Reason::PulledUp { by: name(by) },
             // The shutdown is over, and would be no reason for a start.
             (None, None | Some(Reason::ClusterStopping)) => Reason::StillWanted,
+            (None, Some(Reason::DependencyStopped { on })) if self.board.restarts_on(unit, server) => {
+                Reason::PulledUp { by: on }
+            }
             (None, Some(reason)) => reason,
         };
         let mut keys = vec![Key::Presence(self.board.snapshot.servers[server].name.clone())];
@@ -183,6 +186,9 @@ pub(super) fn verdict(
     let stopped = vacated.is_some_and(Vacate::waits_there);
     let pulled = if stopped { board.pulled_up(unit) } else { Vec::new() };
     let mut servers = board.candidates(unit, event);
+    if let Some(only) = board.manual_return_server(unit) {
+        servers.retain(|(server, _)| *server == only);
+    }
     if stopped {
         let by = |server: ServerId| pulled.iter().any(|(_, on)| on.is_none_or(|on| on == server));
         servers.retain(|(server, _)| by(*server));
@@ -194,13 +200,15 @@ pub(super) fn verdict(
     if let Some(resource) = awaited_agent(board, reach, unit) {
         return Verdict::After(resource);
     }
-    // A restart waits for its dependencies on its own server, unless they cannot return there.
+    // A restart waits for its dependencies on its own server, and a drain on the planned one, unless they cannot
+    // come up there.
     let restarts = vacated.is_some_and(|vacated| matches!(vacated.reason, Reason::OperatorRestarted { .. }));
     let own = chosen.filter(|_| restarts).and_then(|chosen| board.snapshot.server(chosen));
-    if let Some(own) = servers.iter().copied().find(|(server, _)| Some(*server) == own)
-        && reach.dependencies_may_hold(board, unit, own.0)
+    let awaited = own.or_else(|| board.planned_server(unit));
+    if let Some(awaited) = servers.iter().copied().find(|(server, _)| Some(*server) == awaited)
+        && reach.dependencies_may_hold(board, unit, awaited.0)
     {
-        servers = vec![own];
+        servers = vec![awaited];
     }
     let holds = |server: ServerId| board.dependencies_hold(unit, server).is_ok();
     if !servers.iter().any(|(server, _)| holds(*server)) {

@@ -4,6 +4,7 @@
 use crate::{
     config::{Automatic, DependencyTarget, GroupConfig, StartKind},
     ids::{GroupName, Revision},
+    leaving::quorum,
     placement::{
         board::Board,
         order::DependencyOrder,
@@ -185,7 +186,11 @@ impl Board<'_> {
             return Some(StartBlocker::Offline);
         }
         let vacated = entry.ownership.value.vacated.as_ref()?;
-        if vacated.event == StartEvent::Failover && config.failover == Automatic::Manual {
+        let needs_operator = match self.manual_return_server(unit) {
+            Some(server) => self.check_eligible(unit, server).is_err(),
+            None => vacated.event == StartEvent::Failover && config.failover == Automatic::Manual,
+        };
+        if needs_operator {
             return Some(StartBlocker::Manual);
         }
         match &vacated.reason {
@@ -194,6 +199,25 @@ impl Board<'_> {
             }
             _ => None,
         }
+    }
+
+    /// R56: the server on which a unit with manual failover ran until a shutdown ended the quorum. The unit starts there
+    /// by itself, and nowhere else.
+    pub(in crate::placement) fn manual_return_server(&self, unit: UnitId) -> Option<ServerId> {
+        let of = &self.snapshot.units[unit];
+        let config = of.config.filter(|config| config.failover == Automatic::Manual)?;
+        let vacated = of.entry.ownership.value.vacated.as_ref()?;
+        let server = match &vacated.reason {
+            Reason::ClusterStopping => vacated.to.as_ref()?,
+            // Its server was one of the first to be shut down, while the others still had a quorum.
+            Reason::ServerLeaving { server }
+                if quorum::has_ended_since(self.snapshot.state, of.entry.ownership.modified) =>
+            {
+                server
+            }
+            _ => return None,
+        };
+        self.snapshot.server(server).filter(|_| config.servers.contains(server))
     }
 
     /// Whether a unit needs a server, now or after its release.
@@ -276,7 +300,7 @@ impl Board<'_> {
     }
 
     /// The first stopped member that could run on one of these servers, preferring earlier servers.
-    fn startable_member(
+    pub(in crate::placement) fn startable_member(
         &self,
         target: TargetId,
         unit: UnitId,
@@ -388,6 +412,8 @@ impl Board<'_> {
                 needed.extend(runnable.map(|unit| DependencyStart { unit, on: None }));
             } else if !there && !reach.member_may_come_up(self, *target, unit, here) {
                 let near = if global { None } else { self.startable_member(*target, unit, servers) };
+                // A preference must not keep a unit with a hard dependency from running.
+                let near = near.filter(|(member, server)| !self.strands_others(*member, *server));
                 let found = near.map(|(unit, server)| DependencyStart { unit, on: Some(server) });
                 let anywhere = || {
                     self.startable_member(*target, unit, &everywhere)

@@ -63,7 +63,12 @@ impl Board<'_> {
         let scope = of.owner.filter(|_| !dependency.global);
         let (down_at, on) =
             self.snapshot.targets[target].last_down_at(unit, scope, dependency.intermediate)?;
-        let mut up = self.members(target, unit, scope).filter(|m| m.state.is_up(dependency.intermediate));
+        // A member that is only now being released has covered the gap too.
+        let members = self.snapshot.targets[target].members.iter();
+        let in_scope = |member: UnitId| {
+            member != unit && (scope.is_none() || self.snapshot.units[member].owner == scope)
+        };
+        let mut up = members.filter(|m| in_scope(m.unit) && m.state.is_up(dependency.intermediate));
         (down_at > self.up_since_revision(unit)? && up.all(|member| member.online_at > down_at)).then_some(on)
     }
 

@@ -214,9 +214,11 @@ impl<'a> Trial<'a> {
                 || self.stops_with_server(group, server);
             (!is_expected).then(|| Hazard::Stops { group: group.clone(), server: server.clone() })
         });
-        // A restart includes the dependants of its group.
-        let is_restart = self.aims.iter().any(|aim| matches!(aim, Aim::Restarted(_)));
-        let restarts = self.end.forecast.interruptions.iter().filter(|one| !is_restart && one.from == one.to);
+        // A restart includes the dependants of its group, and a standby those of the groups that it moves.
+        let includes_dependants = self.aims.iter().any(|aim| matches!(aim, Aim::Restarted(_)))
+            || self.vacated.iter().any(|server| after.standby(server) != before.standby(server));
+        let interruptions = self.end.forecast.interruptions.iter();
+        let restarts = interruptions.filter(|one| !includes_dependants && one.from == one.to);
         let restarts = restarts.filter_map(|one| {
             let (group, server) = (&one.group, one.to.clone()?);
             let is_expected = named.contains(group) || config_of(before, group) != config_of(after, group);
