@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use ractor::{Actor, ActorRef, SpawnErr};
 use tasuki_core::{
     ids::{Revision, ServerName},
+    membership::boot,
     membership::{lease::quorum_check::QuorumCheckEvent, view::View},
     reason::Reason,
     registry::{Author, Command, Key, State, state::AfterStop},
@@ -280,6 +281,13 @@ impl Inner {
             return;
         }
         let me = self.context.me().clone();
+        // A boot that has not been admitted has nothing to hand over, and its admission would cancel the request.
+        if self.context.incarnation.borrow().0 == 0
+            && boot::needs_admission(&self.context.state(), &me, &self.context.boot)
+        {
+            self.parts.presence.cast(PresenceMsg::Leave(AfterStop::Nothing));
+            return;
+        }
         let command = Command::ServerLeave { server: me.clone(), after: AfterStop::Nothing };
         let left = propose::propose(&self.context, Author::Server(me), command, None, Vec::new()).await;
         if let Err(error) = left {

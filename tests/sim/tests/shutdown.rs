@@ -155,20 +155,73 @@ async fn r56_a_group_starts_elsewhere_if_its_server_does_not_return() {
     site.cluster.until_online("web", &servers(&["lala"])).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_boot_after_all_have_shut_down_at_once_starts_a_group_with_manual_failover() {
-    let mut config = three_servers();
+fn with_manual_failover(mut config: ClusterConfig) -> ClusterConfig {
     config.groups.values_mut().for_each(|group| group.failover = Automatic::Manual);
-    for order in ORDERS {
-        let site = Site::new(config.clone()).await;
-        join_all(order.map(|name| site.shut_down(name))).await;
+    config
+}
+
+#[tokio::test(start_paused = true)]
+async fn r56_a_group_with_manual_failover_starts_again_after_a_power_cycle() {
+    for (order, gap) in ORDERS.into_iter().flat_map(|order| [(order, Duration::ZERO), (order, DETECT * 3)]) {
+        let site = Site::new(with_manual_failover(three_servers())).await;
+        let shut_down = async |(position, name)| {
+            sleep(gap * position).await;
+            site.shut_down(name).await;
+        };
+        join_all((0..).zip(order).map(shut_down)).await;
         for name in order {
             site.cluster.boot(&name.into()).await;
             sleep(DETECT * 2).await;
         }
         let started = || site.cluster.machine(&"kiki".into()).starts() == 2;
-        until(&format!("it starts after {order:?}"), started).await;
+        until(&format!("it starts after {order:?}, {gap:?} apart"), started).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn r56_the_end_of_the_quorum_does_not_move_a_group_with_manual_failover() {
+    let site = Site::new(with_manual_failover(pair_with_witness())).await;
+    site.shut_down("mimi").await;
+    site.shut_down("kiki").await;
+    site.cluster.boot(&"mimi".into()).await;
+    site.cluster.until("the quorum is back", |state| state.quorum_ends_with().is_none()).await;
+    sleep(DETECT * 20).await;
+    assert_eq!(site.cluster.machine(&"lala".into()).starts(), 0);
+    site.cluster.boot(&"kiki".into()).await;
+    site.cluster.until_online("web", &servers(&["kiki"])).await;
+
+    site.shut_down("lala").await;
+    site.shut_down("mimi").await;
+    site.cluster.kill_machine(&"kiki".into()).await;
+    for name in ["mimi", "lala"] {
+        site.cluster.boot(&name.into()).await;
+    }
+    sleep(DETECT * 20).await;
+    assert_eq!(site.cluster.machine(&"lala".into()).starts(), 0, "kiki has failed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rolling_reboots_do_not_start_a_group_that_an_operator_has_stopped() {
+    let mut site = Site::new(pair_with_witness()).await;
+    site.cluster.command(&"kiki".into(), Command::StopGroup { group: "web".into(), force: false }).await;
+    for name in ["kiki", "lala", "mimi"] {
+        site.shut_down(name).await;
+        site.cluster.boot(&name.into()).await;
+        sleep(DETECT * 5).await;
+    }
+    assert_eq!(site.starts_and_stops().0, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn r56_a_server_that_has_no_lease_yet_waits_if_its_vote_is_needed() {
+    let mut site = Site::new(pair_with_witness()).await;
+    // Its new boot is admitted only when the lease of this one has run out.
+    site.cluster.kill_machine(&"lala".into()).await;
+    site.cluster.boot(&"lala".into()).await;
+    site.shut_down("mimi").await;
+    assert_eq!(site.cluster.node(&"lala".into()).unwrap().status().lease_end, None);
+    site.shut_down("lala").await;
+    assert_eq!(site.starts_and_stops(), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -195,7 +195,8 @@ kinds! { CHANGES:
     escalation_restarted(resource) = "{resource} is tried again from the first"
         => "recovery of {resource} restarts from the first escalation step";
     quorum_ending(server) = "the cluster has no quorum without {server}, which is shutting down: all groups stop first";
-    quorum_restored() = "the quorum is back: the groups start again";
+    quorum_restored() = "the quorum is back: the groups start again"
+        => "the quorum is back: groups may start again";
     attribute_set(name, owner, value) = "an agent notes {name} of {owner}: {value}"
         => "attribute {name} of {owner} set to {value}";
     attribute_deleted(name, owner) = "an agent notes {name} of {owner} no more"

@@ -3,6 +3,7 @@
 pub mod announce_actor;
 pub(crate) mod departure;
 mod desired_voters;
+pub(crate) mod exit;
 pub mod forced_reconfiguration;
 pub mod members_actor;
 mod members_step;

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     context::Context,
     follow::TaskGuard,
-    ohas::{crs::agents::drift::remaining_foreign_mount, registry::presence_actor::transfer_leadership},
+    ohas::{crs::agents::drift::remaining_foreign_mount, registry::exit::transfer_leadership},
     ports::{FenceAction, FenceAttempt},
     propose::{propose, read},
     status::RegistryError,
