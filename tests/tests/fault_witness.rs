@@ -171,7 +171,15 @@ fn replace_the_witness(kind: &str) {
 
     cluster.lab().client().ip("address add 10.77.0.2/32 dev lo").unwrap();
     let section = Witness::section(kind);
-    cluster.push(0, &cluster.config().replace(&section, &section.replace("10.77.0.1", "10.77.0.2"))).unwrap();
+    let file = cluster.lab().folder().join("renumbered.toml");
+    let asks_for_join = |config: String| {
+        fs::write(&file, config).unwrap();
+        let pushed = cluster.tasuki(0, &["config", "push", "--yes", &file.to_string_lossy()]).unwrap();
+        assert!(pushed.status.success(), "{pushed:?}");
+        String::from_utf8_lossy(&[pushed.stdout, pushed.stderr].concat()).contains("must join again")
+    };
+    assert!(!asks_for_join(cluster.config()));
+    assert!(asks_for_join(cluster.config().replace(&section, &section.replace("10.77.0.1", "10.77.0.2"))));
     witness.rejoin().unwrap();
     await_repair();
     assert_eq!(before, answer(), "the service noticed");

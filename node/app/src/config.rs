@@ -4,6 +4,7 @@
 pub mod differences;
 mod local;
 pub(super) mod text;
+mod witness;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -196,6 +197,7 @@ impl App {
                 return Err(AppError::Config(nested));
             }
             warnings.extend(nested);
+            warnings.extend(witness::renumbering_warnings(state, &config));
             let command = wanted.command(state, &config);
             let config = config.at_level(state.level());
             let after = would_accept(state, by, command.clone())?;
