@@ -121,6 +121,17 @@ pub fn pid_files_in(text: &str) -> impl Iterator<Item = PathBuf> {
     words.filter(|word| word.starts_with('/') && word.ends_with(".pid")).map(PathBuf::from)
 }
 
+/// The absolute paths that a command line gives to a pid file option, whatever their names. `-p` has other meanings too, so
+/// such a file counts only while it holds the pid of one of the resource's processes.
+pub fn pid_file_options(arguments: &[String]) -> impl Iterator<Item = PathBuf> {
+    const OPTIONS: [&str; 4] = ["-p", "--pid", "--pid-file", "--pidfile"];
+    let separate = arguments.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str()));
+    let joined = arguments.iter().filter_map(|argument| argument.split_once('='));
+    let named =
+        separate.chain(joined).filter(|(option, path)| OPTIONS.contains(option) && path.starts_with('/'));
+    named.map(|(_, path)| path.into())
+}
+
 /// The variable of a program's `environment` that lists the daemons which outlive it.
 pub const SHARED_DAEMONS: &str = "TASUKI_SHARED_DAEMONS";
 
@@ -158,7 +169,8 @@ impl CgroupKind {
     pub fn of(path: &str) -> Self {
         let is_payload = |part: &str| part.starts_with("libpod-") && !part.starts_with("libpod-conmon-");
         match path.rsplit('/').next().and_then(|name| name.rsplit_once('.')) {
-            _ if path.contains("/tasuki/") => Self::Resource,
+            // The second is a unit that the guard has frozen before.
+            _ if path.contains("/tasuki/") || path.ends_with(".service/tasuki") => Self::Resource,
             _ if path.split('/').any(is_payload) => Self::Container,
             Some((_, "service")) => Self::Service,
             Some((name, "scope")) if !name.starts_with("session-") && !name.starts_with("libpod-") => {
@@ -189,6 +201,18 @@ pub fn search_interval(age: Duration, resources: usize) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pid_file_option_names_a_file_with_any_ending() {
+        for (line, expected) in [
+            ("haproxy -f /etc/a.cfg -p /run/pid.a -sf 70", &["/run/pid.a"][..]),
+            ("daemon --pid-file=/run/a --log=/var/log/a", &["/run/a"]),
+            ("daemon -p 8080 /srv -p", &[]),
+        ] {
+            let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert!(pid_file_options(&arguments).eq(expected.iter().map(PathBuf::from)), "{line}");
+        }
+    }
 
     #[test]
     fn r47_stop_runs_whenever_the_cgroup_may_not_hold_the_whole_resource() {

@@ -48,6 +48,22 @@ impl ProcessDescription {
         self.words().iter().any(|word| ["-sf", "-st"].contains(word))
     }
 
+    /// Whether it can be replaced while it keeps running, by a process for which [`Self::is_reload`] holds.
+    #[must_use]
+    pub fn drains_after_reload(&self) -> bool {
+        self.program == "haproxy"
+    }
+
+    /// Whether the parent of a successor belongs to the resource too, so that it cannot restart a daemon that the guard has
+    /// killed. It must repeat the command of the `wrapper` that ran the original daemon, such as `mysqld_safe`, and have
+    /// begun since that daemon was `last_seen`. An administrator's shell or a shared supervisor does neither.
+    #[must_use]
+    pub fn replaces_wrapper(&self, wrapper: &Self, last_seen: Timestamp) -> bool {
+        (&self.program, self.user, self.words()) == (&wrapper.program, wrapper.user, wrapper.words())
+            && !self.words().is_empty()
+            && self.began + START_TIME_RESOLUTION > last_seen
+    }
+
     /// `original` was alive at `last_seen`. Its pid file now has `in_pid_file`.
     #[must_use]
     pub fn succession(&self, original: &Self, last_seen: Timestamp, in_pid_file: Option<i32>) -> Succession {
@@ -82,6 +98,21 @@ mod tests {
     fn process(pid: i32, began: u64, user: u32, line: &str) -> ProcessDescription {
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
         ProcessDescription::new(pid, at(began), user, arguments[0].clone(), arguments)
+    }
+
+    #[test]
+    fn r47_a_successors_parent_is_adopted_only_in_place_of_the_resources_own_wrapper() {
+        let wrapper = process(60, 9, 0, "sh /usr/bin/keep-alive a.cfg");
+        for (case, parent, expected) in [
+            ("a restart", process(79, 21, 0, "sh /usr/bin/keep-alive a.cfg"), true),
+            ("a shell", process(79, 21, 0, "sh"), false),
+            ("another script", process(79, 21, 0, "sh /usr/bin/keep-alive a.cfg b.cfg"), false),
+            ("another user", process(79, 21, 99, "sh /usr/bin/keep-alive a.cfg"), false),
+            ("a supervisor that ran before", process(79, 15, 0, "sh /usr/bin/keep-alive a.cfg"), false),
+        ] {
+            assert_eq!(parent.replaces_wrapper(&wrapper, at(20)), expected, "{case}");
+        }
+        assert!(!process(79, 21, 0, "sh").replaces_wrapper(&process(60, 9, 0, "sh"), at(20)));
     }
 
     #[test]

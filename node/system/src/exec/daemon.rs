@@ -9,7 +9,7 @@ use std::{
 
 use tasuki_core::{
     group::{
-        containment::{CgroupKind, pid_files_in},
+        containment::{CgroupKind, pid_file_options, pid_files_in},
         succession::{ProcessDescription, Succession},
     },
     time::Timestamp,
@@ -27,6 +27,8 @@ pub(super) struct Daemon {
     id: ProcessId,
     description: ProcessDescription,
     pid_file: Option<PathBuf>,
+    /// Its parent, if that is a member too.
+    wrapper: Option<(ProcessId, ProcessDescription)>,
     last_seen: Timestamp,
 }
 
@@ -48,7 +50,8 @@ impl Daemon {
             let same = known.iter().find(|it| it.id == *id);
             let pid_file = files.remove(&id.pid).or_else(|| same?.pid_file.clone());
             let parent = process::stat(id.pid).map(|stat| stat.parent);
-            if pid_file.is_none() && members.iter().any(|(member, _)| Some(member.pid) == parent) {
+            let wrapper = members.iter().find(|(member, _)| Some(member.pid) == parent).cloned();
+            if pid_file.is_none() && wrapper.is_some() {
                 continue;
             }
             let is_replaced = |it: &Self| {
@@ -57,19 +60,20 @@ impl Daemon {
             };
             if pid_file.is_some() || id.began() <= started || known.iter().any(is_replaced) {
                 known.retain(|it| !is_replaced(it));
-                known.push(Self { id: *id, description: description.clone(), pid_file, last_seen });
+                known.push(Self { id: *id, description: description.clone(), pid_file, wrapper, last_seen });
             }
         }
     }
 
-    /// Returns whether it has ended, or has lost its pid file to a reload.
+    /// Returns whether it has ended, or may have been reloaded.
     pub(super) fn poll(&mut self) -> bool {
         let now = clock::now();
         if !self.id.is_alive() {
             return true;
         }
         self.last_seen = now;
-        let other = self.pid_file.as_deref().and_then(read_pid).filter(|pid| *pid != self.id.pid);
+        let Some(pid_file) = &self.pid_file else { return self.description.drains_after_reload() };
+        let other = read_pid(pid_file).filter(|pid| *pid != self.id.pid);
         other.and_then(|pid| ProcessId::of(pid)?.describe()).is_some_and(|other| other.is_reload())
     }
 
@@ -86,10 +90,20 @@ impl Daemon {
             match id.describe()?.succession(&self.description, self.last_seen, in_pid_file) {
                 Succession::Unrelated => None,
                 _ if has_another_manager(id, &cgroup) => Some((id, Succession::Lookalike)),
+                Succession::Successor => Some((self.new_wrapper(id).unwrap_or(id), Succession::Successor)),
                 succession => Some((id, succession)),
             }
         };
         all.iter().map(|stat| stat.id).filter(is_candidate).filter_map(classify).collect()
+    }
+
+    /// The parent of a successor, if it has taken the place of this daemon's wrapper.
+    fn new_wrapper(&self, successor: ProcessId) -> Option<ProcessId> {
+        let (_, wrapper) = self.wrapper.as_ref().filter(|(id, _)| !id.is_alive())?;
+        let parent = ProcessId::of(process::stat(successor.pid)?.parent)?;
+        let cgroup = parent.cgroup().filter(|cgroup| CgroupKind::of(cgroup) != CgroupKind::Resource)?;
+        let replaces = parent.describe()?.replaces_wrapper(wrapper, self.last_seen);
+        (replaces && !has_another_manager(parent, &cgroup)).then_some(parent)
     }
 }
 
@@ -106,7 +120,12 @@ fn has_another_manager(id: ProcessId, cgroup: &str) -> bool {
 fn pid_files_of(process: &ProcessDescription) -> Vec<PathBuf> {
     let data = (process.program == "postgres").then(|| fs::read_link(format!("/proc/{}/cwd", process.pid)));
     let named = process.arguments.iter().flat_map(|argument| pid_files_in(argument));
-    data.into_iter().flatten().map(|data| data.join("postmaster.pid")).chain(named).collect()
+    data.into_iter()
+        .flatten()
+        .map(|data| data.join("postmaster.pid"))
+        .chain(named)
+        .chain(pid_file_options(&process.arguments))
+        .collect()
 }
 
 fn read_pid(path: &Path) -> Option<i32> {

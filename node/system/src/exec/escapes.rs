@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | a descendant | it is moved back | freezes it |
 //! | a descendant in a container, or one that cannot be moved | it keeps its cgroup | kills it, and runs `stop` |
-//! | the daemon's successor in its pid file | it is moved in | kills it, and runs `stop` |
+//! | the daemon's successor in its pid file, with the successor of its wrapper | it is moved in | kills it, and runs `stop` |
 //! | a lookalike of a daemon that has ended | it is reported | runs `stop` |
 //! | the client of a container engine or service manager | none | runs `stop` |
 
