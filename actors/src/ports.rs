@@ -306,6 +306,10 @@ pub trait ResourceAgent: Send + Sync + 'static {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.stop(request).await
     }
+    /// Whether the resource runs here without a start, because another resource's start has pulled it in.
+    async fn was_pulled_in(&self, _request: &ResourceRequest) -> bool {
+        false
+    }
     /// Called under the node's first lease and after each isolation, once the revoked groups are cleaned up.
     async fn on_lease(&self) {}
     /// Whether the resource's cgroup has any process; `None` if that cannot be known.

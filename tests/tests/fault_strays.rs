@@ -130,6 +130,23 @@ fn an_agents_stray_is_critical_and_not_doubled_until_it_is_stopped_on_request() 
 }
 
 #[test]
+fn a_stray_on_the_new_owner_is_stopped_before_anything_of_its_group_starts() {
+    let Some(scene) = Scene::new() else { return };
+    let (init, met) = (&scene.init, scene.cluster.lab().folder().join("met-the-stray"));
+    scene.push(&format!(
+        "{}on_stray = \"report\"\ndepends_on = [\"first\"]\n\n[[group.resource]]\nname = \"first\"\ntype = \"exec\"\n\
+         only_configures = true\nstart = [\"sh\", \"-c\", \"! {init} status || touch {}\"]\ndepends_on = []",
+        scene.daemon(),
+        met.display()
+    ));
+    scene.await_healthy();
+    scene.by_hand(1, "start");
+    assert_eq!(scene.output(&["group", "move", "old", "--to", SERVERS[1]]).0, 0);
+    scene.await_healthy();
+    assert_eq!((met.exists(), scene.instances()), (false, vec![1]));
+}
+
+#[test]
 fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
     let Some(scene) = Scene::new() else { return };
     let is_confined = || {

@@ -23,7 +23,7 @@ use crate::{
         state::{ClusterMode, GroupEntry, ResourceState, StartEvent, Target},
     },
     time::Timestamp,
-    types::SCRIPT,
+    types::{OcfAgent, SCRIPT, SYSTEMD},
 };
 
 /// The default of `probe_interval`.
@@ -47,7 +47,7 @@ pub fn is_probed(resource: &ResourceConfig) -> bool {
         ResourceKind::Typed(typed) if is_script(typed) => is_service(typed.flag("only_configures")),
         ResourceKind::Typed(_) if kind.is_promotable() || kind.promotes().is_some() => false,
         ResourceKind::Typed(typed) if typed.moves_address() => false,
-        ResourceKind::Typed(typed) => kind.has_agent() || typed.name.as_str() == "systemd",
+        ResourceKind::Typed(typed) => kind.has_agent() || typed.name.as_str() == SYSTEMD,
         ResourceKind::FloatingIp(_) | ResourceKind::MirrorDisk(_) => false,
     }
 }
@@ -93,6 +93,36 @@ pub fn is_failover(state: &State, group: &GroupName) -> bool {
         let event = entry.ownership.value.assigned.as_ref().map(|assigned| assigned.event);
         event == Some(StartEvent::Failover) && config_revision(entry) < entry.ownership.modified
     })
+}
+
+/// The resources that a new owner probes, and stops if they run, before it starts anything of the group. Otherwise the
+/// group's address would lead clients to a stray, and its disk would be mounted under one.
+///
+/// These are the reported strays, and the resources whose probe is known to be local. Any other check may connect to the
+/// group's address, and would delay a failover until its timeout.
+#[must_use]
+pub fn possible_local_strays(state: &State, group: &GroupName, owner: &ServerName) -> Vec<ResourceName> {
+    let Some(entry) = state.groups.get(group) else { return Vec::new() };
+    let reported = state.drift.get(owner);
+    let has_moved = |name: &ResourceName| {
+        entry
+            .facts
+            .get(name)
+            .and_then(|facts| facts.value.last_server.as_ref())
+            .is_some_and(|last| last != owner)
+    };
+    let may_be_stray = |(name, resource): &(&ResourceName, &ResourceConfig)| {
+        let kind = &resource.kind;
+        let is_reported = reported.and_then(|report| report.of(group, name)) == Some(Drift::Stray);
+        let is_local = kind.type_name() == SYSTEMD
+            || OcfAgent::of(kind.type_name()).map_or(resource.on_stray.is_some(), OcfAgent::is_daemon);
+        // A shared disk has its own rules. An agent adopts its instance, unless the service has run elsewhere since.
+        let is_adopted = kind.has_agent() && !has_moved(name);
+        is_probed(resource) && !kind.is_storage() && !is_adopted && (is_reported || is_local)
+    };
+    let resources = entry.config.iter().flat_map(|config| &config.value.resources).filter(may_be_stray);
+    let names = resources.map(|(name, _)| name);
+    names.filter(|name| !runs_in_other_group(state, group, name, owner)).cloned().collect()
 }
 
 /// Whether a server other than `owner` has yet to report a probe that a push or the end of a maintenance asked for,

@@ -150,7 +150,7 @@ impl<'a> OcfAgent<'a> {
 
     /// Whether its service does nothing while its processes are frozen. Other agents may have changed the kernel,
     /// or started the service through another daemon.
-    pub(super) fn is_daemon(self) -> bool {
+    pub(crate) fn is_daemon(self) -> bool {
         self.has_only_programs()
             || matches!(
                 self.name,

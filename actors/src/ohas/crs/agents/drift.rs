@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -11,7 +11,7 @@ use tasuki_core::{
         environment::{CallContext, variables},
         foreign_mounts::scanned_disk,
     },
-    ids::{GroupName, ResourceName},
+    ids::{Epoch, GroupName, ResourceName},
     placement::dependency::addresses_of,
     registry::{
         State,
@@ -19,7 +19,10 @@ use tasuki_core::{
         state::{AfterStop, StartEvent},
     },
 };
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{OnceCell, watch},
+    time::Instant,
+};
 
 use crate::{context::Context, ports::ResourceRequest};
 
@@ -27,6 +30,9 @@ use crate::{context::Context, ports::ResourceRequest};
 pub(crate) const MAX_PROBE_WAIT: Duration = Duration::from_secs(10);
 /// A wait that began longer ago belongs to an earlier start of the group.
 const WAIT_EXPIRY: Duration = Duration::from_secs(60);
+
+/// The resources whose strays were stopped. Several starts wait for that, and one of them does it.
+type StoppedStrays = Arc<OnceCell<BTreeSet<ResourceName>>>;
 
 #[derive(Default)]
 pub struct LocalDrift {
@@ -38,6 +44,8 @@ pub struct LocalDrift {
     stopping: watch::Sender<BTreeSet<ResourceName>>,
     /// Since when each group's starts have been waiting for probes.
     waiting: Mutex<BTreeMap<GroupName, Instant>>,
+    /// For each group, the last ownership here, and whether its local strays have been stopped.
+    strays_stopped: Mutex<BTreeMap<GroupName, (Epoch, StoppedStrays)>>,
 }
 
 /// Keeps this server's resource actors away from a resource while its stray is being stopped.
@@ -60,6 +68,16 @@ impl LocalDrift {
     pub(crate) async fn until_stray_has_stopped(&self, resource: &ResourceName) {
         let mut stopping = self.stopping.subscribe();
         let _never_closed = stopping.wait_for(|all| !all.contains(resource)).await.is_ok();
+    }
+
+    /// Set once the group's strays on this server have been stopped for this ownership.
+    pub(crate) fn strays_stopped(&self, group: &GroupName, epoch: Epoch) -> StoppedStrays {
+        let mut all = self.strays_stopped.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = all.entry(group.clone()).or_insert_with(|| (epoch, Arc::default()));
+        if known.0 != epoch {
+            *known = (epoch, Arc::default());
+        }
+        known.1.clone()
     }
 
     /// Whether a start of the group should go on waiting, given that probes are `outstanding`.

@@ -1,17 +1,17 @@
 //! Keeps a start from creating a second instance: it waits for the other servers' probes and strays, and first
-//! stops an instance that runs here outside Tasuki's control.
+//! stops the instances of the group's resources that run here outside Tasuki's control.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tasuki_core::{
-    config::OnStray,
+    config::{AtLeaseEnd, OnStray},
     group::{
         foreign_mounts::{awaited_scans, is_reported, scanned_disk},
-        strays::{awaits_probes, is_failover, is_probed, runs_in_other_group},
+        strays::{awaits_probes, is_failover, is_probed, possible_local_strays, runs_in_other_group},
     },
     ids::{GroupName, ResourceName},
     registry::State,
-    types::{Call, DISK},
+    types::{Call, DISK, SYSTEMD},
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -29,7 +29,7 @@ const LOCAL_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns when the resource may start. `is_first`: it has not been up here during this ownership.
 ///
 /// # Errors
-/// If it runs here already, and cannot be stopped.
+/// If it runs here already, or another resource of its group does, and cannot be stopped.
 pub(super) async fn pass(
     context: &Context,
     drift: &LocalDrift,
@@ -78,10 +78,44 @@ pub(super) async fn pass(
         sleep(interval).await;
         interval = (interval * 2).min(POLL_INTERVALS.1);
     }
+    if is_first {
+        let stopped = drift.strays_stopped(group, request.epoch);
+        if stopped.get_or_try_init(|| stop_local_strays(context, drift, group)).await?.contains(resource) {
+            return Ok(());
+        }
+    }
     let group = &context.current_name(group);
     let is_known =
         context.state().drift.get(context.me()).is_some_and(|mine| mine.of(group, resource).is_some());
     if is_urgent && !is_known { Ok(()) } else { stop_local_instance(context, request).await }
+}
+
+/// Stops the group's strays on this server, and returns their names. `group` is its original name.
+async fn stop_local_strays(
+    context: &Context,
+    drift: &LocalDrift,
+    group: &GroupName,
+) -> Result<BTreeSet<ResourceName>, AgentError> {
+    let (agent, current) = (&context.ports.agent, &context.current_name(group));
+    let requests: Vec<ResourceRequest> = {
+        let registry = context.state();
+        let names = possible_local_strays(&registry, current, context.me());
+        names.iter().filter_map(|name| stray_request(context, &registry, current, name)).collect()
+    };
+    let mut stopped = BTreeSet::new();
+    for request in requests {
+        drift.until_stray_has_stopped(&request.resource).await;
+        let name = (group.clone(), request.resource.clone());
+        // The records are read last, because that takes time linear in the number of resources.
+        if runs_here(context, &request).await
+            && !agent.was_pulled_in(&request).await
+            && !agent.running().await?.contains(&name)
+        {
+            stop_before_start(context, &request).await?;
+            stopped.insert(request.resource);
+        }
+    }
+    Ok(stopped)
 }
 
 /// The start of a `disk` would fail on a foreign mount, and its cleanup would unmount that.
@@ -127,12 +161,17 @@ async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Re
     if !is_program || runs_in_other_group(&registry, group, resource, server) {
         return Ok(());
     }
-    // Only the key promises that the check tests the local instance.
-    let is_local_check = on_stray(&registry, group, resource).is_some();
     drop(registry); // each start would keep another copy of it
-    if !runs_here(context, request).await {
-        return Ok(());
-    }
+    if runs_here(context, request).await { stop_before_start(context, request).await } else { Ok(()) }
+}
+
+async fn stop_before_start(context: &Context, request: &ResourceRequest) -> Result<(), AgentError> {
+    let ResourceRequest { group, resource, kind, .. } = request;
+    let (group, server) = (&context.current_name(group), context.me());
+    // Only the key promises that a check tests the local instance, unless it is that of a unit or a daemon's agent.
+    let is_daemon = kind.has_agent() && kind.isolation() == AtLeaseEnd::Freeze;
+    let is_local_check =
+        is_daemon || kind.type_name() == SYSTEMD || on_stray(&context.state(), group, resource).is_some();
     context.until_resumed().await;
     let stopped = context.ports.agent.stop_unmanaged(request).await;
     let object = format!("resource/{group}/{resource}");

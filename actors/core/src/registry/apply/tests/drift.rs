@@ -5,7 +5,7 @@ use crate::{
     config::{CheckConfig, FenceConfig, FenceKind, OnStray, TypedConfig, Value},
     group::{
         foreign_mounts::awaited_scans,
-        strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes},
+        strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes, possible_local_strays},
     },
     placement::plan::{Input, decide},
     registry::drift::Drift,
@@ -151,6 +151,42 @@ fn a_stray_blocks_the_start_and_alerts_until_it_is_gone() {
     assert_eq!(look(&momo), (1, vec![false]));
     momo.after(SECOND * 5, Some(false));
     assert_eq!(look(&momo), (0, vec![false, true]));
+}
+
+#[test]
+fn a_new_owner_first_looks_for_reported_strays_and_those_with_a_local_probe() {
+    let looks_for =
+        |momo: &Momo, owner: &str| possible_local_strays(&momo.cluster.state, &web(), &owner.into());
+    let app = [ResourceName::from("app")];
+    let mut momo = Momo::new(None);
+    momo.run_on_kiki();
+    assert!(momo.probes(true));
+    assert_eq!(looks_for(&momo, "momo"), [], "its check may connect to the group's address");
+    momo.after(PROBE_INTERVAL, Some(false));
+    momo.after(PROBE_INTERVAL, Some(true));
+    assert_eq!((looks_for(&momo, "momo"), looks_for(&momo, "lala")), (app.to_vec(), Vec::new()));
+
+    assert_eq!(looks_for(&Momo::new(Some(OnStray::Report)), "momo"), app);
+    assert_eq!(looks_for(&Momo::new(Some(OnStray::Ignore)), "momo"), []);
+}
+
+#[test]
+fn an_agent_adopts_its_daemon_unless_the_service_has_run_elsewhere() {
+    let mut momo = Momo::new(None);
+    let typed = TypedConfig {
+        name: "ocf:heartbeat:mysql".into(),
+        values: BTreeMap::new(),
+        per_server: BTreeMap::new(),
+    };
+    momo.cluster.configure_web(|web| {
+        drop(web.resources.insert("app".into(), ResourceConfig::of(ResourceKind::Typed(typed))))
+    });
+    let looks = |momo: &Momo| {
+        ["kiki", "momo"].map(|owner| possible_local_strays(&momo.cluster.state, &web(), &owner.into()).len())
+    };
+    assert_eq!(looks(&momo), [0, 0]);
+    momo.run_on_kiki();
+    assert_eq!(looks(&momo), [0, 1]);
 }
 
 #[test]
