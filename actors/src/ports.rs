@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{AtLeaseEnd, FenceConfig, GroupConfig, ResourceKind, profile::Profile},
     group::{
-        isolation::{IsolationPolicy, IsolationStatus},
+        isolation::{IsolationPolicy, IsolationStatus, units::FreezeObstacle},
         resume::ResumeOrder,
     },
     ids::{
@@ -254,6 +254,8 @@ pub struct ContainmentReport {
     pub recaptured: Vec<((GroupName, ResourceName), String)>,
     /// The name of a daemon that ends with each of these resources, although others may use it.
     pub undeclared_daemons: BTreeMap<(GroupName, ResourceName), String>,
+    /// For each active systemd unit, what keeps the guard from freezing it.
+    pub freeze_obstacles: BTreeMap<ResourceName, Option<FreezeObstacle>>,
 }
 
 /// Starts, stops and probes resources (native, or child processes in the resource's cgroup).

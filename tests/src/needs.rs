@@ -8,10 +8,11 @@ const AGENT_PATH: &str = "/sbin:/bin:/usr/sbin:/usr/bin";
 
 /// The programs that each agent runs with the tests' parameters, besides the shell and its basic tools. An agent's
 /// `check_binary` lines name most of them. `.ci/tools.sh` must install them all.
-const AGENT_PROGRAMS: [(&str, &[&str]); 12] = [
+const AGENT_PROGRAMS: [(&str, &[&str]); 13] = [
     ("Filesystem", &["modprobe", "fuser", "fsck", "mount", "umount", "ps"]),
     ("IPaddr2", &["ip"]),
     ("IPsrcaddr", &["ip", "gawk"]),
+    ("Stateful", &[]),
     ("anything", &["su", "getent"]),
     ("ethmonitor", &["ip", "arping", "bc"]),
     // MariaDB's state transfer runs the last three.

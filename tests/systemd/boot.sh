@@ -58,6 +58,8 @@ echo "$name" > etc/hostname
 hostname "$name"
 pivot_root . mnt
 umount -l /mnt
+# systemd does this itself on a real machine. Without it, a service with its own mount namespace misses later mounts.
+mount --make-rshared /
 export container=tasuki PATH=/usr/sbin:/usr/bin:/sbin:/bin
 exec setpriv --bounding-set=-sys_time,-sys_module,-sys_rawio,-syslog /lib/systemd/systemd --show-status=no
 ' sh "$root" "$changes" "$@" </dev/null &

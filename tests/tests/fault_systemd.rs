@@ -1,4 +1,4 @@
-//! Containment (R47) on machines with real systemd, logind and `pam_systemd`.
+//! Containment (R47) and frozen units (R43, R48) on machines with real systemd, logind and `pam_systemd`.
 
 use std::path::Path;
 
@@ -28,6 +28,105 @@ wait = false
 start = "SERVER"
 "#;
 
+/// `user` needs `watched`, which cannot be frozen. The group stays on a server that is cut off.
+const UNITS: &str = r#"
+[[group]]
+name = "shop"
+servers = ["kiki", "lala"]
+failover = "manual"
+resource = [
+    { name = "db", type = "systemd", unit = "db.service", depends_on = [] },
+    { name = "watched", type = "systemd", unit = "watched.service", depends_on = [] },
+    { name = "user", type = "systemd", unit = "user.service", depends_on = ["watched"] },
+    { name = "export", type = "systemd", unit = "export.service", depends_on = [] },
+    { name = "container", type = "systemd", unit = "container.service", depends_on = [] },
+]
+"#;
+
+/// A service that writes all the time, and handles SIGTERM.
+const WRITER: &str = "[Service]
+ExecStart=/bin/sh -c 'trap exit TERM; while :; do echo >>/run/%N.writes; sleep 0.05; done'
+ExecReload=/bin/sh -c 'sleep 2; touch /run/%N.reloaded'
+TimeoutStopSec=15min
+";
+
+/// Two units whose work only their stop commands end. A file stands for that work, and a script for the engine's client.
+const EXPORT: &str = "[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/touch /run/exported
+ExecStop=/bin/rm /run/exported
+";
+const CONTAINER: &str = "[Service]
+RemainAfterExit=yes
+ExecStart=/usr/local/bin/docker run
+ExecStop=/usr/local/bin/docker stop
+";
+const CLIENT: &str = "#!/bin/sh
+case $1 in run) touch /run/contained; exec sleep 1d ;; stop) sleep 0.3; rm /run/contained ;; esac
+";
+
+/// `None` after reporting a skip.
+fn boot() -> Option<Site> {
+    Site::boot(&PAIR_AND_WITNESS, &[]).inspect_err(|why| println!("skipped, because {why}")).ok()
+}
+
+fn form_cluster(site: &Site, groups: &str) {
+    let sample = site.on("kiki").sh("cat /usr/share/doc/tasuki/examples/proxy.toml").unwrap();
+    let (servers, _) = sample.split_once("[[resource]]").unwrap();
+    site.on("kiki").write("/etc/tasuki/cluster.toml", &(servers.to_owned() + groups));
+    site.type_section(&Page::read("tutorials/proxy.md").replace("curl --fail", "true"), "## 3. ");
+}
+
+#[test]
+fn r43_a_unit_rides_through_frozen_and_blocks_neither_systemd_nor_a_shutdown() {
+    let Some(site) = boot() else { return };
+    for server in ["kiki", "lala"] {
+        for (unit, more) in [("db", ""), ("watched", "WatchdogSec=1h"), ("user", "")] {
+            site.on(server).write(&format!("/etc/systemd/system/{unit}.service"), &format!("{WRITER}{more}"));
+        }
+        site.on(server).write("/etc/systemd/system/export.service", EXPORT);
+        site.on(server).write("/etc/systemd/system/container.service", CONTAINER);
+        site.on(server).write("/usr/local/bin/docker", CLIENT);
+        site.on(server).sh("chmod +x /usr/local/bin/docker").unwrap();
+    }
+    form_cluster(&site, UNITS);
+    let kiki = site.on("kiki");
+    let shows = |command: &str, text: &str| kiki.is(&format!("tasuki {command} | grep '{text}'"));
+    let pids = || ["db", "watched", "user"].map(|unit| kiki.sh(&format!("systemctl show -P MainPID {unit}")));
+    let writes = |unit: &str| {
+        kiki.is(&format!("a=$(wc -c </run/{unit}.writes); sleep 0.3; [ $a != $(wc -c </run/{unit}.writes) ]"))
+    };
+    let cut_off = || {
+        kiki.sh("ip link set public down; ip link set interconnect down").unwrap();
+        kiki.until("db is frozen", || !writes("db"));
+    };
+    kiki.until("all units run", || writes("db") && writes("user"));
+    kiki.until("the status says why", || shows("group status shop", "watched .*not frozen.*WatchdogSec"));
+    kiki.until("all are judged", || shows("group status shop", "db, user are frozen"));
+    let before = pids();
+
+    cut_off();
+    kiki.until("the work outside has ended", || kiki.is("[ ! -e /run/exported ] && [ ! -e /run/contained ]"));
+    // The reload fails, because its command is killed.
+    kiki.sh("timeout 20 systemctl reload db || [ $? != 124 ]").unwrap();
+    kiki.sh("timeout 20 systemctl daemon-reload").unwrap();
+    assert!(!writes("db") && !kiki.is("test -e /run/db.reloaded"));
+    kiki.sh("ip link set public up; ip link set interconnect up").unwrap();
+    kiki.until("all units run again", || writes("db") && writes("watched") && writes("user"));
+    kiki.until("the work outside is back", || kiki.is("ls /run/exported /run/contained"));
+    let after = pids();
+    assert_eq!([0, 1, 2].map(|unit| before[unit] == after[unit]), [true, false, true]);
+    kiki.until("the alert", || shows("alert list", "killed container, export, watched"));
+    kiki.sh("systemctl reload db; test -e /run/db.reloaded").unwrap();
+
+    cut_off();
+    kiki.sh("timeout 60 systemctl stop db").unwrap();
+    assert!(!writes("user"));
+    kiki.sh("timeout 60 systemctl stop tasuki").unwrap();
+    kiki.until("nothing is left", || !kiki.is("systemctl is-active user"));
+}
+
 fn has_pam_systemd() -> bool {
     std::fs::read_to_string("/etc/pam.d/common-session").is_ok_and(|it| it.contains("pam_systemd"))
         && Path::new("/usr/bin/dbus-daemon").exists()
@@ -39,14 +138,10 @@ fn r47_a_login_session_is_contained_and_an_instance_under_systemd_is_reported() 
         println!("skipped, because libpam-systemd and dbus are not installed");
         return;
     }
-    let site = Site::boot(&PAIR_AND_WITNESS, &[]);
-    let Ok(site) = site.inspect_err(|why| println!("skipped, because {why}")) else { return };
+    let Some(site) = boot() else { return };
     let (kiki, lala) = (site.on("kiki"), site.on("lala"));
     kiki.sh("systemctl unmask systemd-logind && systemctl start dbus systemd-logind").unwrap();
-    let sample = kiki.sh("cat /usr/share/doc/tasuki/examples/proxy.toml").unwrap();
-    let (servers, _) = sample.split_once("[[resource]]").unwrap();
-    kiki.write("/etc/tasuki/cluster.toml", &(servers.to_owned() + &GROUPS.replace("SERVER", SERVER)));
-    site.type_section(&Page::read("tutorials/proxy.md").replace("curl --fail", "true"), "## 3. ");
+    form_cluster(&site, &GROUPS.replace("SERVER", SERVER));
 
     let cgroup = "cat /proc/$(pgrep -fx 'sleep 4711')/cgroup";
     kiki.until("pam_systemd has moved the child", || kiki.is("grep 'session-.*scope' /tmp/cgroup"));

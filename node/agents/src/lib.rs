@@ -46,6 +46,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     config::{FloatingIpConfig, GroupConfig, ResourceKind, TypedConfig},
+    group::isolation::units::FreezeObstacle,
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
     registry::leftovers::Leftovers,
     time::WallTime,
@@ -112,7 +113,17 @@ trait Agent: Send + Sync {
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.stop(request, &mut Vec::new()).await
     }
+    async fn was_pulled_in(&self, _request: &ResourceRequest) -> bool {
+        false
+    }
     async fn on_lease(&self) {}
+    /// For a resource whose processes are not in a cgroup of Tasuki's.
+    fn is_frozen(&self, _request: &ResourceRequest) -> bool {
+        false
+    }
+    fn freeze_obstacles(&self) -> BTreeMap<ResourceName, Option<FreezeObstacle>> {
+        BTreeMap::new()
+    }
     /// Thaws the group's frozen file systems.
     fn thaw_disks(&self, _group: &GroupName) {}
     /// Called once the node has started.
@@ -331,6 +342,11 @@ impl ResourceAgent for SystemAgent {
         self.agent_for(request)?.stop_unmanaged(request).await
     }
 
+    async fn was_pulled_in(&self, request: &ResourceRequest) -> bool {
+        let Ok(agent) = self.agent_for(request) else { return false };
+        agent.was_pulled_in(request).await
+    }
+
     async fn on_lease(&self) {
         for agent in self.typed_agents.values() {
             agent.on_lease().await;
@@ -343,6 +359,7 @@ impl ResourceAgent for SystemAgent {
 
     fn is_frozen(&self, request: &ResourceRequest) -> bool {
         self.launcher.is_frozen(&request.group, &request.resource)
+            || self.agent_for(request).is_ok_and(|agent| agent.is_frozen(request))
     }
 
     async fn recapture(&self) {
@@ -353,6 +370,7 @@ impl ResourceAgent for SystemAgent {
         let (findings, mut report) = (self.launcher.findings(), ContainmentReport::default());
         (report.uncontained, report.recaptured) = (findings.uncontained, findings.recaptured);
         (report.lookalikes, report.undeclared_daemons) = (findings.lookalikes, findings.undeclared_daemons);
+        report.freeze_obstacles = self.all_agents().flat_map(Agent::freeze_obstacles).collect();
         report
     }
 

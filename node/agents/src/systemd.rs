@@ -6,6 +6,7 @@
 mod bus;
 mod connection;
 mod drop_in;
+mod freezing;
 mod stop;
 
 use std::{
@@ -19,6 +20,7 @@ use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{ResourceKind, TypedConfig},
+    group::isolation::units::FreezeObstacle,
     ids::{BootId, GroupName, ResourceName},
     types::{OWN_UNIT, unit::Activity},
 };
@@ -27,7 +29,7 @@ use tasuki_system::{
     guard,
     isolation::IsolationLock,
     layout::Layout,
-    records::Records,
+    records::{Records, Undo},
 };
 use tokio::{
     sync::oneshot,
@@ -38,7 +40,8 @@ use tokio::{
 use self::{
     bus::{Bus, UnitStatus, Verb},
     connection::BusError,
-    drop_in::{AtShutdown, DropIns},
+    drop_in::{AfterKill, AtShutdown, DropIns},
+    freezing::{Observer, Obstacles},
 };
 use super::{Agent, Name, record_error, unsupported_type};
 use crate::mounted::failed;
@@ -59,6 +62,8 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Services {
     records: Records<HeldUnit>,
+    /// For the guard: the stop commands of the units whose work a kill does not end.
+    stops: Records<Undo>,
     drop_ins: DropIns,
     isolation: IsolationLock,
     bus: Arc<Bus>,
@@ -66,6 +71,7 @@ pub(super) struct Services {
     permitting: tokio::sync::Mutex<()>,
     /// The exit watch of each service.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
+    obstacles: Obstacles,
 }
 
 impl Services {
@@ -79,15 +85,17 @@ impl Services {
     }
 
     fn with_bus(layout: &Layout, boot: BootId, units: PathBuf, bus: Bus) -> Self {
-        let records = Records::new(layout.unit_records(), boot);
+        let records = Records::new(layout.unit_records(), boot.clone());
         let drop_ins = DropIns::new(units, layout.unit_permit());
         Self {
             records,
+            stops: Records::new(layout.unit_stop_records(), boot),
             drop_ins,
             isolation: IsolationLock::new(layout),
             bus: Arc::new(bus),
             permitting: tokio::sync::Mutex::default(),
             watches: Mutex::default(),
+            obstacles: Obstacles::default(),
         }
     }
 
@@ -133,7 +141,7 @@ impl Services {
     }
 
     /// Whether the cluster has started the unit itself, as a dependency of another one.
-    fn was_pulled_in(&self, seen: &UnitStatus) -> bool {
+    fn is_pulled_in(&self, seen: &UnitStatus) -> bool {
         // Without a process, its start is only queued.
         let is_queued = matches!(seen.unit.active.as_str(), "inactive" | "failed");
         let mut managed_since = seen.started_by.iter().filter_map(|by| self.drop_ins.written_at(by));
@@ -153,11 +161,12 @@ impl Services {
     }
 
     /// Resolves when the unit stops outside the cluster's control.
-    fn watch(&self, request: &ResourceRequest, unit: String) -> oneshot::Receiver<String> {
+    fn watch(&self, request: &ResourceRequest, held: HeldUnit) -> oneshot::Receiver<String> {
         let (tx, ended) = oneshot::channel();
-        let bus = self.bus.clone();
+        let (bus, unit) = (self.bus.clone(), held.unit.clone());
+        let mut observer = Observer::new(request.resource.clone(), held, self.obstacles.clone());
         let waits = tokio::spawn(async move {
-            let how = bus.wait_for_exit(&unit).await;
+            let how = bus.wait_for_exit(&unit, |seen| observer.observe(seen)).await;
             let _nobody_may_care = tx.send(format!("{unit}: {how}; see `journalctl -u {unit}`"));
         });
         self.replace_watch(&request.group, &request.resource, Some(waits.abort_handle()));
@@ -175,8 +184,13 @@ impl Services {
     }
 
     /// Writes the unit's drop-in, and reloads systemd if necessary. Returns the unit as it is then.
-    async fn write_drop_in(&self, unit: &str, at_shutdown: AtShutdown) -> Result<UnitStatus, AgentError> {
-        let replaced = self.drop_ins.write(unit, at_shutdown).map_err(|error| {
+    async fn write_drop_in(
+        &self,
+        unit: &str,
+        at_shutdown: AtShutdown,
+        after_kill: AfterKill,
+    ) -> Result<UnitStatus, AgentError> {
+        let replaced = self.drop_ins.write(unit, at_shutdown, after_kill).map_err(|error| {
             failed("TSK-1341", format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()))
         })?;
         // systemd unloads an inactive unit that nothing refers to, and then reads its files without a reload.
@@ -201,7 +215,9 @@ impl Services {
                  ordering with `systemctl edit --full {unit}`"
             )
         }));
-        if self.write_drop_in(unit, at_shutdown).await?.restarts {
+        let is_client = FreezeObstacle::of(&seen.unit, seen.traits) == Some(FreezeObstacle::Container);
+        let after_kill = if is_client { AfterKill::Stops } else { AfterKill::Fails };
+        if self.write_drop_in(unit, at_shutdown, after_kill).await?.restarts {
             let why = format!(
                 "another drop-in overrides {}, so systemd would restart {unit} after the guard has killed it; \
                  find it with `systemctl cat {unit}`, and remove its `Restart=` and `RestartForceExitStatus=`",
@@ -235,14 +251,14 @@ impl Services {
         request: &ResourceRequest,
         seen: &UnitStatus,
         remarks: &mut Vec<String>,
-    ) -> Result<(), AgentError> {
+    ) -> Result<HeldUnit, AgentError> {
         let unit = &seen.unit.id;
-        let held = self.locate(seen).await?;
-        let record = |held| {
-            let written = self.records.write(&request.group, &request.resource, request.epoch, held);
-            written.map_err(record_error)
+        let record = |held: HeldUnit| {
+            let written = self.records.write(&request.group, &request.resource, request.epoch, held.clone());
+            written.map(|()| held).map_err(record_error)
         };
-        record(held.clone())?;
+        let held = record(self.locate(seen).await?)?;
+        self.record_stop(request, &held, seen)?;
         self.take_control(seen, remarks).await?;
         self.permit_starts(remarks).await?;
         let result = self.bus.run_job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
@@ -261,7 +277,7 @@ impl Services {
         // The guard needs the actual cgroup if it differs from the predicted one.
         match UnitGroup::at(&now.cgroup).filter(|_| !now.cgroup.is_empty()) {
             Some(group) if group != held.group => record(HeldUnit { group, ..held }),
-            _ => Ok(()),
+            _ => Ok(held),
         }
     }
 
@@ -287,6 +303,7 @@ impl Agent for Services {
         let typed = service_config(request)?;
         let limit = typed.time("start_timeout");
         self.check_usable().map_err(AgentError::Failed)?;
+        self.resume(request).await?;
         let seen = self.bus.read_state(typed.text("unit")).await.map_err(bus_error)?;
         if let Some(why) = seen.unit.unfit() {
             return Err(failed("TSK-1342", why));
@@ -298,7 +315,7 @@ impl Agent for Services {
             // The configuration may have named another unit before.
             self.release(&request.group, &request.resource, until, remarks).await?;
             // A start does nothing to an active unit, which would go on without the group's disks and addresses.
-            if seen.unit.activity() != Activity::Stopped && !self.was_pulled_in(&seen) {
+            if seen.unit.activity() != Activity::Stopped && !self.is_pulled_in(&seen) {
                 remarks.push(format!("{unit} was running outside the cluster's control, and is restarted"));
                 self.await_start(unit, until).await;
                 self.halt(&self.locate(&seen).await?, until, remarks).await?;
@@ -308,14 +325,13 @@ impl Agent for Services {
         let up = up.unwrap_or_else(|_| {
             Err(AgentError::Timeout { what: format!("TSK-1343: the start of {unit}"), limit })
         });
-        if let Err(error) = up {
+        if up.is_err() {
             let until = Instant::now() + UNDO_TIMEOUT;
             if let Err(error) = self.release(&request.group, &request.resource, until, remarks).await {
                 tracing::warn!(resource = %request.resource, %error, "the service may be running after its failed start");
             }
-            return Err(error);
         }
-        Ok(Some(self.watch(request, unit.clone())))
+        Ok(Some(self.watch(request, up?)))
     }
 
     async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
@@ -330,9 +346,14 @@ impl Agent for Services {
         let Some(held) = self.read_record(&request.group, &request.resource)? else {
             return Ok(RunStatus::Stopped);
         };
+        // Its start thaws it.
+        if self.is_frozen(request) {
+            return Ok(RunStatus::Stopped);
+        }
         let runs = match self.bus.read_state(&held.unit).await {
             Ok(seen) if seen.unit.activity() == Activity::Stopped => false,
             Ok(seen) => {
+                self.record_stop(request, &held, &seen)?;
                 // An earlier version has started it, with a drop-in that others can override.
                 let path = self.drop_ins.path(&held.unit).display().to_string();
                 if !seen.drop_ins.contains(&path)
@@ -346,11 +367,24 @@ impl Agent for Services {
             Err(_) if held.group.members().is_ok_and(|all| !all.is_empty()) => true,
             Err(error) => return Err(bus_error(error)),
         };
-        Ok(if runs { RunStatus::Running(Some(self.watch(request, held.unit))) } else { RunStatus::Stopped })
+        Ok(if runs { RunStatus::Running(Some(self.watch(request, held))) } else { RunStatus::Stopped })
     }
 
     async fn is_running_unmanaged(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
         Ok(self.find_unmanaged(request).await?.is_some())
+    }
+
+    async fn was_pulled_in(&self, request: &ResourceRequest) -> bool {
+        self.find_unmanaged(request).await.ok().flatten().is_some_and(|seen| self.is_pulled_in(&seen))
+    }
+
+    fn is_frozen(&self, request: &ResourceRequest) -> bool {
+        let held = self.read_record(&request.group, &request.resource).ok().flatten();
+        held.is_some_and(|held| held.group.is_frozen().unwrap_or(false))
+    }
+
+    fn freeze_obstacles(&self) -> BTreeMap<ResourceName, Option<FreezeObstacle>> {
+        self.obstacles.lock().clone()
     }
 
     async fn stop_unmanaged(&self, request: &ResourceRequest) -> Result<(), AgentError> {

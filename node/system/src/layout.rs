@@ -58,6 +58,7 @@ impl Layout {
         let own = [
             self.resource_records(),
             self.stop_records(),
+            self.unit_stop_records(),
             self.escape_records(),
             self.lookalike_records(),
             self.promotion_records(),
@@ -142,6 +143,12 @@ impl Layout {
     #[must_use]
     pub fn unit_records(&self) -> PathBuf {
         self.records_of(SYSTEMD)
+    }
+
+    /// Records of the commands that stop those services, where a kill is not enough.
+    #[must_use]
+    pub fn unit_stop_records(&self) -> PathBuf {
+        self.run_dir.join("unit-stops")
     }
 
     /// systemd starts those services only while this file exists. The guard removes it at lease expiry, which

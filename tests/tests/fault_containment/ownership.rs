@@ -2,7 +2,11 @@
 
 use std::{fs, process::Command};
 
-use tasuki_tests::{hosts::SERVERS, network::presence::Activity};
+use tasuki_tests::{
+    hosts::SERVERS,
+    needs::{missing_for_agents, skips},
+    network::presence::Activity,
+};
 
 use super::{ALL, Fixture, ForeignCgroup, daemon, resource};
 
@@ -67,6 +71,49 @@ fn r47_a_successor_in_the_pid_file_is_adopted_without_the_shell_that_started_it(
     it.disconnect(&[0]);
     it.until("the guard's stop", has_stopped);
     assert_eq!((it.pids("successor"), it.pids("100481")), (vec![], vec![job]));
+}
+
+#[test]
+fn r47_the_wrapper_of_a_successor_is_adopted_and_cannot_restart_it_after_the_guards_kill() {
+    let Some(it) = Fixture::new() else { return };
+    // The name of the pid file does not end in `.pid`.
+    let (never, pid_file) = (it.path("never"), it.path("pid.app"));
+    it.sh(0, &format!("mkfifo {never}"));
+    let worker = it.script("worker", &format!("echo $$ >$2; read line <{never}"));
+    let wrapper =
+        it.script("wrapper", &format!("while :; do {worker} -p {pid_file} worker; done")) + " wrapper";
+    it.push(&[("shop", daemon("app", &wrapper))]);
+    let original = [it.await_process("wrapper"), it.await_process("worker")];
+    it.begin_maintenance("shop");
+
+    original.into_iter().for_each(kill);
+    it.in_background(&wrapper);
+    it.until(
+        "the adoption",
+        || matches!(it.pids("wrapper")[..], [new] if new != original[0] && Fixture::is_in(new, "shop.app")),
+    );
+    it.disconnect(&[0]);
+    it.until("the guard's kill", || it.pids("wrapper").is_empty() && it.pids("worker").is_empty());
+}
+
+#[test]
+fn r42_the_guard_demotes_an_instance_whose_agent_refuses_to_stop_it_while_promoted() {
+    if skips(missing_for_agents(&["Stateful"])) {
+        return;
+    }
+    let Some(it) = Fixture::new() else { return };
+    let state_file = |server: &str| it.path(&format!("{server}.state"));
+    let per_server = SERVERS
+        .map(|server| format!("{server} = {{ parameters = {{ state = \"{}\" }} }}", state_file(server)));
+    let instances = format!(
+        "[[resource]]\nname = \"pair\"\ntype = \"ocf:heartbeat:Stateful\"\ncardinality = \"uniform\"\npromotable = true\n\
+         per_server = {{ {} }}\n",
+        per_server.join(", ")
+    );
+    it.push(&[("role", resource("primary", "type = \"promoted\"\nof = \"pair\"") + &instances)]);
+    assert_eq!(fs::read_to_string(state_file(SERVERS[0])).unwrap().trim(), "master");
+    it.disconnect(&[0]);
+    it.until("the guard's stop", || !fs::exists(state_file(SERVERS[0])).unwrap());
 }
 
 #[test]

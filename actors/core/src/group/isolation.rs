@@ -3,6 +3,8 @@
 //! The node derives the policy from the registry and hands it to the guard in advance, because the guard must act
 //! without the node. Whatever the policy does not name is stopped.
 
+pub mod units;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -13,11 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{cleanup::Name, order::GroupOrder};
 use crate::{
-    config::{AtLeaseEnd, GroupConfig, QuorumLoss, ResourceConfig},
+    config::{AtLeaseEnd, GroupConfig, QuorumLoss, ResourceConfig, ResourceKind},
     ids::{Epoch, GroupName, ResourceName, ServerName},
     planted::{self, Planted},
     registry::{Level, State, state::GroupEntry},
     time::Timestamp,
+    types::SYSTEMD,
 };
 
 /// An isolation that lasts this long ends with a stop. It exceeds every failover delay and announced pause.
@@ -99,6 +102,24 @@ impl IsolationPolicy {
         names.filter(|name| self.is_exempt(name))
     }
 
+    /// The services among the `stopped` resources of an isolation whose processes the guard has killed instead of freezing
+    /// them, and whose groups are still there.
+    #[must_use]
+    pub fn killed<'a>(&self, state: &State, stopped: &'a BTreeSet<Name>) -> Vec<&'a ResourceName> {
+        let is_service = |(group, resource): &Name| {
+            let config = state.group_created_as(group).and_then(|entry| entry.config.as_ref());
+            config.and_then(|config| config.value.resources.get(resource)).is_some_and(|resource| {
+                let kind = &resource.kind;
+                kind.type_name() == SYSTEMD
+                    || matches!(kind, ResourceKind::Exec(exec) if !exec.only_configures)
+            })
+        };
+        let is_killed = |name: &&Name| {
+            self.groups.contains_key(&name.0) && self.action(name) == AtLeaseEnd::Stop && is_service(name)
+        };
+        stopped.iter().filter(is_killed).map(|(_, resource)| resource).collect()
+    }
+
     /// The groups of this policy that `server` no longer owns in the same epoch.
     #[must_use]
     pub fn lost(&self, state: &State, server: &ServerName) -> Vec<GroupName> {
@@ -125,7 +146,8 @@ impl GroupPolicy {
         let (config, ownership) = (&entry.config.as_ref()?.value, &entry.ownership.value);
         let exempt =
             ownership.exempt && ownership.owner.as_ref().is_some_and(|owner| is_pinned(config, owner));
-        Some(Self { epoch: ownership.epoch, exempt, resources: actions(state, config, exempt) })
+        let resources = actions_on(state, config, exempt, ownership.owner.as_ref());
+        Some(Self { epoch: ownership.epoch, exempt, resources })
     }
 }
 
@@ -144,9 +166,18 @@ pub fn is_stateful(config: &GroupConfig) -> bool {
     config.resources.values().any(|resource| resource.kind.is_storage() || resource.kind.promotes().is_some())
 }
 
-/// The action on each resource of a group.
+/// The action on each resource of a group that has no owner yet.
 #[must_use]
 pub fn actions(state: &State, config: &GroupConfig, exempt: bool) -> BTreeMap<ResourceName, AtLeaseEnd> {
+    actions_on(state, config, exempt, None)
+}
+
+fn actions_on(
+    state: &State,
+    config: &GroupConfig,
+    exempt: bool,
+    owner: Option<&ServerName>,
+) -> BTreeMap<ResourceName, AtLeaseEnd> {
     let of_type = |resource: &ResourceConfig| match resource.kind.promotes() {
         Some(of) => {
             let instance = state.definitions.get(&ResourceName::from(of));
@@ -154,17 +185,20 @@ pub fn actions(state: &State, config: &GroupConfig, exempt: bool) -> BTreeMap<Re
         }
         None => resource.kind.isolation(),
     };
-    let action = |resource: &ResourceConfig| match config.quorum_loss() {
+    let action = |name: &ResourceName, resource: &ResourceConfig| match config.quorum_loss() {
         _ if resource.kind.is_health_port() => AtLeaseEnd::Stop,
         QuorumLoss::Isolate if exempt && resource.kind.configured_isolation() != Some(AtLeaseEnd::Stop) => {
             AtLeaseEnd::RunOn
         }
         QuorumLoss::Isolate | QuorumLoss::Freeze if resource.kind.cannot_be_frozen() => AtLeaseEnd::Stop,
+        QuorumLoss::Isolate if units::is_unfit_to_freeze(state, owner, name, &resource.kind) => {
+            AtLeaseEnd::Stop
+        }
         QuorumLoss::Isolate => of_type(resource),
         policy => policy.of(resource.kind.only_reads()),
     };
     let mut actions: BTreeMap<_, _> =
-        config.resources.iter().map(|(name, resource)| (name.clone(), action(resource))).collect();
+        config.resources.iter().map(|(name, resource)| (name.clone(), action(name, resource))).collect();
     // An agent cannot unmount a file system under frozen programs.
     let is_unmounted = |(name, resource): &(&ResourceName, &ResourceConfig)| {
         config.quorum_loss() == QuorumLoss::Isolate

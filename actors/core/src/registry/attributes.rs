@@ -15,7 +15,7 @@ use crate::{
         Automatic,
         rules::{Condition, Operator, PlacementRules},
     },
-    group::notifications::heard_name,
+    group::{isolation::units, notifications::heard_name},
     ids::{GroupName, ServerName},
 };
 
@@ -82,10 +82,11 @@ impl State {
     #[must_use]
     pub fn attributes_of(&self, server: &ServerName) -> BTreeMap<String, String> {
         let up = self.presence(server).is_some_and(|presence| presence.up);
-        let internal = heard_name("");
+        let internal = [heard_name(""), units::ATTRIBUTE_PREFIX.to_owned()];
         let set = self.notes.iter().filter_map(|(name, item)| {
             let set = item.value.servers.get(server).filter(|set| up || !set.until_reboot)?;
-            let shown = !name.starts_with(&internal) && !self.is_configured_attribute(name);
+            let shown = !internal.iter().any(|prefix| name.starts_with(prefix))
+                && !self.is_configured_attribute(name);
             shown.then_some((name, &set.value))
         });
         let configured =

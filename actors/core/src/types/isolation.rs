@@ -1,7 +1,7 @@
 //! What isolation means for each type of resource (R43).
 
 use super::{
-    OcfAgent, ROUTE, SYSTEMD,
+    OcfAgent, ROUTE,
     attribute::{AttributeKind, BuiltIn, attribute},
 };
 use crate::config::{AtLeaseEnd, ResourceKind};
@@ -34,7 +34,8 @@ impl ResourceKind {
         }
     }
 
-    /// How it is kept from acting while its server has no lease. A promoted role is isolated through its instance.
+    /// How it is kept from acting while its server has no lease. A promoted role is isolated through its instance, and
+    /// a systemd unit may have [an obstacle](crate::group::isolation::units).
     #[must_use]
     pub fn isolation(&self) -> AtLeaseEnd {
         self.configured_isolation().unwrap_or(match OcfAgent::of(self.type_name()) {
@@ -42,8 +43,7 @@ impl ResourceKind {
             Some(_) => AtLeaseEnd::Stop,
             // The kernel would accept connections for a frozen process.
             None if self.is_health_port() => AtLeaseEnd::Stop,
-            // systemd waits for a command that it starts in a frozen cgroup, and that blocks the whole machine.
-            None if self.type_name() == SYSTEMD || self.resource_type().is_none() => AtLeaseEnd::Stop,
+            None if self.resource_type().is_none() => AtLeaseEnd::Stop,
             None => AtLeaseEnd::Freeze,
         })
     }

@@ -50,8 +50,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         .default(Preset::Seconds(1800))
         .range(100, DAY_MS),
         super::isolation::key(
-            "The action at lease expiry; by default `stop`. With `freeze`, set no WatchdogSec, and do not let \
-             systemd stop or reload the unit while it is frozen.",
+            "The action at lease expiry; by default `freeze`, unless the unit has a watchdog or `Delegate=`, \
+             controls a container, or runs no daemon. `stop` kills its processes.",
         ),
     ],
 };

@@ -192,7 +192,9 @@ impl State {
         );
         let command = match self.search.update(&registry, &owned) {
             Some(update) => Some(Command::ReportDrift { server: server.clone(), update }),
-            None => registry.report_undeclared_daemons(&server, &containment.undeclared_daemons),
+            None => registry
+                .report_freeze_obstacle(&server, &containment.freeze_obstacles)
+                .or_else(|| registry.report_undeclared_daemons(&server, &containment.undeclared_daemons)),
         };
         let Some(command) = command else { return };
         self.reported = None;

@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::types::unit::{Activity, Unit};
+use tasuki_core::{
+    group::isolation::units::UnitTraits,
+    types::unit::{Activity, Unit},
+};
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout},
@@ -60,6 +63,7 @@ pub(super) enum Verb {
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnitStatus {
     pub(super) unit: Unit,
+    pub(super) traits: UnitTraits,
     /// The slice of its cgroup.
     pub(super) slice: String,
     /// Its cgroup, while it has one.
@@ -141,7 +145,11 @@ impl Bus {
         let programs = commands.map(|(program,)| program).collect();
         let (codes, signals): (Vec<i32>, Vec<i32>) = own.get("RestartForceExitStatus");
         let restart: Option<String> = own.find("Restart");
+        let mut traits = UnitTraits::default();
+        traits.has_watchdog = own.time("WatchdogUSec").is_some_and(|interval| !interval.is_zero());
+        traits.is_delegated = own.get("Delegate");
         Ok(UnitStatus {
+            traits,
             unit: Unit {
                 id: common.find("Id").unwrap_or_else(|| unit.to_owned()),
                 loaded: common.get("LoadState"),
@@ -305,18 +313,23 @@ impl Bus {
         })
     }
 
-    /// Waits for a running unit to stop, and describes its exit. A restart is no exit.
-    pub(super) async fn wait_for_exit(&self, unit: &str) -> String {
+    /// Waits for a running unit to stop, and describes its exit. A restart is no exit. Until then, `observe` gets
+    /// each state that is read: at once, after each change, and at an interval.
+    pub(super) async fn wait_for_exit(&self, unit: &str, mut observe: impl FnMut(&UnitStatus)) -> String {
         loop {
             // Without an answer, the unit counts as running.
-            if let Ok(how) = self.wait_for_exit_once(unit).await {
+            if let Ok(how) = self.wait_for_exit_once(unit, &mut observe).await {
                 return how;
             }
             sleep(RETRY_INTERVAL).await;
         }
     }
 
-    async fn wait_for_exit_once(&self, unit: &str) -> Result<String, BusError> {
+    async fn wait_for_exit_once(
+        &self,
+        unit: &str,
+        observe: &mut impl FnMut(&UnitStatus),
+    ) -> Result<String, BusError> {
         let connection = self.connection().await?;
         let mut signals = connection.signals()?;
         let path = self.path(unit).await?;
@@ -325,6 +338,7 @@ impl Bus {
             if seen.unit.activity() == Activity::Stopped {
                 return Ok(seen.last_exit);
             }
+            observe(&seen);
             let changed = async {
                 while signals.next().await?.header().path() != Some(&*path) {}
                 Ok::<_, BusError>(())

@@ -25,6 +25,15 @@ pub(super) enum AtShutdown {
     Goes,
 }
 
+/// What systemd does after the service's main process was killed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AfterKill {
+    /// Its default: the unit has failed, and `ExecStop=` is left out.
+    Fails,
+    /// It runs `ExecStop=`, which ends the container that the process was a client of.
+    Stops,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct DropIns {
     /// systemd's runtime unit directory.
@@ -76,9 +85,14 @@ impl DropIns {
     }
 
     /// Returns whether it replaced another version of the drop-in.
-    pub(super) fn write(&self, unit: &str, at_shutdown: AtShutdown) -> io::Result<bool> {
+    pub(super) fn write(
+        &self,
+        unit: &str,
+        at_shutdown: AtShutdown,
+        after_kill: AfterKill,
+    ) -> io::Result<bool> {
         let [path, former] = self.paths(unit);
-        let text = render(at_shutdown, &self.permit);
+        let text = render(at_shutdown, after_kill, &self.permit);
         let there = fs::read(&path).ok();
         let differs = there.as_deref() != Some(text.as_bytes());
         if differs {
@@ -114,15 +128,16 @@ fn remove_if_there(path: &Path) -> io::Result<bool> {
 }
 
 /// Disables systemd's own restarts, which would compete with the cluster's and ignore the lease.
-fn render(at_shutdown: AtShutdown, permit: &Path) -> String {
+fn render(at_shutdown: AtShutdown, after_kill: AfterKill, permit: &Path) -> String {
     let ordering = match at_shutdown {
         AtShutdown::Waits => format!("Before={OWN_UNIT}\n"),
         AtShutdown::Goes => String::new(),
     };
+    let clean_exits = if after_kill == AfterKill::Stops { "SuccessExitStatus=SIGKILL\n" } else { "" };
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
          [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n\
-         [Service]\nRestart=no\nRestartForceExitStatus=\n",
+         [Service]\nRestart=no\nRestartForceExitStatus=\n{clean_exits}",
         // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
@@ -138,13 +153,13 @@ mod tests {
     fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
         let dir = tempfile::tempdir().unwrap();
         let drop_ins = DropIns::new(dir.path().to_owned(), "/run/50%".into());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits).unwrap());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, AfterKill::Fails).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, AfterKill::Fails).unwrap());
         let path = dir.path().join("a.service.d/zz-tasuki.conf");
         assert!(fs::read_to_string(&path).unwrap().contains("Before=tasuki.service\n"));
         assert!(fs::read_to_string(&path).unwrap().contains("AssertPathExists=/run/50%%\n"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
-        assert!(drop_ins.write("a.service", AtShutdown::Goes).unwrap());
+        assert!(drop_ins.write("a.service", AtShutdown::Goes, AfterKill::Fails).unwrap());
         let text = fs::read_to_string(&path).unwrap();
         assert!(!text.contains("Before=") && text.contains("Restart=no\n"), "{text}");
         fs::write(path.with_file_name("other.conf"), "").unwrap();

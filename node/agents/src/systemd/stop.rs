@@ -20,7 +20,7 @@ use super::{
     Services,
     bus::{UnitStatus, Verb},
     bus_error,
-    drop_in::AtShutdown,
+    drop_in::{AfterKill, AtShutdown},
 };
 use crate::{mounted::failed, record_error};
 
@@ -46,13 +46,14 @@ impl Services {
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         self.replace_watch(group, resource, None);
+        self.obstacles.lock().remove(resource);
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         self.halt(&held, until, remarks).await?;
         if let Err(error) = self.forget(&held.unit).await {
             let path = self.drop_ins.path(&held.unit);
             remarks.push(format!("systemd may still be using {}: {error}", path.display()));
         }
-        self.records.remove(group, resource).map_err(record_error)
+        self.stops.remove(group, resource).and(self.records.remove(group, resource)).map_err(record_error)
     }
 
     /// Lets a start that is in progress finish, for at most half of the time `until`. A daemon may lose a SIGTERM that
@@ -76,6 +77,11 @@ impl Services {
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let unit = &held.unit;
+        // Frozen processes cannot exit by themselves.
+        if held.group.is_frozen().map_err(record_error)? {
+            held.group.kill().map_err(record_error)?;
+            remarks.push(format!("{unit} was frozen, and is killed"));
+        }
         let trouble = match timeout_at(until, self.stop_unit(unit, until, remarks)).await {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
@@ -164,7 +170,7 @@ impl Services {
             while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {
                 sleep(SHUTDOWN_POLL_INTERVAL).await;
             }
-            self.write_drop_in(unit, AtShutdown::Goes).await?;
+            self.write_drop_in(unit, AtShutdown::Goes, AfterKill::Fails).await?;
             sleep(ORDERING_GRACE.min(until.duration_since(Instant::now()) / 2)).await;
             if self.bus.read_state(unit).await.is_ok_and(|seen| seen.unit.active == "active") {
                 self.bus.stop_out_of_order(unit).await.map_err(bus_error)?;

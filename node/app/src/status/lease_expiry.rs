@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
-    config::AtLeaseEnd,
+    config::AtLeaseEnd::{Freeze, RunOn, Stop},
     ids::{GroupName, ServerName},
     membership::{
         fencing::is_guarded,
@@ -16,9 +16,10 @@ use tasuki_core::{
         State,
         state::{GroupEntry, GroupState, ResourceState},
     },
+    types::SYSTEMD,
 };
 
-use super::{GroupStatus, wall_now};
+use super::{GroupStatus, ResourceStatus, wall_now};
 use crate::wording::{say, worded};
 
 /// The servers that are up in the registry and that this one does not hear, with the waits of their groups.
@@ -61,6 +62,16 @@ impl GroupStatus {
         };
         for resource in &mut self.resources {
             resource.at_lease_end = Some(actions.get(&resource.name).copied().unwrap_or_default());
+            let kind = config.value.resources.get(&resource.name).map(|resource| &resource.kind);
+            let obstacle = self
+                .server
+                .as_ref()
+                .zip(kind)
+                .and_then(|(server, kind)| state.freeze_obstacle(server, &resource.name, kind));
+            if let Some(obstacle) = obstacle.filter(|_| resource.at_lease_end == Some(Stop)) {
+                let separator = if resource.detail.is_empty() { "" } else { "; " };
+                resource.detail += &format!("{separator}not frozen at lease expiry: {obstacle}");
+            }
         }
         self.exempt = is_exempt(entry);
         let delay = u64::try_from(failover_delay(&config.value).as_millis()).unwrap_or(u64::MAX);
@@ -90,22 +101,27 @@ impl GroupStatus {
     /// The actions at lease expiry and the failover delay, one sentence each. Empty below feature level 12.
     #[must_use]
     pub fn lease_expiry_sentences(&self) -> Vec<String> {
-        let clauses =
-            [AtLeaseEnd::Freeze, AtLeaseEnd::Stop, AtLeaseEnd::RunOn].into_iter().filter_map(|action| {
-                let resources =
-                    self.resources.iter().filter(|resource| resource.at_lease_end == Some(action));
-                let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
-                let resources = names.join(", ");
-                Some(match (action, names.len()) {
-                    (_, 0) => return None,
-                    (AtLeaseEnd::Freeze, 1) => say!("{resources} is frozen", resources),
-                    (AtLeaseEnd::Freeze, _) => say!("{resources} are frozen", resources),
-                    (AtLeaseEnd::Stop, 1) => say!("{resources} is stopped", resources),
-                    (AtLeaseEnd::Stop, _) => say!("{resources} are stopped", resources),
-                    (AtLeaseEnd::RunOn, 1) => say!("{resources} keeps running", resources),
-                    (AtLeaseEnd::RunOn, _) => say!("{resources} keep running", resources),
-                })
-            });
+        // The guard runs no stop command for a unit.
+        let outcome = |resource: &ResourceStatus| {
+            (resource.at_lease_end, resource.at_lease_end == Some(Stop) && resource.kind == SYSTEMD)
+        };
+        let outcomes = [(Freeze, false), (Stop, true), (Stop, false), (RunOn, false)];
+        let clauses = outcomes.into_iter().filter_map(|(action, is_killed)| {
+            let resources = self.resources.iter().filter(|one| outcome(one) == (Some(action), is_killed));
+            let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
+            let resources = names.join(", ");
+            Some(match (action, names.len()) {
+                (_, 0) => return None,
+                (Freeze, 1) => say!("{resources} is frozen", resources),
+                (Freeze, _) => say!("{resources} are frozen", resources),
+                (Stop, 1) if is_killed => say!("{resources} is killed", resources),
+                (Stop, _) if is_killed => say!("{resources} are killed", resources),
+                (Stop, 1) => say!("{resources} is stopped", resources),
+                (Stop, _) => say!("{resources} are stopped", resources),
+                (RunOn, 1) => say!("{resources} keeps running", resources),
+                (RunOn, _) => say!("{resources} keep running", resources),
+            })
+        });
         let clauses: Vec<String> = clauses.collect();
         let actions =
             (!clauses.is_empty()).then(|| say!("at lease expiry, {actions}", actions = clauses.join("; ")));

@@ -186,18 +186,27 @@ pub(super) fn members(path: &Path) -> io::Result<Vec<ProcessId>> {
     Ok(process::running(pids)?.iter().map(|stat| stat.id).collect())
 }
 
+/// The processes of a cgroup itself, without those below it.
+pub(super) fn direct_members(path: &Path) -> io::Result<Vec<process::Stat>> {
+    let listed = if_exists(procfs::read(path.join("cgroup.procs")))?.unwrap_or_default();
+    process::running(listed.lines().filter_map(|line| line.parse().ok()))
+}
+
+/// The cgroups directly below one.
+pub(super) fn children(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut children = Vec::new();
+    for entry in if_exists(fs::read_dir(path))?.into_iter().flatten() {
+        let entry = entry?;
+        children.extend(entry.file_type()?.is_dir().then(|| entry.path()));
+    }
+    Ok(children)
+}
+
 /// Recursive, because a program may create cgroups below its resource's.
 fn collect(path: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
     let Some(own) = if_exists(procfs::read(path.join("cgroup.procs")))? else { return Ok(()) };
     pids.extend(own.lines().filter_map(|line| line.parse::<i32>().ok()));
-    let Some(entries) = if_exists(fs::read_dir(path))? else { return Ok(()) };
-    for entry in entries {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            collect(&entry.path(), pids)?;
-        }
-    }
-    Ok(())
+    children(path)?.iter().try_for_each(|child| collect(child, pids))
 }
 
 pub(super) fn kill(path: &Path) -> io::Result<()> {

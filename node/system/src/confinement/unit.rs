@@ -1,12 +1,16 @@
-//! The cgroup of a systemd service. systemd creates and removes it, but its processes can be killed without
-//! involving systemd.
+//! The cgroup of a systemd service. systemd creates and removes it, but its processes can be killed or frozen
+//! without involving systemd.
+//!
+//! The unit's own cgroup must not stay frozen. Newer versions of systemd wait for a command that they start there, which
+//! blocks the whole machine, and older ones thaw it before a reload or a stop. So frozen processes move to a cgroup below.
 
 use std::{
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::Timestamp;
 
@@ -14,11 +18,16 @@ use super::{ConfinementError, cgroup};
 use crate::{
     clock,
     process::{self, ProcessId},
+    records::Undo,
 };
 
 /// How long to wait for commands that systemd starts after a service ends (`ExecStopPost=`).
 const STOP_POST_WAIT: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MS: u16 = 2;
+/// The cgroup below a unit's in which its processes are frozen. They stay there after the thaw, until the unit stops.
+const INNER_CGROUP: &str = "tasuki";
+/// How often a unit's processes are listed and moved. Only a fork that had begun before the freeze adds one.
+const MAX_MOVE_ROUNDS: usize = 10;
 
 /// The record of a systemd service, written before it starts. The guard uses it to kill the service at lease
 /// expiry, and a restarted node to adopt it.
@@ -26,6 +35,20 @@ const POLL_INTERVAL_MS: u16 = 2;
 pub struct HeldUnit {
     pub unit: String,
     pub group: UnitGroup,
+}
+
+impl HeldUnit {
+    /// The command with which the guard has systemd stop the unit. At a shutdown, an ordinary stop would wait for the guard's end.
+    /// The guard freezes the unit only if its work is all in its own processes, as `only_programs` says.
+    #[must_use]
+    pub fn stop_command(&self, only_programs: bool) -> Undo {
+        let words = ["systemctl", "stop", "--job-mode=ignore-dependencies", "--", &self.unit];
+        Undo {
+            command: words.map(str::to_owned).into(),
+            environment: [("PATH".to_owned(), "/usr/bin:/bin".to_owned())].into(),
+            only_programs,
+        }
+    }
 }
 
 /// The cgroup of a service.
@@ -54,8 +77,7 @@ impl UnitGroup {
         cgroup::members(&self.0)
     }
 
-    /// Sends SIGKILL to all processes, without waiting. Then thaws the cgroup: systemd would wait for the commands
-    /// that it starts in a frozen one, and block the whole machine.
+    /// Sends SIGKILL to all processes, without waiting, and leaves no cgroup frozen.
     ///
     /// # Errors
     /// If the kernel refuses.
@@ -64,7 +86,7 @@ impl UnitGroup {
             return Ok(());
         }
         cgroup::kill(&self.0)?;
-        if cgroup::is_frozen(&self.0)? { self.thaw() } else { Ok(()) }
+        if self.is_frozen()? { self.thaw() } else { Ok(()) }
     }
 
     /// Returns the processes that it had. A cgroup that cannot be read is killed too.
@@ -81,8 +103,57 @@ impl UnitGroup {
         if cgroup::is_populated(&self.0) { cgroup::freeze(&self.0).map(|()| true) } else { Ok(false) }
     }
 
-    pub(crate) fn thaw(&self) -> io::Result<()> {
-        cgroup::thaw(&self.0)
+    /// Moves the frozen processes to a frozen cgroup below, and thaws the unit's own. This can take longer than the
+    /// guard's budget. After an error, the processes are still frozen.
+    pub(crate) fn unblock_systemd(&self) -> io::Result<()> {
+        let inner = self.0.join(INNER_CGROUP);
+        fs::create_dir(&inner).or_else(|error| if inner.is_dir() { Ok(()) } else { Err(error) })?;
+        for child in cgroup::children(&self.0)? {
+            if child == inner || cgroup::is_populated(&child) {
+                cgroup::freeze(&child)?;
+            }
+        }
+        for _ in 0..MAX_MOVE_ROUNDS {
+            let (commands, service): (Vec<_>, Vec<_>) =
+                cgroup::direct_members(&self.0)?.into_iter().partition(is_unstarted_command);
+            commands.iter().for_each(|command| command.id.signal(Signal::KILL));
+            if service.is_empty() {
+                return cgroup::thaw(&self.0);
+            }
+            for process in service {
+                let moved = fs::write(inner.join("cgroup.procs"), process.id.pid.to_string());
+                moved.or_else(|error| if process.id.is_alive() { Err(error) } else { Ok(()) })?;
+            }
+        }
+        Err(io::Error::other("new processes keep appearing in it"))
+    }
+
+    /// Kills what systemd has started since [`Self::unblock_systemd`], such as `ExecReload=`: it would run without a lease.
+    pub(crate) fn kill_commands(&self) -> io::Result<()> {
+        cgroup::direct_members(&self.0)?.iter().for_each(|command| command.id.signal(Signal::KILL));
+        Ok(())
+    }
+
+    /// Whether the guard has frozen it.
+    ///
+    /// # Errors
+    /// If the cgroup cannot be read.
+    pub fn is_frozen(&self) -> io::Result<bool> {
+        Ok(cgroup::is_frozen(&self.0)? || cgroup::is_frozen(&self.0.join(INNER_CGROUP))?)
+    }
+
+    /// Lets its processes continue. The caller must hold a lease.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    pub fn thaw(&self) -> io::Result<()> {
+        cgroup::children(&self.0)?.iter().chain([&self.0]).try_for_each(|group| cgroup::thaw(group))
+    }
+
+    /// Whether it has any process.
+    #[must_use]
+    pub fn is_populated(&self) -> bool {
+        cgroup::is_populated(&self.0)
     }
 
     /// Kills the processes of all `groups`, including newcomers, until they stay empty or `deadline` passes.
@@ -97,6 +168,12 @@ impl UnitGroup {
     pub fn path(&self) -> &Path {
         &self.0
     }
+}
+
+/// Whether a process is a command of systemd's that was frozen before it could execute its program.
+fn is_unstarted_command(process: &process::Stat) -> bool {
+    let program = |pid: i32| fs::read_link(format!("/proc/{pid}/exe")).ok();
+    process.parent == 1 && program(1).is_some_and(|systemd| program(process.id.pid) == Some(systemd))
 }
 
 fn end_all(
@@ -165,10 +242,7 @@ fn escaped(name: &str) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use std::{
-        fs,
-        process::{Command, Stdio},
-    };
+    use std::process::{Command, Stdio};
 
     use super::*;
 

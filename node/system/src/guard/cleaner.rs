@@ -47,6 +47,8 @@ pub(super) struct Cleaner {
     addresses: Records<HeldAddress>,
     /// These records are the node's to remove: it has to tell systemd first.
     units: Records<HeldUnit>,
+    /// For the units whose work a kill does not end.
+    unit_stops: Records<Undo>,
     agents: Records<Undo>,
     /// Promoted roles. These records are the node's to remove.
     roles: Records<Undo>,
@@ -74,6 +76,8 @@ struct Target {
     unit: Option<UnitGroup>,
     address: Option<HeldAddress>,
     agent: Option<Undo>,
+    /// The calls that follow if the agent's present `stop` fails.
+    fallback: VecDeque<Undo>,
     /// Its cgroup had processes before the guard killed them.
     had_processes: bool,
     outside: Outside,
@@ -92,6 +96,7 @@ impl Cleaner {
             programs: Records::new(layout.resource_records(), boot.clone()),
             addresses: Records::new(layout.address_records(), boot.clone()),
             units: Records::new(layout.unit_records(), boot.clone()),
+            unit_stops: Records::new(layout.unit_stop_records(), boot.clone()),
             agents: Records::new(layout.records_of(OCF), boot.clone()),
             roles: Records::new(layout.records_of(PROMOTED), boot.clone()),
             containment: ContainmentRecords::new(layout, boot),
@@ -159,15 +164,24 @@ impl Cleaner {
             |name: &Name| self.gone.iter().any(|(of, part)| (of, *part) == (name, Part::Agent));
         let agents =
             read("read the records of agents", &self.agents, |name| wanted(name) && !has_finished(name));
+        let mut unit_stops = read("read the stop commands of units", &self.unit_stops, |name| {
+            wanted(name) && !has_finished(name)
+        })
+        .map(BTreeMap::from_iter);
         let outside = self.find_outside(|name| wanted(name) && !spares_program(name));
         let complete = cells.is_some()
             && units.is_some()
+            && unit_stops.is_some()
             && addresses.is_some()
             && agents.is_some()
             && outside.is_some();
         work.extend(outside.into_iter().flatten());
         for (name, unit) in units.into_iter().flatten() {
-            self.targets.entry(name.clone()).or_default().unit = Some(unit.group);
+            let stop = unit_stops.as_mut().and_then(|stops| stops.remove(&name));
+            if stop.is_some() {
+                work.push((name.clone(), Work::Agent(AgentStop::recorded(&BTreeMap::new()))));
+            }
+            self.targets.entry(name.clone()).or_default().add_unit(unit.group, stop);
             work.push((name, Work::Processes));
         }
         for (name, address) in addresses.into_iter().flatten() {
@@ -245,6 +259,10 @@ impl Cleaner {
                 Err(code) => self.on_event(Event::Exited(name, code)),
             };
         }
+        let fallback = if call == AgentCall::Stop { self.demotion_and_stop(&name) } else { VecDeque::new() };
+        if let Some(target) = self.targets.get_mut(&name) {
+            target.fallback = fallback;
+        }
         let started = self.targets.get(&name).and_then(|target| target.agent.as_ref()).and_then(|undo| {
             let command = match call {
                 AgentCall::Stop => undo.command.clone(),
@@ -258,9 +276,33 @@ impl Cleaner {
         }
     }
 
+    /// The calls for a promoted instance whose agent refuses to stop it. `demote` does not come first, because it may wait
+    /// for the cluster, and would then delay a `stop` that works.
+    fn demotion_and_stop(&self, instance: &Name) -> VecDeque<Undo> {
+        let role = self.promoted_instances().ok().and_then(|mut roles| roles.remove(instance));
+        let demote = role.and_then(|(group, role)| self.roles.read(&group, &role).ok()?);
+        let stop = self.targets.get(instance).and_then(|target| target.agent.clone());
+        demote.zip(stop).map_or_else(VecDeque::new, |(demote, stop)| [demote.content, stop].into())
+    }
+
+    /// Starts the next call of the fallback after a call has exited with `code`. Returns whether there was one.
+    fn fall_back(&mut self, name: &Name, code: Option<i32>) -> bool {
+        let Some(Target { fallback, .. }) = self.targets.get_mut(name) else { return false };
+        // A call without a code was aborted. The last call is a `stop`, which follows whatever `demote` has answered.
+        let goes_on = code.is_some_and(|code| code != 0 || fallback.len() == 1);
+        let Some(next) = fallback.pop_front().filter(|_| goes_on) else { return false };
+        match logged("start an agent", agent_call::start(&next.command, &next.environment)) {
+            Some(pid) => drop(self.calls.insert(pid, (name.clone(), AgentCall::Stop))),
+            None => self.on_event(Event::Exited(name.clone(), None)),
+        }
+        true
+    }
+
     /// A child of the guard has exited, with this code or by a signal.
     pub(super) fn exited(&mut self, pid: Pid, code: Option<i32>) {
-        if let Some((name, call)) = self.calls.remove(&pid) {
+        if let Some((name, call)) = self.calls.remove(&pid)
+            && !self.fall_back(&name, code)
+        {
             let is_check =
                 call == AgentCall::Monitor && self.targets.get(&name).is_some_and(|it| it.outside.has_stop());
             let code = if is_check { code.map(escaped::as_monitor_code) } else { code };
@@ -326,7 +368,9 @@ impl Cleaner {
                 Part::Address => self.addresses.remove(group, resource),
                 Part::Agent => {
                     target.outside = Outside::default();
-                    self.agents.remove(group, resource).and(self.containment.remove(&name))
+                    let removed =
+                        self.agents.remove(group, resource).and(self.unit_stops.remove(group, resource));
+                    removed.and(self.containment.remove(&name))
                 }
             };
             logged("remove a record or a cgroup", removed);
@@ -357,6 +401,19 @@ impl Cleaner {
 }
 
 impl Target {
+    /// A unit with a `stop` is killed only once, because systemd then runs the commands that end its work (R47).
+    fn add_unit(&mut self, unit: UnitGroup, stop: Option<Undo>) {
+        if stop.is_none() {
+            self.unit = Some(unit);
+        } else if self.agent.is_none() {
+            match unit.members().and_then(|members| unit.kill().map(|()| members)) {
+                Ok(killed) => self.outside.processes.extend(killed),
+                Err(_) => self.unit = Some(unit),
+            }
+            self.agent = stop;
+        }
+    }
+
     fn kill(&self) -> Result<(), String> {
         let now = clock::now();
         let cells = self.cells.iter().map(|cell| cell.kill_and_wait(now));

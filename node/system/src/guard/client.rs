@@ -36,8 +36,8 @@ use tokio::{
 use super::{
     GuardError,
     protocol::{
-        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, SOCKET_VARIABLE,
-        STARTS_VARIABLE, ToGuard, ToNode, receive_message, send_message,
+        ENDS_UNITS_VARIABLE, FREEZES_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE,
+        SOCKET_VARIABLE, STARTS_VARIABLE, ToGuard, ToNode, receive_message, send_message,
     },
 };
 use crate::{
@@ -88,6 +88,13 @@ pub(crate) fn subreaper_executable() -> String {
 pub fn ends_units() -> bool {
     let given = |name| std::env::var_os(name).is_some();
     given(ENDS_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
+}
+
+/// Whether the guard can freeze a systemd unit without blocking systemd. True without a guard.
+#[must_use]
+pub fn freezes_units() -> bool {
+    let given = |name| std::env::var_os(name).is_some();
+    given(FREEZES_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
 }
 
 /// Whether the guard can start the mirror process. Under an older one, the node serves its mirrored disks itself.

@@ -23,8 +23,8 @@ use super::{
     lease_file::LeaseFile,
     mirror_process::MirrorProcess,
     protocol::{
-        self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE, MIRRORS_VARIABLE, REAPS_VARIABLE,
-        SOCKET_VARIABLE, STARTS_VARIABLE, ToNode,
+        self, ENDS_UNITS_VARIABLE, FREEZES_UNITS_VARIABLE, GUARD_PID_VARIABLE, ISOLATES_VARIABLE,
+        MIRRORS_VARIABLE, REAPS_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToNode,
     },
     record_cache::RecordCache,
 };
@@ -36,6 +36,9 @@ use crate::{
     process::{self, ProcessId},
     shared_disk::DiskClaim,
 };
+
+/// The longest that a command of systemd's runs in a frozen unit.
+const FROZEN_UNIT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Performs the guard's actions on this server.
 #[derive(Debug)]
@@ -203,7 +206,7 @@ impl GuardEffects {
         command.args(arguments).stdin(theirs).env_remove(super::NOTIFY_SOCKET);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
-        command.env(MIRRORS_VARIABLE, "1").env(REAPS_VARIABLE, "1");
+        command.env(MIRRORS_VARIABLE, "1").env(REAPS_VARIABLE, "1").env(FREEZES_UNITS_VARIABLE, "1");
         if self.confinement.can_freeze() {
             command.env(ISOLATES_VARIABLE, "1");
         }
@@ -264,9 +267,10 @@ impl GuardEffects {
         Ok(())
     }
 
-    /// Kills the frozen resources whose file locks could keep a new owner from working.
-    pub(super) fn release_file_locks(&mut self) {
+    /// Keeps the frozen resources from holding up others: systemd, and a new owner that needs their file locks.
+    pub(super) fn tend_frozen(&mut self) {
         if let Some((_, frozen)) = &mut self.isolation {
+            frozen.tend_units();
             frozen.kill_lock_holders();
         }
     }
@@ -370,7 +374,9 @@ impl GuardEffects {
     }
 
     pub(super) fn next_cleanup_step(&self, now: Timestamp) -> Option<Timestamp> {
-        self.cleaner.cleanup().next_tick(now)
+        let has_frozen_units = self.isolation.as_ref().is_some_and(|(_, frozen)| frozen.has_units());
+        let unit_check = has_frozen_units.then(|| now + FROZEN_UNIT_INTERVAL);
+        self.cleaner.cleanup().next_tick(now).into_iter().chain(unit_check).min()
     }
 
     /// Without cgroups: kills the guard's descendants, which include processes that cleared their mark, since

@@ -51,7 +51,7 @@ use tasuki_core::{registry::state::AfterStop, time::Timestamp};
 
 pub(crate) use self::client::{guard_pid, subreaper_executable};
 pub use self::{
-    client::{GuardClient, die_with_parent, ends_units, guarded, starts_mirror_process},
+    client::{GuardClient, die_with_parent, ends_units, freezes_units, guarded, starts_mirror_process},
     decide::watchdog_cost,
     error::GuardError,
     lease_file::LeaseReader,
@@ -280,7 +280,7 @@ impl Guard {
             self.effects.stop_leftovers();
         }
         if self.decider.is_isolated() {
-            self.effects.release_file_locks();
+            self.effects.tend_frozen();
         }
         let now = clock::now();
         if now >= self.next_directory_check {

@@ -25,6 +25,8 @@ pub const GUARD_PID_VARIABLE: &str = "TASUKI_GUARD_PID";
 pub const STARTS_VARIABLE: &str = "TASUKI_NODE_STARTS";
 /// Set by a guard that stops systemd units, which older ones do not.
 pub const ENDS_UNITS_VARIABLE: &str = "TASUKI_GUARD_ENDS_UNITS";
+/// Set by a guard whose frozen units do not block systemd, as those of older ones do.
+pub(super) const FREEZES_UNITS_VARIABLE: &str = "TASUKI_GUARD_FREEZES_UNITS";
 /// Set by a guard that can isolate resources: it is new enough, and has the cgroup freezer.
 pub const ISOLATES_VARIABLE: &str = "TASUKI_GUARD_ISOLATES";
 /// Set by a guard that starts the mirror process, which older ones do not.

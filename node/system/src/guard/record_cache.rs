@@ -11,7 +11,7 @@ use tasuki_core::types::{DISK, OCF, PROMOTED};
 use crate::layout::Layout;
 
 #[derive(Debug)]
-pub(super) struct RecordCache([Directory; 7]);
+pub(super) struct RecordCache([Directory; 8]);
 
 #[derive(Debug)]
 struct Directory {
@@ -32,6 +32,7 @@ impl RecordCache {
             [
                 layout.address_records(),
                 layout.unit_records(),
+                layout.unit_stop_records(),
                 layout.records_of(OCF),
                 layout.records_of(PROMOTED),
                 layout.records_of(DISK),

@@ -77,6 +77,7 @@ systemctl stop mariadb";
 fn describe(layout: &mut Layout, _: &Features<'_>) {
     layout.disk = Some(DiskUse::Mirror { name: "shop-disk".to_owned(), mount: "/var/lib/mysql".to_owned() });
     layout.services.push(Service {
+        rides_through: true,
         restart_by_hand: Some("systemctl restart mariadb".to_owned()),
         log: RunLog::new("journalctl --merge --unit mariadb", "ready for connections", "Shutdown complete"),
         ..Service::new("shop", &PAIR, Ipv4Addr::new(10, 1, 0, 89), Protocol::MariaDb)

@@ -11,8 +11,8 @@ use crate::{
     },
     ids::Revision,
     registry::{
-        Item,
-        state::{Failures, Ownership, Target},
+        Command, Item,
+        state::{Failures, Ownership, Target, attributes::ServerAttribute},
     },
     time::WallTime,
 };
@@ -160,6 +160,43 @@ fn r43_a_type_is_frozen_only_if_that_keeps_it_from_acting() {
         let type_name = resource.kind.type_name().to_owned();
         assert_eq!(actions_on(group(BOTH, [("it", resource)])), [action], "{type_name}");
     }
+}
+
+#[test]
+fn r43_a_unit_is_frozen_unless_its_owner_has_found_an_obstacle() {
+    let mut state = with_web(group(
+        BOTH,
+        [("forced", typed("systemd", &[("isolation", "freeze")])), ("unit", typed("systemd", &[]))],
+    ));
+    let actions =
+        |state: &State| ["forced", "unit"].map(|resource| policy(state).action(&name("web", resource)));
+    assert_eq!(actions(&state), [Freeze, Stop], "its owner may be an older version");
+    state.level = Some(item(Level::QUORUM_SHUTDOWN));
+    assert_eq!(actions(&state), [Freeze, Freeze]);
+
+    let report = |state: &mut State, server: &str, obstacle| {
+        let found = BTreeMap::from(["forced", "unit"].map(|resource| (resource.into(), obstacle)));
+        while let Some(Command::Note { name, server: Some(server), value, .. }) =
+            state.report_freeze_obstacle(&server.into(), &found)
+        {
+            let servers = &mut state.notes.entry(name).or_insert(item(Default::default())).value.servers;
+            match value {
+                Some(value) => {
+                    servers.insert(server, ServerAttribute { value, until_reboot: true, previous: None })
+                }
+                None => servers.remove(&server),
+            };
+        }
+    };
+    report(&mut state, "lala", Some(units::FreezeObstacle::Watchdog));
+    assert_eq!(actions(&state), [Freeze, Freeze]);
+    report(&mut state, "kiki", Some(units::FreezeObstacle::Watchdog));
+    assert_eq!(actions(&state), [Freeze, Stop]);
+    let stopped = BTreeSet::from([name("web", "forced"), name("web", "unit"), name("lost", "unit")]);
+    assert_eq!(policy(&state).killed(&state, &stopped), [&ResourceName::from("unit")]);
+    assert!(state.attributes_of(&"kiki".into()).is_empty());
+    report(&mut state, "kiki", None);
+    assert_eq!(actions(&state), [Freeze, Freeze]);
 }
 
 #[test]

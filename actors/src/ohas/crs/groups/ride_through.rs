@@ -195,13 +195,18 @@ impl RideThrough {
     fn emit_events(&mut self, context: &Arc<Context>, isolated: Option<u64>, resumed: Option<&Resumption>) {
         let server = context.me();
         let tell = |kind, text: String| context.tell(kind, format!("server/{server}"), text);
-        if let Some(&Resumption { at, isolated_for, .. }) = resumed
+        if let Some(&Resumption { at, isolated_for, ref stopped }) = resumed
             && self.reported_resumption.replace(at) != Some(at)
         {
             let millis = isolated_for.as_millis();
-            let text = format!(
+            let mut text = format!(
                 "TSK-1512: {server} was isolated for {millis} ms without a lease, and has resumed its groups"
             );
+            let killed = self.policy.iter().flat_map(|policy| policy.killed(&context.state(), stopped));
+            let killed: Vec<&str> = killed.map(|resource| resource.as_str()).collect();
+            if !killed.is_empty() {
+                text += &format!("; it had killed {}, which it does not freeze", killed.join(", "));
+            }
             tell("rode-through", text);
             let incarnation = *context.incarnation.borrow();
             report(

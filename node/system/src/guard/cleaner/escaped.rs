@@ -25,7 +25,7 @@ const NOT_RUNNING: i32 = 7;
 /// The part of a resource that is outside its cgroup.
 #[derive(Debug, Default)]
 pub(super) struct Outside {
-    processes: Vec<ProcessId>,
+    pub(super) processes: Vec<ProcessId>,
     /// Set if the guard has to run it.
     stop: Option<StopCommand>,
     /// The node's last record.

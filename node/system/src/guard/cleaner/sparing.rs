@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    fs, io,
 };
 
 use tasuki_core::{
@@ -52,6 +52,8 @@ pub(in crate::guard) struct Frozen {
     roles: BTreeMap<Name, Name>,
     cells: Vec<Cell>,
     units: Vec<(Name, UnitGroup)>,
+    /// The units in which systemd can start commands again; `None` until that has been tried.
+    unblocked: Option<Vec<UnitGroup>>,
     spared: BTreeSet<Name>,
     stopped: BTreeSet<Name>,
     /// The addresses that were in place.
@@ -114,6 +116,24 @@ impl Frozen {
         self.examined.extend(files);
     }
 
+    /// Keeps the frozen units from blocking systemd, and systemd's commands from running in them. Called after the guard
+    /// has met its deadline, and then repeatedly.
+    pub(in crate::guard) fn tend_units(&mut self) {
+        let unblock = |((group, resource), unit): &(Name, UnitGroup)| {
+            let result = unit.unblock_systemd().inspect_err(|error| {
+                tracing::warn!(%group, %resource, %error, "a command of this frozen unit could block systemd");
+            });
+            result.ok().map(|()| unit.clone())
+        };
+        for unit in self.unblocked.get_or_insert_with(|| self.units.iter().filter_map(unblock).collect()) {
+            let _repeated_at_the_next_call = unit.kill_commands();
+        }
+    }
+
+    pub(in crate::guard) fn has_units(&self) -> bool {
+        !self.units.is_empty()
+    }
+
     fn may_resume(&self, name: &Name, now: &IsolationPolicy) -> bool {
         [Some(name), self.roles.get(name)]
             .into_iter()
@@ -141,11 +161,15 @@ impl Cleaner {
             }
             frozen.cells.extend(is_frozen.then_some(cell));
         }
+        // R47: the policy learns of these only after their start.
+        let unit_stops = named(&self.unit_stops)?.into_iter();
+        let work_outside: BTreeSet<Name> =
+            unit_stops.filter(|(_, stop)| !stop.only_programs).map(|(name, _)| name).collect();
         for (name, unit) in named(&self.units)? {
             frozen.note_processes(&name, unit.group.members().is_ok_and(|members| !members.is_empty()));
             let mut is_frozen = false;
             frozen.isolate(&name, || {
-                is_frozen = unit.group.freeze().unwrap_or(false);
+                is_frozen = !work_outside.contains(&name) && unit.group.freeze().unwrap_or(false);
                 is_frozen
             });
             frozen.units.extend(is_frozen.then_some((name, unit.group)));
@@ -208,14 +232,22 @@ impl Cleaner {
             }
             stopped.insert(name);
         }
-        // A unit never waits: systemd blocks on a frozen one.
+        // A restart may be waiting for the thaw. If any unit stays down, the node permits starts later.
+        let units = named(&self.units)?;
+        if !units.is_empty() && units.iter().all(|(name, _)| resumes(name) && !order.waits(name, is_stopped))
+        {
+            let _the_node_repeats_it = fs::write(self.layout.unit_permit(), "");
+        }
         for (name, unit) in &frozen.units {
-            if resumes(name) {
-                unit.thaw()?;
-            } else {
+            // Only a unit that does not block systemd can wait: its dependencies may be units too.
+            let can_wait = frozen.unblocked.iter().flatten().any(|unblocked| unblocked == unit);
+            if !resumes(name) {
                 unit.kill()?;
-                stopped.insert(name.clone());
+            } else if !(can_wait && order.waits(name, is_stopped)) {
+                unit.thaw()?;
+                continue;
             }
+            stopped.insert(name.clone());
         }
         self.isolation.set_had_processes(&frozen.had_processes)?;
         self.isolation.set_stopped(&stopped)
@@ -230,7 +262,7 @@ impl Cleaner {
     }
 
     /// The role of each instance that is promoted, or may be.
-    fn promoted_instances(&self) -> io::Result<BTreeMap<Name, Name>> {
+    pub(super) fn promoted_instances(&self) -> io::Result<BTreeMap<Name, Name>> {
         let instances = named(&self.roles)?.into_iter().filter_map(|(role, undo)| {
             let of = |name: &str| undo.environment.get(name).map(String::as_str);
             Some(((of(INSTANCE)?.into(), of("OCF_RESOURCE_INSTANCE")?.into()), role))
@@ -296,7 +328,7 @@ impl Cleaner {
         names.extend(named(&self.addresses)?.into_iter().map(|(name, _)| name));
         let stops = named(&self.containment.stops)?.into_iter();
         names.extend(stops.filter(|(_, stop)| stop.when.applies(false, false)).map(|(name, _)| name));
-        names.extend(named(&self.agents)?.into_iter().map(|(name, _)| name));
+        names.extend(named(&self.agents)?.into_iter().chain(named(&self.unit_stops)?).map(|(name, _)| name));
         for (name, unit) in named(&self.units)? {
             names.extend((!unit.group.members()?.is_empty()).then_some(name));
         }
