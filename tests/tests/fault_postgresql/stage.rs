@@ -300,7 +300,8 @@ impl Stage {
     /// Writes a row, and waits until the record's position is beyond it.
     pub fn write_and_record(&self) {
         let primary = self.await_commit();
-        let written = self.sql(primary, "SELECT pg_current_wal_lsn()");
+        // The agent may have recorded the row already. This query's own commit makes it record a later position.
+        let written = self.sql(primary, "SELECT pg_current_wal_lsn() FROM txid_current()");
         until("a recorded position", || {
             let recorded = self.record().rsplit(':').next().unwrap().to_owned();
             self.sql(primary, &format!("SELECT '{recorded}'::pg_lsn > '{written}'")) == "t"
