@@ -240,7 +240,8 @@ impl Decider {
             Event::Resume { id, until } => self.on_resume(id, until, now),
             Event::CannotIsolate => self.end_isolation(now),
             Event::AllStopped if self.is_isolating() => self.on_isolated(),
-            Event::StillRunning | Event::LeftOver { .. } if self.is_isolating() => Vec::new(),
+            Event::StillRunning if self.is_isolating() => self.on_incomplete_isolation(false),
+            Event::LeftOver { stuck } if self.is_isolating() => self.on_incomplete_isolation(!stuck),
             Event::ToLeave { after } => {
                 self.announced_after_stop = after;
                 Vec::new()

@@ -23,8 +23,11 @@ use tasuki_core::{
 
 use super::{Action, Cause, Decider, Node, Phase};
 
-/// How long after its budget the guard waits for agents that are stopping, before it stops everything.
+/// How long after its budget the guard waits for a resource that resists, before it stops everything.
 const ISOLATION_GRACE: Duration = Duration::from_secs(3);
+/// The same wait while a stop command is in its first attempt. Killing the frozen resources would not hasten that command,
+/// and `docker stop` often takes 10 s. The wait is bounded, because nothing resumes until it is over.
+const SLOW_STOP_GRACE: Duration = Duration::from_secs(15);
 /// A node whose resources can be isolated may hang for this long: killing it sooner would protect nothing.
 const MIN_HANG_LIMIT: Duration = Duration::from_secs(3);
 /// How long an isolation waits for a new node's first lease. That node may hang before anything watches it.
@@ -37,12 +40,14 @@ pub(super) struct Isolation {
     deadline: Option<Timestamp>,
     /// The latest lease that the node has obtained meanwhile.
     renewed: Timestamp,
+    /// How long the guard waits after `deadline`.
+    grace: Duration,
 }
 
 impl Isolation {
     pub(super) fn next_tick(&self, limit: Duration, now: Timestamp) -> Timestamp {
         match self.deadline {
-            Some(deadline) => (now + poll_interval(deadline, now)).min(deadline + ISOLATION_GRACE),
+            Some(deadline) => (now + poll_interval(deadline, now)).min(deadline + self.grace),
             None => self.since + limit,
         }
     }
@@ -77,8 +82,12 @@ impl Decider {
 
     pub(super) fn isolate(&mut self, deadline: Timestamp, now: Timestamp) -> Vec<Action> {
         self.isolations += 1;
-        self.phase =
-            Phase::Isolated(Isolation { since: now, deadline: Some(deadline), renewed: Timestamp(0) });
+        self.phase = Phase::Isolated(Isolation {
+            since: now,
+            deadline: Some(deadline),
+            renewed: Timestamp(0),
+            grace: ISOLATION_GRACE,
+        });
         // A guard that takes over from here must not trust this lease.
         vec![
             Action::Remember(None),
@@ -94,10 +103,18 @@ impl Decider {
         Vec::new()
     }
 
+    /// Something has not stopped yet. `is_progressing`: a stop is running that has not failed so far.
+    pub(super) fn on_incomplete_isolation(&mut self, is_progressing: bool) -> Vec<Action> {
+        if let Phase::Isolated(isolation) = &mut self.phase {
+            isolation.grace = if is_progressing { SLOW_STOP_GRACE } else { ISOLATION_GRACE };
+        }
+        Vec::new()
+    }
+
     pub(super) fn tick_isolated(&mut self, now: Timestamp) -> Vec<Action> {
         let Phase::Isolated(isolation) = self.phase else { return Vec::new() };
         match isolation.deadline {
-            Some(deadline) if now < deadline + ISOLATION_GRACE => vec![Action::Isolate { deadline }],
+            Some(deadline) if now < deadline + isolation.grace => vec![Action::Isolate { deadline }],
             None if now < isolation.since + self.isolation_limit() => Vec::new(),
             Some(_) | None => self.end_isolation(now),
         }
@@ -125,7 +142,7 @@ impl Decider {
     /// A request that comes too early or too late is dropped: the node repeats it after each renewal.
     pub(super) fn on_resume(&mut self, id: u64, until: Timestamp, now: Timestamp) -> Vec<Action> {
         let until = self.real_end(until);
-        let Phase::Isolated(Isolation { since, deadline: None, renewed }) = self.phase else {
+        let Phase::Isolated(Isolation { since, deadline: None, renewed, .. }) = self.phase else {
             return Vec::new();
         };
         if id != self.isolations || until <= now {

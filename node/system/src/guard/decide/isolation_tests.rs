@@ -171,6 +171,24 @@ fn r43_a_stuck_resource_ends_the_isolation_in_a_stop() {
 }
 
 #[test]
+fn r43_a_slow_stop_spares_what_is_frozen_until_it_fails_or_takes_fifteen_seconds() {
+    let mut waiting = isolating();
+    waiting.on(Event::LeftOver { stuck: false }, at(900));
+    assert_eq!(waiting.on(Event::Tick, at(11_000)), [Action::Isolate { deadline: at(900) }]);
+    assert_eq!(waiting.on(resume(1, 12_000), at(11_000)), []);
+
+    let mut finished = waiting.clone();
+    finished.on(Event::AllStopped, at(11_001));
+    assert_eq!(finished.on(resume(1, 12_000), at(11_002)), resumes(12_000, 10_202));
+
+    let mut failed = waiting.clone();
+    failed.on(Event::LeftOver { stuck: true }, at(11_001));
+    assert!(kills(&failed.on(Event::Tick, at(11_001))));
+
+    assert!(kills(&waiting.on(Event::Tick, at(15_900))));
+}
+
+#[test]
 fn r43_a_failed_isolation_a_dead_node_and_a_stand_down_end_in_a_stop() {
     for event in [Event::CannotIsolate, Event::NodeEnded, stand_down()] {
         for mut guard in [isolating(), isolated()] {
@@ -272,7 +290,7 @@ fn r38_a_pause_of_the_guard_itself_is_no_hang_of_the_node() {
 proptest! {
     #[test]
     fn r43_only_a_timely_request_ends_a_complete_isolation_and_no_tick_is_in_the_past(
-        steps in prop::collection::vec((0..20_u8, 0..400_u64, 0..1000_u64), 1..80),
+        steps in prop::collection::vec((0..22_u8, 0..400_u64, 0..1000_u64), 1..80),
     ) {
         let (mut guard, mut now, mut reported, mut is_complete) = (serving(), 200_u64, 0_u64, false);
         let mut is_frozen = false;
@@ -288,6 +306,7 @@ proptest! {
                 15 => paused(span),
                 16 => alive(now),
                 17 => Event::NodeEnded,
+                18..=19 => Event::LeftOver { stuck: kind == 18 },
                 _ => Event::HasPolicy,
             };
             is_complete |= is_frozen && event == Event::AllStopped;
