@@ -86,15 +86,18 @@ pub(crate) fn subreaper_executable() -> String {
 /// still run under an older guard that does not.
 #[must_use]
 pub fn ends_units() -> bool {
-    let given = |name| std::env::var_os(name).is_some();
-    given(ENDS_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
+    guard_announces(ENDS_UNITS_VARIABLE)
 }
 
 /// Whether the guard can freeze a systemd unit without blocking systemd. True without a guard.
 #[must_use]
 pub fn freezes_units() -> bool {
-    let given = |name| std::env::var_os(name).is_some();
-    given(FREEZES_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
+    guard_announces(FREEZES_UNITS_VARIABLE)
+}
+
+/// Whether the guard has set the variable of an ability, or there is no guard.
+fn guard_announces(ability: &str) -> bool {
+    std::env::var_os(ability).is_some() || std::env::var_os(GUARD_PID_VARIABLE).is_none()
 }
 
 /// Whether the guard can start the mirror process. Under an older one, the node serves its mirrored disks itself.

@@ -52,8 +52,8 @@ pub(in crate::guard) struct Frozen {
     roles: BTreeMap<Name, Name>,
     cells: Vec<Cell>,
     units: Vec<(Name, UnitGroup)>,
-    /// The units in which systemd can start commands again; `None` until that has been tried.
-    unblocked: Option<Vec<UnitGroup>>,
+    /// For each unit that has been tried, whether systemd can start commands in it again.
+    is_unblocked: BTreeMap<Name, bool>,
     spared: BTreeSet<Name>,
     stopped: BTreeSet<Name>,
     /// The addresses that were in place.
@@ -119,14 +119,16 @@ impl Frozen {
     /// Keeps the frozen units from blocking systemd, and systemd's commands from running in them. Called after the guard
     /// has met its deadline, and then repeatedly.
     pub(in crate::guard) fn tend_units(&mut self) {
-        let unblock = |((group, resource), unit): &(Name, UnitGroup)| {
-            let result = unit.unblock_systemd().inspect_err(|error| {
+        for (name @ (group, resource), unit) in &self.units {
+            if self.is_unblocked.get(name) == Some(&true) {
+                let _repeated_at_the_next_call = unit.kill_commands();
+                continue;
+            }
+            let result = unit.unblock_systemd();
+            let is_first_attempt = self.is_unblocked.insert(name.clone(), result.is_ok()).is_none();
+            if let Some(error) = result.err().filter(|_| is_first_attempt) {
                 tracing::warn!(%group, %resource, %error, "a command of this frozen unit could block systemd");
-            });
-            result.ok().map(|()| unit.clone())
-        };
-        for unit in self.unblocked.get_or_insert_with(|| self.units.iter().filter_map(unblock).collect()) {
-            let _repeated_at_the_next_call = unit.kill_commands();
+            }
         }
     }
 
@@ -240,7 +242,7 @@ impl Cleaner {
         }
         for (name, unit) in &frozen.units {
             // Only a unit that does not block systemd can wait: its dependencies may be units too.
-            let can_wait = frozen.unblocked.iter().flatten().any(|unblocked| unblocked == unit);
+            let can_wait = frozen.is_unblocked.get(name) == Some(&true);
             if !resumes(name) {
                 unit.kill()?;
             } else if !(can_wait && order.waits(name, is_stopped)) {
