@@ -134,7 +134,7 @@ fn a_stray_on_the_new_owner_is_stopped_before_anything_of_its_group_starts() {
     let Some(scene) = Scene::new() else { return };
     let (init, met) = (&scene.init, scene.cluster.lab().folder().join("met-the-stray"));
     scene.push(&format!(
-        "{}on_stray = \"report\"\ndepends_on = [\"first\"]\n\n[[group.resource]]\nname = \"first\"\ntype = \"exec\"\n\
+        "{}depends_on = [\"first\"]\n\n[[group.resource]]\nname = \"first\"\ntype = \"exec\"\n\
          only_configures = true\nstart = [\"sh\", \"-c\", \"! {init} status || touch {}\"]\ndepends_on = []",
         scene.daemon(),
         met.display()

@@ -15,7 +15,7 @@ use super::{
     order::GroupOrder,
 };
 use crate::{
-    config::{GroupConfig, OnStray, ResourceConfig, ResourceKind, TypedConfig},
+    config::{AtLeaseEnd, GroupConfig, OnStray, ResourceConfig, ResourceKind, TypedConfig},
     ids::{GroupName, ResourceName, Revision, ServerName},
     registry::{
         Key, Level, State,
@@ -28,6 +28,11 @@ use crate::{
 
 /// The default of `probe_interval`.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest that a probe on the owner may delay a start.
+pub const LOCAL_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a check that may connect to the group's address. That address is nowhere during a failover, so such a
+/// check delays every failover by this much.
+const UNKNOWN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval while a stray is known, because its group may be waiting for it to end.
 const STRAY_INTERVAL: Duration = Duration::from_secs(5);
 /// After this time online, a resource answers a check that reaches it from another server.
@@ -96,33 +101,67 @@ pub fn is_failover(state: &State, group: &GroupName) -> bool {
 }
 
 /// The resources that a new owner probes, and stops if they run, before it starts anything of the group. Otherwise the
-/// group's address would lead clients to a stray, and its disk would be mounted under one.
-///
-/// These are the reported strays, and the resources whose probe is known to be local. Any other check may connect to the
-/// group's address, and would delay a failover until its timeout.
+/// group's address would lead clients to a stray, and its disk would be mounted under one. Dependents come first.
 #[must_use]
 pub fn possible_local_strays(state: &State, group: &GroupName, owner: &ServerName) -> Vec<ResourceName> {
     let Some(entry) = state.groups.get(group) else { return Vec::new() };
-    let reported = state.drift.get(owner);
+    let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Vec::new() };
     let has_moved = |name: &ResourceName| {
-        entry
-            .facts
-            .get(name)
-            .and_then(|facts| facts.value.last_server.as_ref())
-            .is_some_and(|last| last != owner)
+        let last_server = entry.facts.get(name).and_then(|facts| facts.value.last_server.as_ref());
+        last_server.is_some_and(|last| last != owner)
     };
     let may_be_stray = |(name, resource): &(&ResourceName, &ResourceConfig)| {
         let kind = &resource.kind;
-        let is_reported = reported.and_then(|report| report.of(group, name)) == Some(Drift::Stray);
-        let is_local = kind.type_name() == SYSTEMD
-            || OcfAgent::of(kind.type_name()).map_or(resource.on_stray.is_some(), OcfAgent::is_daemon);
         // A shared disk has its own rules. An agent adopts its instance, unless the service has run elsewhere since.
         let is_adopted = kind.has_agent() && !has_moved(name);
-        is_probed(resource) && !kind.is_storage() && !is_adopted && (is_reported || is_local)
+        let is_address = OcfAgent::of(kind.type_name()).is_some_and(OcfAgent::holds_address);
+        // Nothing can lead clients to a resource that is alone in its group.
+        let is_worth_a_delay = config.resources.len() > 1 && !is_address
+            || has_local_probe(resource)
+            || is_reported_stray(state, group, name, owner);
+        is_probed(resource) && !kind.is_storage() && !is_adopted && is_worth_a_delay
     };
-    let resources = entry.config.iter().flat_map(|config| &config.value.resources).filter(may_be_stray);
-    let names = resources.map(|(name, _)| name);
-    names.filter(|name| !runs_in_other_group(state, group, name, owner)).cloned().collect()
+    let names = config.resources.iter().filter(may_be_stray).map(|(name, _)| name);
+    dependents_first(
+        config,
+        names.filter(|name| !runs_in_other_group(state, group, name, owner)).cloned().collect(),
+    )
+}
+
+/// How long the start of a group waits for the probe of one of its [`possible_local_strays`].
+#[must_use]
+pub fn early_probe_timeout(
+    state: &State,
+    group: &GroupName,
+    name: &ResourceName,
+    owner: &ServerName,
+) -> Duration {
+    let resource = state.groups.get(group).and_then(|entry| entry.config.as_ref()?.value.resources.get(name));
+    let is_local = resource.is_some_and(has_local_probe) || is_reported_stray(state, group, name, owner);
+    if is_local { LOCAL_PROBE_TIMEOUT } else { UNKNOWN_PROBE_TIMEOUT }
+}
+
+/// Whether a resource's probe is known to test only the local instance: `on_stray` promises that, and so do a unit and a
+/// daemon's agent.
+#[must_use]
+pub fn has_local_probe(resource: &ResourceConfig) -> bool {
+    let kind = &resource.kind;
+    let is_daemon = kind.has_agent()
+        && (kind.isolation() == AtLeaseEnd::Freeze
+            || OcfAgent::of(kind.type_name()).is_some_and(OcfAgent::is_daemon));
+    is_daemon || kind.type_name() == SYSTEMD || resource.on_stray.is_some()
+}
+
+fn is_reported_stray(state: &State, group: &GroupName, name: &ResourceName, server: &ServerName) -> bool {
+    state.drift.get(server).and_then(|report| report.of(group, name)) == Some(Drift::Stray)
+}
+
+fn dependents_first(config: &GroupConfig, mut names: Vec<ResourceName>) -> Vec<ResourceName> {
+    if names.len() > 1 {
+        let order = GroupOrder::of(config);
+        names.sort_by_cached_key(|name| Reverse(order.all_needs(name).len()));
+    }
+    names
 }
 
 /// Whether a server other than `owner` has yet to report a probe that a push or the end of a maintenance asked for,
@@ -450,11 +489,6 @@ impl Watch {
             config.resources.get(*name).is_some_and(|resource| resource.on_stray == Some(OnStray::Stop))
         };
         let strays = self.found.iter().filter(|(_, drift)| **drift == Drift::Stray).map(|(name, _)| name);
-        let mut strays: Vec<ResourceName> = strays.filter(stops).cloned().collect();
-        if strays.len() > 1 {
-            let order = GroupOrder::of(config);
-            strays.sort_by_cached_key(|name| Reverse(order.all_needs(name).len()));
-        }
-        strays
+        dependents_first(config, strays.filter(stops).cloned().collect())
     }
 }

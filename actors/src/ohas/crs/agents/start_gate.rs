@@ -3,15 +3,19 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::{StreamExt as _, stream};
 use tasuki_core::{
-    config::{AtLeaseEnd, OnStray},
+    config::{OnStray, ResourceConfig},
     group::{
         foreign_mounts::{awaited_scans, is_reported, scanned_disk},
-        strays::{awaits_probes, is_failover, is_probed, possible_local_strays, runs_in_other_group},
+        strays::{
+            LOCAL_PROBE_TIMEOUT, awaits_probes, early_probe_timeout, has_local_probe, is_failover, is_probed,
+            possible_local_strays, runs_in_other_group,
+        },
     },
     ids::{GroupName, ResourceName},
     registry::State,
-    types::{Call, DISK, SYSTEMD},
+    types::{Call, DISK},
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,8 +27,8 @@ use crate::{
 
 /// The bounds of the polling interval. Thousands of starts may wait, so they do not follow each registry change.
 const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
-/// The longest that a probe on the owner may delay a start.
-const LOCAL_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many of a group's resources are probed at once before its start.
+const CONCURRENT_PROBES: usize = 32;
 
 /// Returns when the resource may start. `is_first`: it has not been up here during this ownership.
 ///
@@ -97,20 +101,23 @@ async fn stop_local_strays(
     group: &GroupName,
 ) -> Result<BTreeSet<ResourceName>, AgentError> {
     let (agent, current) = (&context.ports.agent, &context.current_name(group));
-    let requests: Vec<ResourceRequest> = {
+    let probes: Vec<(ResourceRequest, Duration)> = {
         let registry = context.state();
         let names = possible_local_strays(&registry, current, context.me());
-        names.iter().filter_map(|name| stray_request(context, &registry, current, name)).collect()
+        let limit = |name| early_probe_timeout(&registry, current, name, context.me());
+        let probe = |name| Some((stray_request(context, &registry, current, name)?, limit(name)));
+        names.iter().filter_map(probe).collect()
     };
-    let mut stopped = BTreeSet::new();
-    for request in requests {
+    let answers = stream::iter(probes).map(|(request, limit)| async move {
         drift.until_stray_has_stopped(&request.resource).await;
+        runs_here_within(context, &request, limit).await.then_some(request)
+    });
+    let running: Vec<Option<ResourceRequest>> = answers.buffered(CONCURRENT_PROBES).collect().await;
+    let mut stopped = BTreeSet::new();
+    for request in running.into_iter().flatten() {
         let name = (group.clone(), request.resource.clone());
         // The records are read last, because that takes time linear in the number of resources.
-        if runs_here(context, &request).await
-            && !agent.was_pulled_in(&request).await
-            && !agent.running().await?.contains(&name)
-        {
+        if !agent.was_pulled_in(&request).await && !agent.running().await?.contains(&name) {
             stop_before_start(context, &request).await?;
             stopped.insert(request.resource);
         }
@@ -128,12 +135,20 @@ async fn is_mounted_here(context: &Context, request: &ResourceRequest, was_mount
     context.ports.agent.has_foreign_mount(request, was_found).await.unwrap_or(was_found)
 }
 
-fn on_stray(registry: &State, group: &GroupName, resource: &ResourceName) -> Option<OnStray> {
-    registry.groups.get(group)?.config.as_ref()?.value.resources.get(resource)?.on_stray
+fn config_of<'a>(
+    registry: &'a State,
+    group: &GroupName,
+    resource: &ResourceName,
+) -> Option<&'a ResourceConfig> {
+    registry.groups.get(group)?.config.as_ref()?.value.resources.get(resource)
 }
 
 async fn runs_here(context: &Context, request: &ResourceRequest) -> bool {
-    timeout(LOCAL_PROBE_TIMEOUT, context.ports.agent.is_running_unmanaged(request)).await == Ok(Ok(true))
+    runs_here_within(context, request, LOCAL_PROBE_TIMEOUT).await
+}
+
+async fn runs_here_within(context: &Context, request: &ResourceRequest, limit: Duration) -> bool {
+    timeout(limit, context.ports.agent.is_running_unmanaged(request)).await == Ok(Ok(true))
 }
 
 /// If the owner's probe succeeds too, it may be one that succeeds everywhere, and the group would wait for ever. If
@@ -145,7 +160,8 @@ async fn also_runs_here(
     resource: &ResourceName,
 ) -> bool {
     let Some(request) = stray_request(context, registry, group, resource) else { return false };
-    on_stray(registry, group, resource) != Some(OnStray::Stop) && runs_here(context, &request).await
+    let on_stray = config_of(registry, group, resource).and_then(|config| config.on_stray);
+    on_stray != Some(OnStray::Stop) && runs_here(context, &request).await
 }
 
 /// A program that was started by hand or at boot is outside the cgroup. The agents of other types deal with that in
@@ -154,8 +170,7 @@ async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Re
     let ResourceRequest { group, resource, kind, .. } = request;
     let (registry, server) = (context.state(), context.me());
     let group = &registry.current_name(group).clone();
-    let config = registry.groups.get(group).and_then(|entry| entry.config.as_ref());
-    let is_program = config.and_then(|config| config.value.resources.get(resource)).is_some_and(is_probed)
+    let is_program = config_of(&registry, group, resource).is_some_and(is_probed)
         && !kind.has_agent()
         && kind.programs(resource, Call::Probe).is_some();
     if !is_program || runs_in_other_group(&registry, group, resource, server) {
@@ -166,12 +181,9 @@ async fn stop_local_instance(context: &Context, request: &ResourceRequest) -> Re
 }
 
 async fn stop_before_start(context: &Context, request: &ResourceRequest) -> Result<(), AgentError> {
-    let ResourceRequest { group, resource, kind, .. } = request;
+    let ResourceRequest { group, resource, .. } = request;
     let (group, server) = (&context.current_name(group), context.me());
-    // Only the key promises that a check tests the local instance, unless it is that of a unit or a daemon's agent.
-    let is_daemon = kind.has_agent() && kind.isolation() == AtLeaseEnd::Freeze;
-    let is_local_check =
-        is_daemon || kind.type_name() == SYSTEMD || on_stray(&context.state(), group, resource).is_some();
+    let is_local_check = config_of(&context.state(), group, resource).is_some_and(has_local_probe);
     context.until_resumed().await;
     let stopped = context.ports.agent.stop_unmanaged(request).await;
     let object = format!("resource/{group}/{resource}");

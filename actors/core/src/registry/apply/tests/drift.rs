@@ -5,10 +5,12 @@ use crate::{
     config::{CheckConfig, FenceConfig, FenceKind, OnStray, TypedConfig, Value},
     group::{
         foreign_mounts::awaited_scans,
-        strays::{PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes, possible_local_strays},
+        strays::{
+            PROBE_INTERVAL, ProbeJob, StraySearch, awaits_probes, early_probe_timeout, possible_local_strays,
+        },
     },
     placement::plan::{Input, decide},
-    registry::drift::Drift,
+    registry::drift::{Drift, DriftUpdate},
     time::Timestamp,
 };
 
@@ -154,20 +156,39 @@ fn a_stray_blocks_the_start_and_alerts_until_it_is_gone() {
 }
 
 #[test]
-fn a_new_owner_first_looks_for_reported_strays_and_those_with_a_local_probe() {
-    let looks_for =
-        |momo: &Momo, owner: &str| possible_local_strays(&momo.cluster.state, &web(), &owner.into());
-    let app = [ResourceName::from("app")];
+fn a_new_owner_first_looks_for_strays_and_waits_briefly_for_a_check_that_may_not_be_local() {
+    let looks_for = |momo: &Momo, owner: &str| -> Vec<(String, u64)> {
+        let (state, owner) = (&momo.cluster.state, &owner.into());
+        let seconds = |name| early_probe_timeout(state, &web(), name, owner).as_secs();
+        possible_local_strays(state, &web(), owner)
+            .iter()
+            .map(|name| (name.to_string(), seconds(name)))
+            .collect()
+    };
+    let app = |seconds| vec![("app".to_owned(), seconds)];
     let mut momo = Momo::new(None);
+    assert_eq!(looks_for(&momo, "momo"), [], "nothing starts before it");
+    let unprobed = ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(vec!["start".into()])));
+    momo.cluster.configure_web(|web| drop(web.resources.insert("other".into(), unprobed)));
     momo.run_on_kiki();
     assert!(momo.probes(true));
-    assert_eq!(looks_for(&momo, "momo"), [], "its check may connect to the group's address");
-    momo.after(PROBE_INTERVAL, Some(false));
-    momo.after(PROBE_INTERVAL, Some(true));
-    assert_eq!((looks_for(&momo, "momo"), looks_for(&momo, "lala")), (app.to_vec(), Vec::new()));
+    assert_eq!(looks_for(&momo, "momo"), app(1), "its check may connect to the group's address");
+    let changes = vec![(web(), "app".into(), Some(Drift::Stray))];
+    let update = DriftUpdate { probed: momo.cluster.state.revision, unprobed: [].into(), changes };
+    momo.cluster.ok(Command::ReportDrift { server: "momo".into(), update });
+    assert_eq!((looks_for(&momo, "momo"), looks_for(&momo, "lala")), (app(5), app(1)));
 
-    assert_eq!(looks_for(&Momo::new(Some(OnStray::Report)), "momo"), app);
+    assert_eq!(looks_for(&Momo::new(Some(OnStray::Report)), "momo"), app(5));
     assert_eq!(looks_for(&Momo::new(Some(OnStray::Ignore)), "momo"), []);
+}
+
+#[test]
+fn a_stray_is_stopped_before_the_stray_that_it_depends_on() {
+    let mut momo = Momo::new(None);
+    let user = ResourceConfig { depends_on: Some(vec!["app".into()]), ..checked(None) };
+    momo.cluster.configure_web(|web| drop(web.resources.insert("user".into(), user)));
+    let strays = possible_local_strays(&momo.cluster.state, &web(), &"momo".into());
+    assert_eq!(strays, ["user", "app"].map(ResourceName::from));
 }
 
 #[test]
