@@ -162,11 +162,14 @@ fn check_cardinality(given: &ValidationContext<'_>) -> Option<Fault> {
     })
 }
 
-/// A systemd service cannot be left frozen or running once the guard has killed the node.
+/// The guard freezes a unit only while the node runs, and the other policies outlast the node.
 fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
     given.group.on_quorum_loss.spares_programs().then(|| Fault {
         attribute: "unit",
-        message: format!("{} can only be stopped when its server has lost its lease", given.name),
+        message: format!(
+            "{} is a systemd unit, which can only be isolated or stopped at lease expiry",
+            given.name
+        ),
         found: "`on_quorum_loss` of its group, which asks for something else".to_owned(),
         expected: "on_quorum_loss = \"isolate\", which is the default, or \"stop\"".to_owned(),
         remedy: "remove `on_quorum_loss` from the group, or give the service a group of its own".to_owned(),

@@ -171,8 +171,11 @@ fn r43_a_unit_is_frozen_unless_its_owner_has_found_an_obstacle() {
     let actions =
         |state: &State| ["forced", "unit"].map(|resource| policy(state).action(&name("web", resource)));
     assert_eq!(actions(&state), [Freeze, Stop], "its owner may be an older version");
+    let obstacle =
+        |state: &State| state.freeze_obstacle(&"kiki".into(), &"unit".into(), &typed("systemd", &[]).kind);
+    assert_eq!(obstacle(&state), Some(units::FreezeObstacle::FeatureLevel));
     state.level = Some(item(Level::QUORUM_SHUTDOWN));
-    assert_eq!(actions(&state), [Freeze, Freeze]);
+    assert_eq!((actions(&state), obstacle(&state)), ([Freeze, Freeze], None));
 
     let report = |state: &mut State, server: &str, obstacle| {
         let found = BTreeMap::from(["forced", "unit"].map(|resource| (resource.into(), obstacle)));

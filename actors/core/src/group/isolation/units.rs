@@ -30,6 +30,8 @@ pub enum FreezeObstacle {
     Watchdog,
     /// That guard would let the frozen unit block systemd.
     OlderGuard,
+    /// Its owner may be a version that freezes no unit by default.
+    FeatureLevel,
 }
 
 /// What decides whether an active unit can be frozen, besides the properties in [`Unit`].
@@ -45,7 +47,8 @@ pub struct UnitTraits {
 }
 
 impl FreezeObstacle {
-    const ALL: [Self; 5] =
+    /// Those that a server reports.
+    const REPORTED: [Self; 5] =
         [Self::NoDaemon, Self::Container, Self::Delegation, Self::Watchdog, Self::OlderGuard];
 
     /// The obstacle of an active unit, if it has one.
@@ -68,6 +71,7 @@ impl FreezeObstacle {
             Self::Delegation => "delegation",
             Self::Watchdog => "watchdog",
             Self::OlderGuard => "older-guard",
+            Self::FeatureLevel => "feature-level",
         }
     }
 }
@@ -93,6 +97,7 @@ impl fmt::Display for FreezeObstacle {
             Self::Delegation => "its unit manages its own cgroups (Delegate=)",
             Self::Watchdog => "its unit has a watchdog (WatchdogSec=)",
             Self::OlderGuard => "an older guard runs; restart the tasuki service",
+            Self::FeatureLevel => "the cluster is below feature level 30",
         })
     }
 }
@@ -106,8 +111,9 @@ impl State {
         resource: &ResourceName,
         kind: &ResourceKind,
     ) -> Option<FreezeObstacle> {
-        let word = is_decided_by_properties(kind).then(|| self.recorded_obstacle(server, resource))??;
-        FreezeObstacle::ALL.into_iter().find(|obstacle| obstacle.word() == word)
+        let word = is_decided_by_properties(kind).then(|| self.recorded_obstacle(server, resource))?;
+        let reported = FreezeObstacle::REPORTED.into_iter().find(|obstacle| Some(obstacle.word()) == word);
+        reported.or((self.level() < Level::QUORUM_SHUTDOWN).then_some(FreezeObstacle::FeatureLevel))
     }
 
     /// The next command that brings the registry up to date with what a server has `found` about its active units.
