@@ -54,16 +54,25 @@ TimeoutStopSec=15min
 const EXPORT: &str = "[Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=/bin/touch /run/exported
+ExecStart=/bin/sh -c 'touch /run/exported; [ ! -e /run/start-hangs ] || sleep 1d'
 ExecStop=/bin/rm /run/exported
 ";
 const CONTAINER: &str = "[Service]
 RemainAfterExit=yes
 ExecStart=/usr/local/bin/docker run
-ExecStop=/usr/local/bin/docker stop
+Environment='NAME=my app'
+ExecStop=/usr/local/bin/docker stop ${NAME} '%N 100%%'
 ";
-const CLIENT: &str = "#!/bin/sh
-case $1 in run) touch /run/contained; exec sleep 1d ;; stop) sleep 0.3; rm /run/contained ;; esac
+/// Its first `stop` outlasts the guard's budget by far.
+const CLIENT: &str = r#"#!/bin/sh
+case $1,$2,$3 in
+run,,) touch /run/contained; exec sleep 1d ;;
+"stop,my app,container 100%") mkdir /run/stopped-once && sleep 5; rm /run/contained ;;
+esac
+"#;
+/// Notes whether its dependent runs before it has started.
+const WATCHED: &str = "WatchdogSec=1h
+ExecStartPre=/bin/sh -c 'touch /run/began; sleep 0.5; [ ! /run/user.writes -nt /run/began ] || touch /run/user-was-early'
 ";
 
 /// `None` after reporting a skip.
@@ -82,7 +91,7 @@ fn form_cluster(site: &Site, groups: &str) {
 fn r43_a_unit_rides_through_frozen_and_blocks_neither_systemd_nor_a_shutdown() {
     let Some(site) = boot() else { return };
     for server in ["kiki", "lala"] {
-        for (unit, more) in [("db", ""), ("watched", "WatchdogSec=1h"), ("user", "")] {
+        for (unit, more) in [("db", ""), ("watched", WATCHED), ("user", "")] {
             site.on(server).write(&format!("/etc/systemd/system/{unit}.service"), &format!("{WRITER}{more}"));
         }
         site.on(server).write("/etc/systemd/system/export.service", EXPORT);
@@ -117,10 +126,16 @@ fn r43_a_unit_rides_through_frozen_and_blocks_neither_systemd_nor_a_shutdown() {
     kiki.until("the work outside is back", || kiki.is("ls /run/exported /run/contained"));
     let after = pids();
     assert_eq!([0, 1, 2].map(|unit| before[unit] == after[unit]), [true, false, true]);
+    assert!(!kiki.is("test -e /run/user-was-early"));
     kiki.until("the alert", || shows("alert list", "killed container, export, watched"));
     kiki.sh("systemctl reload db; test -e /run/db.reloaded").unwrap();
 
+    kiki.sh("touch /run/start-hangs; systemctl restart --no-block export").unwrap();
+    kiki.until("the start hangs", || {
+        kiki.is("systemctl show -P SubState export | grep -x start && ls /run/exported")
+    });
     cut_off();
+    kiki.until("the unfinished start is undone", || kiki.is("[ ! -e /run/exported ]"));
     kiki.sh("timeout 60 systemctl stop db").unwrap();
     assert!(!writes("user"));
     kiki.sh("timeout 60 systemctl stop tasuki").unwrap();

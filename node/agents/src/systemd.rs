@@ -8,6 +8,7 @@ mod connection;
 mod drop_in;
 mod freezing;
 mod stop;
+mod stop_command;
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +41,7 @@ use tokio::{
 use self::{
     bus::{Bus, UnitStatus, Verb},
     connection::BusError,
-    drop_in::{AfterKill, AtShutdown, DropIns},
+    drop_in::{AtShutdown, DropIns},
     freezing::{Observer, Obstacles},
 };
 use super::{Agent, Name, record_error, unsupported_type};
@@ -186,13 +187,17 @@ impl Services {
     /// Writes the unit's drop-in, and reloads systemd if necessary. Returns the unit as it is then.
     async fn write_drop_in(
         &self,
-        unit: &str,
+        before: &UnitStatus,
         at_shutdown: AtShutdown,
-        after_kill: AfterKill,
     ) -> Result<UnitStatus, AgentError> {
-        let replaced = self.drop_ins.write(unit, at_shutdown, after_kill).map_err(|error| {
-            failed("TSK-1341", format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()))
-        })?;
+        let unit = &before.unit.id;
+        let replaced =
+            self.drop_ins.write(unit, at_shutdown, before.commands_after_failure()).map_err(|error| {
+                failed(
+                    "TSK-1341",
+                    format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()),
+                )
+            })?;
         // systemd unloads an inactive unit that nothing refers to, and then reads its files without a reload.
         let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
         if !replaced && !seen.is_stale && self.drop_ins.is_among(unit, &seen.drop_ins) {
@@ -215,9 +220,7 @@ impl Services {
                  ordering with `systemctl edit --full {unit}`"
             )
         }));
-        let is_client = FreezeObstacle::of(&seen.unit, seen.traits) == Some(FreezeObstacle::Container);
-        let after_kill = if is_client { AfterKill::Stops } else { AfterKill::Fails };
-        if self.write_drop_in(unit, at_shutdown, after_kill).await?.restarts {
+        if self.write_drop_in(seen, at_shutdown).await?.restarts {
             let why = format!(
                 "another drop-in overrides {}, so systemd would restart {unit} after the guard has killed it; \
                  find it with `systemctl cat {unit}`, and remove its `Restart=` and `RestartForceExitStatus=`",
@@ -419,7 +422,12 @@ impl Agent for Services {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        self.release(group, resource, Instant::now() + CLEANUP_TIMEOUT, &mut Vec::new()).await
+        let mut remarks = Vec::new();
+        let released = self.release(group, resource, Instant::now() + CLEANUP_TIMEOUT, &mut remarks).await;
+        for remark in remarks {
+            tracing::warn!(%group, %resource, "{remark}");
+        }
+        released
     }
 
     async fn unfit(&self, typed: &TypedConfig) -> Vec<String> {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tasuki_core::{
-    group::isolation::units::UnitTraits,
+    group::isolation::units::{UnitTraits, outlives_its_processes},
     types::unit::{Activity, Unit},
 };
 use tokio::{
@@ -20,7 +20,10 @@ use tokio::{
 };
 use zbus::{ObjectPath, OwnedObjectPath, OwnedVariant};
 
-use super::connection::{BusError, Connection, Method};
+use super::{
+    connection::{BusError, Connection, Method},
+    stop_command::{SHELL_NAME, StopCommand},
+};
 
 const SYSTEMD: &str = "org.freedesktop.systemd1";
 const ROOT: &str = "/org/freedesktop/systemd1";
@@ -48,9 +51,12 @@ const RELOAD_DELAY: Duration = Duration::from_millis(20);
 const MAX_UNITS_SEARCHED: usize = 200;
 /// The properties that list the units that start a unit.
 const STARTED_BY_PROPERTIES: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
-/// The properties that list a service's start and stop commands.
-const COMMAND_PROPERTIES: [&str; 5] =
-    ["ExecStartPre", "ExecStart", "ExecStartPost", "ExecStop", "ExecStopPost"];
+/// The properties that list a service's start commands.
+const START_PROPERTIES: [&str; 3] = ["ExecStartPre", "ExecStart", "ExecStartPost"];
+
+/// A command with its last run: program, arguments, whether it may fail, four timestamps, pid, and the `si_code` and
+/// `si_status` of its exit.
+type CommandRun = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
 /// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +90,17 @@ pub(super) struct UnitStatus {
     pub(super) started_at: Duration,
     /// The units that it is ordered after.
     pub(super) after: Vec<String>,
+    /// Its `ExecStop=` lines.
+    stop_commands: Vec<StopCommand>,
+    /// One of [`Self::commands_after_failure`] has run since the last start, and has failed.
+    pub(super) has_failed_to_stop: bool,
+}
+
+impl UnitStatus {
+    /// The stop commands that must run even if the unit fails, because the end of its processes does not end its work.
+    pub(super) fn commands_after_failure(&self) -> &[StopCommand] {
+        if outlives_its_processes(&self.unit) { &self.stop_commands } else { &[] }
+    }
 }
 
 /// A client that connects on demand.
@@ -141,8 +158,15 @@ impl Bus {
         let mut own = self.properties(&path, SERVICE).await?;
         let (_, load_error): (String, String) = common.get("LoadError");
         // The program is a command's first field.
-        let commands = COMMAND_PROPERTIES.iter().flat_map(|of| own.get::<Vec<(String,)>>(of));
-        let programs = commands.map(|(program,)| program).collect();
+        let start_commands = START_PROPERTIES.iter().flat_map(|of| own.get::<Vec<(String,)>>(of));
+        let mut programs: Vec<String> = start_commands.map(|(program,)| program).collect();
+        let stop_commands = own.stop_commands();
+        let last_commands: Vec<CommandRun> = own.get("ExecStopPost");
+        programs.extend(stop_commands.iter().filter_map(|command| command.words.first().cloned()));
+        programs.extend(last_commands.iter().map(|(program, ..)| program.clone()));
+        let has_failed_to_stop = last_commands
+            .iter()
+            .any(|(_, words, .., status)| *status != 0 && words.iter().any(|word| word == SHELL_NAME));
         let (codes, signals): (Vec<i32>, Vec<i32>) = own.get("RestartForceExitStatus");
         let restart: Option<String> = own.find("Restart");
         let mut traits = UnitTraits::default();
@@ -175,6 +199,8 @@ impl Bus {
             started_by: common.started_by(),
             started_at: common.time("InactiveExitTimestamp").unwrap_or_default(),
             after: common.get("After"),
+            stop_commands,
+            has_failed_to_stop,
         })
     }
 
@@ -425,6 +451,19 @@ impl Properties {
 
     fn started_by(&mut self) -> Vec<String> {
         STARTED_BY_PROPERTIES.iter().flat_map(|of| self.get::<Vec<String>>(of)).collect()
+    }
+
+    fn stop_commands(&mut self) -> Vec<StopCommand> {
+        let commands: Vec<(String, Vec<String>, bool)> = self.get("ExecStop");
+        // Older versions of systemd lack this property.
+        let extended: Vec<(String, Vec<String>, Vec<String>)> = self.get("ExecStopEx");
+        let mut flags = extended.into_iter().map(|(.., flags)| flags);
+        let commands = commands.into_iter().map(|(program, arguments, may_fail)| StopCommand {
+            words: std::iter::once(program).chain(arguments.into_iter().skip(1)).collect(),
+            may_fail,
+            flags: flags.next().unwrap_or_default(),
+        });
+        commands.collect()
     }
 
     /// `None` for infinity.

@@ -10,6 +10,8 @@ use std::{
 
 use tasuki_core::types::OWN_UNIT;
 
+use super::stop_command::StopCommand;
+
 /// Drop-ins apply in the order of their names, so this one overrides the `override.conf` of `systemctl edit`.
 const FILE: &str = "zz-tasuki.conf";
 /// The name that earlier versions used.
@@ -23,15 +25,6 @@ pub(super) enum AtShutdown {
     /// No ordering, so that a stopping Tasuki can stop it. With the ordering, each stop would wait for the
     /// other.
     Goes,
-}
-
-/// What systemd does after the service's main process was killed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AfterKill {
-    /// Its default: the unit has failed, and `ExecStop=` is left out.
-    Fails,
-    /// It runs `ExecStop=`, which ends the container that the process was a client of.
-    Stops,
 }
 
 #[derive(Clone, Debug)]
@@ -84,15 +77,15 @@ impl DropIns {
         modified.duration_since(UNIX_EPOCH).ok()
     }
 
-    /// Returns whether it replaced another version of the drop-in.
+    /// Returns whether it replaced another version of the drop-in. systemd runs `after_failure` if the unit fails.
     pub(super) fn write(
         &self,
         unit: &str,
         at_shutdown: AtShutdown,
-        after_kill: AfterKill,
+        after_failure: &[StopCommand],
     ) -> io::Result<bool> {
         let [path, former] = self.paths(unit);
-        let text = render(at_shutdown, after_kill, &self.permit);
+        let text = render(at_shutdown, after_failure, &self.permit);
         let there = fs::read(&path).ok();
         let differs = there.as_deref() != Some(text.as_bytes());
         if differs {
@@ -128,16 +121,16 @@ fn remove_if_there(path: &Path) -> io::Result<bool> {
 }
 
 /// Disables systemd's own restarts, which would compete with the cluster's and ignore the lease.
-fn render(at_shutdown: AtShutdown, after_kill: AfterKill, permit: &Path) -> String {
+fn render(at_shutdown: AtShutdown, after_failure: &[StopCommand], permit: &Path) -> String {
     let ordering = match at_shutdown {
         AtShutdown::Waits => format!("Before={OWN_UNIT}\n"),
         AtShutdown::Goes => String::new(),
     };
-    let clean_exits = if after_kill == AfterKill::Stops { "SuccessExitStatus=SIGKILL\n" } else { "" };
+    let stop_commands: String = after_failure.iter().map(StopCommand::after_failure).collect();
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
          [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n\
-         [Service]\nRestart=no\nRestartForceExitStatus=\n{clean_exits}",
+         [Service]\nRestart=no\nRestartForceExitStatus=\n{stop_commands}",
         // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
@@ -153,13 +146,13 @@ mod tests {
     fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
         let dir = tempfile::tempdir().unwrap();
         let drop_ins = DropIns::new(dir.path().to_owned(), "/run/50%".into());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits, AfterKill::Fails).unwrap());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits, AfterKill::Fails).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, &[]).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, &[]).unwrap());
         let path = dir.path().join("a.service.d/zz-tasuki.conf");
         assert!(fs::read_to_string(&path).unwrap().contains("Before=tasuki.service\n"));
         assert!(fs::read_to_string(&path).unwrap().contains("AssertPathExists=/run/50%%\n"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
-        assert!(drop_ins.write("a.service", AtShutdown::Goes, AfterKill::Fails).unwrap());
+        assert!(drop_ins.write("a.service", AtShutdown::Goes, &[]).unwrap());
         let text = fs::read_to_string(&path).unwrap();
         assert!(!text.contains("Before=") && text.contains("Restart=no\n"), "{text}");
         fs::write(path.with_file_name("other.conf"), "").unwrap();

@@ -76,6 +76,10 @@ impl Services {
         seen: &UnitStatus,
     ) -> Result<(), AgentError> {
         let ResourceRequest { group, resource, epoch, .. } = request;
+        // The status must not promise a freeze while the unit is still starting.
+        if let Some(obstacle) = FreezeObstacle::of(&seen.unit, seen.traits) {
+            self.obstacles.lock().insert(resource.clone(), Some(obstacle));
+        }
         let recorded = if outlives_its_processes(&seen.unit) {
             let may_freeze = service_config(request)?.text("isolation") == "freeze"
                 || FreezeObstacle::of(&seen.unit, UnitTraits::default()).is_none();

@@ -68,6 +68,8 @@ pub(super) struct Unit {
     pub(super) after: Vec<&'static str>,
     /// The program of its ExecStart=.
     pub(super) program: &'static str,
+    /// The last argument of its ExecStopPost=, and that command's exit code.
+    pub(super) last_command: (&'static str, i32),
     /// When it was started, in microseconds since the Unix epoch.
     pub(super) started_at: u64,
     /// No other unit refers to it, so it is unloaded while it is inactive.
@@ -90,6 +92,7 @@ impl Default for Unit {
             before: Vec::new(),
             after: Vec::new(),
             program: "/usr/sbin/daemon",
+            last_command: ("", 0),
             started_at: 0,
             is_collected: false,
             jobs: Jobs::default(),
@@ -419,7 +422,12 @@ impl Answering {
             let forced: Vec<i32> =
                 last("RestartForceExitStatus=").and_then(|code| code.parse().ok()).into_iter().collect();
             let command = (unit.program.to_owned(), vec![unit.program.to_owned()], false);
+            let (argument, code) = unit.last_command;
+            let last_run =
+                (unit.program, vec![argument], true, 1_u64, 1_u64, 2_u64, 2_u64, 99_u32, 1_i32, code);
             return BTreeMap::from([
+                ("ExecStop", Variant::new(vec![(unit.program, vec!["name", "halt"], false, 0_u64)])),
+                ("ExecStopPost", Variant::new(vec![last_run])),
                 ("Restart", last("Restart=").unwrap_or("always").to_owned().into()),
                 ("RestartForceExitStatus", Variant::new((forced, Vec::<i32>::new()))),
                 ("ExecStart", Variant::new(vec![command])),

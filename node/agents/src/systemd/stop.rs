@@ -20,7 +20,7 @@ use super::{
     Services,
     bus::{UnitStatus, Verb},
     bus_error,
-    drop_in::{AfterKill, AtShutdown},
+    drop_in::AtShutdown,
 };
 use crate::{mounted::failed, record_error};
 
@@ -49,7 +49,7 @@ impl Services {
         self.obstacles.lock().remove(resource);
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         self.halt(&held, until, remarks).await?;
-        if let Err(error) = self.forget(&held.unit).await {
+        if let Err(error) = self.forget(&held.unit, remarks).await {
             let path = self.drop_ins.path(&held.unit);
             remarks.push(format!("systemd may still be using {}: {error}", path.display()));
         }
@@ -123,7 +123,7 @@ impl Services {
                 Err(error) if !error.is_no_such_unit() => Err(bus_error(error)),
                 _ => Ok(()),
             },
-            result = self.unblock_at_shutdown(unit, until) => result.map(|never| match never {}),
+            result = self.unblock_at_shutdown(&seen, until) => result.map(|never| match never {}),
         }
     }
 
@@ -165,23 +165,32 @@ impl Services {
     ///
     /// A unit such as `docker.service` is ordered before Tasuki through `tasuki-dependencies.target` too. That ordering
     /// cannot be lifted, so a stop that has not begun after a while ignores all ordering.
-    async fn unblock_at_shutdown(&self, unit: &str, until: Instant) -> Result<Infallible, AgentError> {
+    async fn unblock_at_shutdown(&self, seen: &UnitStatus, until: Instant) -> Result<Infallible, AgentError> {
+        let unit = &seen.unit.id;
         if self.drop_ins.written_at(unit).is_some() {
             while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {
                 sleep(SHUTDOWN_POLL_INTERVAL).await;
             }
-            self.write_drop_in(unit, AtShutdown::Goes, AfterKill::Fails).await?;
+            self.write_drop_in(seen, AtShutdown::Goes).await?;
             sleep(ORDERING_GRACE.min(until.duration_since(Instant::now()) / 2)).await;
-            if self.bus.read_state(unit).await.is_ok_and(|seen| seen.unit.active == "active") {
+            if self.bus.read_state(unit).await.is_ok_and(|now| now.unit.active == "active") {
                 self.bus.stop_out_of_order(unit).await.map_err(bus_error)?;
             }
         }
         pending().await
     }
 
-    async fn forget(&self, unit: &str) -> Result<(), String> {
+    /// Removes the drop-in of a unit that has stopped.
+    async fn forget(&self, unit: &str, remarks: &mut Vec<String>) -> Result<(), String> {
         self.drop_ins.remove(unit).map_err(|error| error.to_string())?;
         let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
+        // Only a warning: many stop commands fail if there is nothing left to stop.
+        if seen.has_failed_to_stop {
+            remarks.push(format!(
+                "TSK-1344: a stop command of {unit} failed, so its container or other work may still be active \
+                 on this server; see `journalctl -u {unit}`"
+            ));
+        }
         if self.drop_ins.is_among(unit, &seen.drop_ins) {
             self.bus.reload().await.map_err(|error| error.to_string())?;
         }

@@ -86,6 +86,29 @@ async fn r10_it_is_written_down_and_kept_from_starting_by_itself_before_it_start
 }
 
 #[tokio::test]
+async fn r47_only_a_unit_that_outlives_its_processes_is_stopped_after_a_failure() {
+    for (program, is_repeated) in [("/usr/bin/docker", true), ("/usr/sbin/daemon", false)] {
+        let Some(bench) = bench(Unit { program, ..Unit::default() }).await else { return };
+        bench.services.start(&make_request(&[]), &mut Vec::new()).await.unwrap();
+        let drop_in = bench.systemd.in_effect(UNIT);
+        assert_eq!(drop_in.contains(&format!(r#" "{program}" "halt""#)), is_repeated, "{drop_in}");
+    }
+}
+
+#[tokio::test]
+async fn a_stop_command_that_fails_after_a_failure_is_a_warning() {
+    let repeated = stop_command::SHELL_NAME;
+    for (last_command, warnings) in [((repeated, 1), 1), ((repeated, 0), 0), (("the unit's own", 1), 0)] {
+        let Some(bench) = bench(Unit { last_command, ..Unit::default() }).await else { return };
+        let (request, mut remarks) = (make_request(&[]), Vec::new());
+        bench.services.start(&request, &mut remarks).await.unwrap();
+        bench.services.stop(&request, &mut remarks).await.unwrap();
+        assert_eq!(remarks.len(), warnings, "{last_command:?}: {remarks:?}");
+        assert!(remarks.iter().all(|remark| remark.contains("may still be active")), "{remarks:?}");
+    }
+}
+
+#[tokio::test]
 async fn its_job_may_end_early_late_untold_or_be_asked_for_twice() {
     for jobs in [Jobs::AtOnce, Jobs::Late, Jobs::Untold, Jobs::FirstUnanswered] {
         let Some(bench) = bench(Unit { jobs, ..Unit::default() }).await else { return };
