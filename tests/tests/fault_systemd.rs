@@ -54,20 +54,23 @@ TimeoutStopSec=15min
 const EXPORT: &str = "[Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=/bin/sh -c 'touch /run/exported; [ ! -e /run/start-hangs ] || sleep 1d'
-ExecStop=/bin/rm /run/exported
+SuccessExitStatus=SIGTERM
+ExecStart=/bin/sh -c 'touch /run/exported; [ ! -e /run/start-hangs ] || exec sleep 1d'
+ExecStop=/bin/mv /run/exported /run/unexported
 ";
 const CONTAINER: &str = "[Service]
 RemainAfterExit=yes
 ExecStart=/usr/local/bin/docker run
 Environment='NAME=my app'
 ExecStop=/usr/local/bin/docker stop ${NAME} '%N 100%%'
+ExecStopPost=/usr/local/bin/docker rm
 ";
-/// Its first `stop` outlasts the guard's budget by far.
+/// Its first `stop` outlasts the guard's budget by far, and its `rm` fails while the container runs.
 const CLIENT: &str = r#"#!/bin/sh
 case $1,$2,$3 in
-run,,) touch /run/contained; exec sleep 1d ;;
-"stop,my app,container 100%") mkdir /run/stopped-once && sleep 5; rm /run/contained ;;
+run,,) touch /run/contained; trap "exit 143" TERM; sleep 1d & wait ;;
+"stop,my app,container 100%") mkdir /run/stopped-once && sleep 5; echo stop >>/run/calls; rm /run/contained ;;
+rm,,) echo rm >>/run/calls; [ ! -e /run/contained ] ;;
 esac
 "#;
 /// Notes whether its dependent runs before it has started.
@@ -130,10 +133,20 @@ fn r43_a_unit_rides_through_frozen_and_blocks_neither_systemd_nor_a_shutdown() {
     kiki.until("the alert", || shows("alert list", "killed container, export, watched"));
     kiki.sh("systemctl reload db; test -e /run/db.reloaded").unwrap();
 
+    kiki.sh("systemctl restart container").unwrap();
+    assert_eq!(
+        kiki.sh("xargs </run/calls").unwrap().trim(),
+        "stop rm stop rm",
+        "once for each end of the unit"
+    );
+
     kiki.sh("touch /run/start-hangs; systemctl restart --no-block export").unwrap();
-    kiki.until("the start hangs", || {
-        kiki.is("systemctl show -P SubState export | grep -x start && ls /run/exported")
-    });
+    let start_hangs = || kiki.is("systemctl show -P SubState export | grep -x start && ls /run/exported");
+    kiki.until("the start hangs", start_hangs);
+    // systemd counts this interrupted start as a success.
+    kiki.sh("rm /run/unexported; systemctl restart --no-block export").unwrap();
+    kiki.until("the interrupted start is undone", || kiki.is("ls /run/unexported"));
+    kiki.until("the next start hangs", start_hangs);
     cut_off();
     kiki.until("the unfinished start is undone", || kiki.is("[ ! -e /run/exported ]"));
     kiki.sh("timeout 60 systemctl stop db").unwrap();

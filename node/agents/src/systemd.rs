@@ -192,7 +192,7 @@ impl Services {
     ) -> Result<UnitStatus, AgentError> {
         let unit = &before.unit.id;
         let replaced =
-            self.drop_ins.write(unit, at_shutdown, before.commands_after_failure()).map_err(|error| {
+            self.drop_ins.write(unit, at_shutdown, before.commands_to_ensure()).map_err(|error| {
                 failed(
                     "TSK-1341",
                     format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()),
@@ -311,6 +311,7 @@ impl Agent for Services {
         if let Some(why) = seen.unit.unfit() {
             return Err(failed("TSK-1342", why));
         }
+        remarks.extend(stop::failed_stop_warning(&seen));
         remarks.extend(seen.unit.umbrella().map(|why| format!("TSK-1342: {why}")));
         let unit = &seen.unit.id;
         if self.read_record(&request.group, &request.resource)?.is_none_or(|held| held.unit != *unit) {

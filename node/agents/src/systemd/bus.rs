@@ -22,7 +22,7 @@ use zbus::{ObjectPath, OwnedObjectPath, OwnedVariant};
 
 use super::{
     connection::{BusError, Connection, Method},
-    stop_command::{SHELL_NAME, StopCommand},
+    stop_command::{StopCommand, StopCommands, is_added},
 };
 
 const SYSTEMD: &str = "org.freedesktop.systemd1";
@@ -90,16 +90,15 @@ pub(super) struct UnitStatus {
     pub(super) started_at: Duration,
     /// The units that it is ordered after.
     pub(super) after: Vec<String>,
-    /// Its `ExecStop=` lines.
-    stop_commands: Vec<StopCommand>,
-    /// One of [`Self::commands_after_failure`] has run since the last start, and has failed.
+    stop_commands: StopCommands,
+    /// One of [`Self::commands_to_ensure`] was repeated since the last start, and has failed.
     pub(super) has_failed_to_stop: bool,
 }
 
 impl UnitStatus {
-    /// The stop commands that must run even if the unit fails, because the end of its processes does not end its work.
-    pub(super) fn commands_after_failure(&self) -> &[StopCommand] {
-        if outlives_its_processes(&self.unit) { &self.stop_commands } else { &[] }
+    /// The stop commands that must run however the unit ends, because the end of its processes does not end its work.
+    pub(super) fn commands_to_ensure(&self) -> Option<&StopCommands> {
+        outlives_its_processes(&self.unit).then_some(&self.stop_commands)
     }
 }
 
@@ -160,13 +159,9 @@ impl Bus {
         // The program is a command's first field.
         let start_commands = START_PROPERTIES.iter().flat_map(|of| own.get::<Vec<(String,)>>(of));
         let mut programs: Vec<String> = start_commands.map(|(program,)| program).collect();
-        let stop_commands = own.stop_commands();
-        let last_commands: Vec<CommandRun> = own.get("ExecStopPost");
-        programs.extend(stop_commands.iter().filter_map(|command| command.words.first().cloned()));
-        programs.extend(last_commands.iter().map(|(program, ..)| program.clone()));
-        let has_failed_to_stop = last_commands
-            .iter()
-            .any(|(_, words, .., status)| *status != 0 && words.iter().any(|word| word == SHELL_NAME));
+        let (stop, _) = own.commands("ExecStop");
+        let (stop_post, has_failed_to_stop) = own.commands("ExecStopPost");
+        programs.extend(stop.iter().chain(&stop_post).map(|command| command.program.clone()));
         let (codes, signals): (Vec<i32>, Vec<i32>) = own.get("RestartForceExitStatus");
         let restart: Option<String> = own.find("Restart");
         let mut traits = UnitTraits::default();
@@ -199,7 +194,7 @@ impl Bus {
             started_by: common.started_by(),
             started_at: common.time("InactiveExitTimestamp").unwrap_or_default(),
             after: common.get("After"),
-            stop_commands,
+            stop_commands: StopCommands { stop, stop_post },
             has_failed_to_stop,
         })
     }
@@ -453,17 +448,20 @@ impl Properties {
         STARTED_BY_PROPERTIES.iter().flat_map(|of| self.get::<Vec<String>>(of)).collect()
     }
 
-    fn stop_commands(&mut self) -> Vec<StopCommand> {
-        let commands: Vec<(String, Vec<String>, bool)> = self.get("ExecStop");
+    /// The unit's own commands in a list, and whether one that the drop-in adds to that list has failed.
+    fn commands(&mut self, list: &str) -> (Vec<StopCommand>, bool) {
+        let runs: Vec<CommandRun> = self.get(list);
+        let has_failed = runs.iter().any(|(_, arguments, .., status)| is_added(arguments) && *status != 0);
         // Older versions of systemd lack this property.
-        let extended: Vec<(String, Vec<String>, Vec<String>)> = self.get("ExecStopEx");
+        let extended: Vec<(String, Vec<String>, Vec<String>)> = self.get(&format!("{list}Ex"));
         let mut flags = extended.into_iter().map(|(.., flags)| flags);
-        let commands = commands.into_iter().map(|(program, arguments, may_fail)| StopCommand {
-            words: std::iter::once(program).chain(arguments.into_iter().skip(1)).collect(),
+        let commands = runs.into_iter().map(|(program, arguments, may_fail, ..)| StopCommand {
+            program,
+            arguments,
             may_fail,
-            flags: flags.next().unwrap_or_default(),
+            flags: flags.next(),
         });
-        commands.collect()
+        (commands.filter(|command| !is_added(&command.arguments)).collect(), has_failed)
     }
 
     /// `None` for infinity.

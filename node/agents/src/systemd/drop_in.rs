@@ -10,12 +10,14 @@ use std::{
 
 use tasuki_core::types::OWN_UNIT;
 
-use super::stop_command::StopCommand;
+use super::stop_command::StopCommands;
 
 /// Drop-ins apply in the order of their names, so this one overrides the `override.conf` of `systemctl edit`.
 const FILE: &str = "zz-tasuki.conf";
 /// The name that earlier versions used.
 const FORMER_FILE: &str = "50-tasuki.conf";
+/// Says which invocation of the unit has run its `ExecStop=`. It is beside the drop-in, where every user can read it.
+const STOP_MARKER: &str = "tasuki-stopped";
 
 /// The service's ordering at system shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +79,16 @@ impl DropIns {
         modified.duration_since(UNIX_EPOCH).ok()
     }
 
-    /// Returns whether it replaced another version of the drop-in. systemd runs `after_failure` if the unit fails.
+    /// Returns whether it replaced another version of the drop-in. It has systemd run `ensured` however the unit ends.
     pub(super) fn write(
         &self,
         unit: &str,
         at_shutdown: AtShutdown,
-        after_failure: &[StopCommand],
+        ensured: Option<&StopCommands>,
     ) -> io::Result<bool> {
         let [path, former] = self.paths(unit);
-        let text = render(at_shutdown, after_failure, &self.permit);
+        let stop_settings = ensured.map(|commands| commands.settings(&path.with_file_name(STOP_MARKER)));
+        let text = render(at_shutdown, &self.permit) + &stop_settings.unwrap_or_default();
         let there = fs::read(&path).ok();
         let differs = there.as_deref() != Some(text.as_bytes());
         if differs {
@@ -105,6 +108,7 @@ impl DropIns {
         for path in self.paths(unit) {
             remove_if_there(&path)?;
         }
+        remove_if_there(&self.path(unit).with_file_name(STOP_MARKER))?;
         // The directory may hold other drop-ins.
         let _stays_with_what_is_in_it = self.path(unit).parent().map(fs::remove_dir);
         Ok(())
@@ -121,16 +125,15 @@ fn remove_if_there(path: &Path) -> io::Result<bool> {
 }
 
 /// Disables systemd's own restarts, which would compete with the cluster's and ignore the lease.
-fn render(at_shutdown: AtShutdown, after_failure: &[StopCommand], permit: &Path) -> String {
+fn render(at_shutdown: AtShutdown, permit: &Path) -> String {
     let ordering = match at_shutdown {
         AtShutdown::Waits => format!("Before={OWN_UNIT}\n"),
         AtShutdown::Goes => String::new(),
     };
-    let stop_commands: String = after_failure.iter().map(StopCommand::after_failure).collect();
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
          [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n\
-         [Service]\nRestart=no\nRestartForceExitStatus=\n{stop_commands}",
+         [Service]\nRestart=no\nRestartForceExitStatus=\n",
         // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
@@ -146,13 +149,13 @@ mod tests {
     fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
         let dir = tempfile::tempdir().unwrap();
         let drop_ins = DropIns::new(dir.path().to_owned(), "/run/50%".into());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits, &[]).unwrap());
-        assert!(!drop_ins.write("a.service", AtShutdown::Waits, &[]).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, None).unwrap());
+        assert!(!drop_ins.write("a.service", AtShutdown::Waits, None).unwrap());
         let path = dir.path().join("a.service.d/zz-tasuki.conf");
         assert!(fs::read_to_string(&path).unwrap().contains("Before=tasuki.service\n"));
         assert!(fs::read_to_string(&path).unwrap().contains("AssertPathExists=/run/50%%\n"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
-        assert!(drop_ins.write("a.service", AtShutdown::Goes, &[]).unwrap());
+        assert!(drop_ins.write("a.service", AtShutdown::Goes, None).unwrap());
         let text = fs::read_to_string(&path).unwrap();
         assert!(!text.contains("Before=") && text.contains("Restart=no\n"), "{text}");
         fs::write(path.with_file_name("other.conf"), "").unwrap();

@@ -423,11 +423,23 @@ impl Answering {
                 last("RestartForceExitStatus=").and_then(|code| code.parse().ok()).into_iter().collect();
             let command = (unit.program.to_owned(), vec![unit.program.to_owned()], false);
             let (argument, code) = unit.last_command;
-            let last_run =
-                (unit.program, vec![argument], true, 1_u64, 1_u64, 2_u64, 2_u64, 99_u32, 1_i32, code);
+            let run = |arguments, code: i32| {
+                Variant::new(vec![(
+                    unit.program,
+                    arguments,
+                    false,
+                    1_u64,
+                    1_u64,
+                    2_u64,
+                    2_u64,
+                    99_u32,
+                    1_i32,
+                    code,
+                )])
+            };
             return BTreeMap::from([
-                ("ExecStop", Variant::new(vec![(unit.program, vec!["name", "halt"], false, 0_u64)])),
-                ("ExecStopPost", Variant::new(vec![last_run])),
+                ("ExecStop", run(vec!["name", "halt"], 0)),
+                ("ExecStopPost", run(vec![argument], code)),
                 ("Restart", last("Restart=").unwrap_or("always").to_owned().into()),
                 ("RestartForceExitStatus", Variant::new((forced, Vec::<i32>::new()))),
                 ("ExecStart", Variant::new(vec![command])),

@@ -184,16 +184,21 @@ impl Services {
     async fn forget(&self, unit: &str, remarks: &mut Vec<String>) -> Result<(), String> {
         self.drop_ins.remove(unit).map_err(|error| error.to_string())?;
         let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
-        // Only a warning: many stop commands fail if there is nothing left to stop.
-        if seen.has_failed_to_stop {
-            remarks.push(format!(
-                "TSK-1344: a stop command of {unit} failed, so its container or other work may still be active \
-                 on this server; see `journalctl -u {unit}`"
-            ));
-        }
+        remarks.extend(failed_stop_warning(&seen));
         if self.drop_ins.is_among(unit, &seen.drop_ins) {
             self.bus.reload().await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
+}
+
+/// Only a warning, because many stop commands fail if there is nothing left to stop.
+pub(super) fn failed_stop_warning(seen: &UnitStatus) -> Option<String> {
+    let unit = &seen.unit.id;
+    seen.has_failed_to_stop.then(|| {
+        format!(
+            "TSK-1344: a stop command of {unit} failed, so its container or other work may still be active on this \
+             server; see `journalctl -u {unit}`"
+        )
+    })
 }

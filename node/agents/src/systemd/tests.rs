@@ -86,7 +86,7 @@ async fn r10_it_is_written_down_and_kept_from_starting_by_itself_before_it_start
 }
 
 #[tokio::test]
-async fn r47_only_a_unit_that_outlives_its_processes_is_stopped_after_a_failure() {
+async fn r47_only_a_unit_that_outlives_its_processes_has_its_stop_commands_repeated() {
     for (program, is_repeated) in [("/usr/bin/docker", true), ("/usr/sbin/daemon", false)] {
         let Some(bench) = bench(Unit { program, ..Unit::default() }).await else { return };
         bench.services.start(&make_request(&[]), &mut Vec::new()).await.unwrap();
@@ -96,9 +96,9 @@ async fn r47_only_a_unit_that_outlives_its_processes_is_stopped_after_a_failure(
 }
 
 #[tokio::test]
-async fn a_stop_command_that_fails_after_a_failure_is_a_warning() {
+async fn a_repeated_stop_command_that_has_failed_is_a_warning_at_a_start_and_at_a_stop() {
     let repeated = stop_command::SHELL_NAME;
-    for (last_command, warnings) in [((repeated, 1), 1), ((repeated, 0), 0), (("the unit's own", 1), 0)] {
+    for (last_command, warnings) in [((repeated, 1), 2), ((repeated, 0), 0), (("the unit's own", 1), 0)] {
         let Some(bench) = bench(Unit { last_command, ..Unit::default() }).await else { return };
         let (request, mut remarks) = (make_request(&[]), Vec::new());
         bench.services.start(&request, &mut remarks).await.unwrap();
