@@ -1,4 +1,4 @@
-//! Detects existing content on an area by its signature, as `blkid` does.
+//! Detects the commonest content on an area by its signature. [`describe_content`](super::describe_content) also asks `blkid`.
 
 use std::{fmt, io};
 

@@ -8,7 +8,7 @@
 //! | [`occupant`] | detects devices that are in use, or must not be used for a volume |
 //! | [`direct`] | direct I/O, and its aligned buffers |
 //! | `discard` | discards on drives that have no command to write zeroes |
-//! | [`content`] | detects existing content, such as a file system |
+//! | [`content`], `blkid` | detect existing content, such as a file system |
 //! | [`superblock`] | a replica's identity and state |
 //! | [`binding`] | the identity and the sampled checksums of the data area |
 //! | [`management`] | the management area: superblock, activity log and dirty maps |
@@ -20,6 +20,7 @@
 
 pub mod area;
 pub mod binding;
+mod blkid;
 mod block;
 pub mod content;
 pub mod direct;
@@ -34,6 +35,7 @@ pub mod superblock;
 
 pub use self::{
     area::{Area, Fault},
+    blkid::describe_content,
     content::Content,
     error::AreaError,
     file_area::FileArea,

@@ -185,6 +185,16 @@ async fn the_first_start_makes_a_file_system_and_later_ones_keep_it() {
 }
 
 #[tokio::test]
+async fn a_signature_that_only_blkid_knows_is_not_formatted() {
+    let Some(bench) = bench() else { return };
+    // The magic number of F2FS, with version 1.0, for which blkid checks nothing else.
+    let area = fs::File::options().write(true).open(&bench.config.data).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&area, b"\x10\x20\xf5\xf2\x01\0\0\0", 1024).unwrap();
+    let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err().to_string();
+    assert!(error.contains("TSK-1811") && error.contains("a file system (f2fs)"), "{error}");
+}
+
+#[tokio::test]
 async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     let Some(bench) = bench() else { return };
     run("mkfs.ext4", &["-q", "-F", bench.config.data.to_str().unwrap()]);
@@ -207,7 +217,7 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
     bench.disks.stop(&make_request(&config), &config).await.1.unwrap();
     let found = filesystem::found(&config.data).unwrap().unwrap();
-    assert_eq!(found.file_system(), Some("ext2"));
+    assert_eq!(found, "a file system (ext2)");
 }
 
 /// A shell in the mount that ignores SIGTERM.

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_storage::volume::{Area, Content};
+use tasuki_storage::volume::{Area, describe_content};
 use tokio::process::Command;
 
 /// Maximum characters of a program's output that are shown.
@@ -18,9 +18,9 @@ const MAX_OUTPUT_CHARS: usize = 600;
 
 /// The recognised content of a device or file; `None` also for a missing file. It only reads, even if another
 /// process has the device open.
-pub fn found(path: &Path) -> io::Result<Option<Content>> {
+pub fn found(path: &Path) -> io::Result<Option<String>> {
     match File::open(path) {
-        Ok(file) => Content::of(&Reading::new(file, path)?),
+        Ok(file) => describe_content(&Reading::new(file, path)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -8,8 +8,9 @@ use tasuki_core::mirror::{
     evidence::{Examination, Unproven},
 };
 use tasuki_storage::volume::{
-    Area, Content, Management, Superblock,
+    Area, Management, Superblock,
     binding::{checksum, identity_of, is_blank},
+    describe_content,
 };
 
 use super::areas::area_error;
@@ -110,7 +111,7 @@ fn check_binding(
     let is_new_path = binding.path.is_some_and(|old| old != path_hash(data));
     let looks_foreign = || match is_newcomer || is_displaced && !is_new_path {
         true => has_data(),
-        false => Content::of(data).map(|content| content.is_some()).map_err(read_error),
+        false => describe_content(data).map(|content| content.is_some()).map_err(read_error),
     };
     // Zeroes tell no drive from another.
     let is_unknown = found.significant == 0 && (found.is_anonymous || !found.has_same_identity);

@@ -1,0 +1,70 @@
+//! Asks `blkid` for the signatures that [`Content`] does not know, such as those of ZFS, F2FS and bcache.
+
+use std::{
+    io,
+    path::Path,
+    process::{Command, Output, Stdio},
+};
+
+use super::{Area, Content};
+
+/// The second is for a `PATH` without the administrator's directories.
+const PROGRAMS: [&str; 2] = ["blkid", "/sbin/blkid"];
+/// The exit code of `blkid -p` for an area with several signatures.
+const AMBIVALENT: i32 = 8;
+
+/// Describes the content that would be lost if the area were overwritten. `None` if it has no signature that [`Content`]
+/// or `blkid` knows. A server without `blkid` relies on [`Content`] alone.
+///
+/// # Errors
+/// If the area cannot be read, or `blkid` is installed and cannot be run.
+pub fn describe_content(area: &dyn Area) -> io::Result<Option<String>> {
+    if let Some(content) = Content::of(area)? {
+        return Ok(Some(content.to_string()));
+    }
+    Ok(probe(area.place())?
+        .and_then(|output| describe(output.status.code(), &String::from_utf8_lossy(&output.stdout))))
+}
+
+fn probe(path: &Path) -> io::Result<Option<Output>> {
+    for program in PROGRAMS {
+        let mut command = Command::new(program);
+        match command.args(["-p", "-o", "export", "--"]).arg(path).stdin(Stdio::null()).output() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            output => return output.map(Some),
+        }
+    }
+    Ok(None)
+}
+
+/// `blkid` succeeds for a blank partition too, with the `PART_ENTRY_` keys that describe its place.
+fn describe(exit_code: Option<i32>, output: &str) -> Option<String> {
+    let value = |key: &str| output.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+    match (value("TYPE"), value("PTTYPE")) {
+        (Some(kind), _) if value("USAGE") == Some("filesystem") => Some(format!("a file system ({kind})")),
+        (Some(kind), _) => Some(format!("data of the type {kind}")),
+        (None, Some(kind)) => Some(format!("a partition table ({kind})")),
+        (None, None) => {
+            (exit_code == Some(AMBIVALENT)).then(|| "several signatures, which `wipefs` lists".to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_signature_counts_but_a_blank_partition_does_not() {
+        for (exit_code, output, expected) in [
+            (0, "DEVNAME=/dev/sdb\nSEC_TYPE=x\nTYPE=f2fs\nUSAGE=filesystem\n", Some("a file system (f2fs)")),
+            (0, "DEVNAME=/dev/sdb\nTYPE=bcache\nUSAGE=other\n", Some("data of the type bcache")),
+            (0, "DEVNAME=/dev/sdb\nPTTYPE=sun\n", Some("a partition table (sun)")),
+            (8, "", Some("several signatures, which `wipefs` lists")),
+            (0, "DEVNAME=/dev/sdb1\nPART_ENTRY_SCHEME=dos\nPART_ENTRY_TYPE=0x83\n", None),
+            (2, "", None),
+        ] {
+            assert_eq!(describe(Some(exit_code), output).as_deref(), expected, "{output}");
+        }
+    }
+}
