@@ -99,6 +99,8 @@ fn corruption_is_reported_until_it_is_repaired_from_a_named_replica_and_a_hung_d
     fixture.corrupt(first, "alpha");
     fixture.verify_finds("alpha");
     fixture.repair_needs_a_source(first, "alpha");
+    let (is_moved, text) = done(stage.said(0, &["server", "standby", NAMES[first]]));
+    assert!(!is_moved && text.contains("would read different data") && text.contains("--force"), "{text}");
     done(stage.told(stage.cluster.move_to(second)));
     done(stage.await_good(2));
     fixture.await_reported("alpha");

@@ -24,6 +24,7 @@ use crate::{
     registry::{
         Command, Key, Level,
         command::Charge,
+        mirror::volumes_of,
         roles::score_name,
         state::{
             ClusterMode, FailedResource, FailureKind, GroupReport, GroupState, Presence, ServerMode,
@@ -274,10 +275,19 @@ impl<'b, 'a> Releases<'b, 'a> {
                 return self.release_for_rule(unit, owner, rule_move);
             }
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
-            if let Some(release) = better.filter(|_| !self.board.stops_unit_in_maintenance(unit)) {
+            let is_harmless =
+                || !self.board.stops_unit_in_maintenance(unit) && !self.has_differing_replicas(config);
+            if let Some(release) = better.filter(|_| is_harmless()) {
                 self.release(unit, 0, release);
             }
         }
+    }
+
+    /// Whether a verification has found that the unit would read different data on another server.
+    fn has_differing_replicas(&self, config: &GroupConfig) -> bool {
+        let volumes = &self.board.snapshot.state.volumes;
+        volumes_of(config)
+            .any(|name| volumes.get(&name).is_some_and(|item| !item.value.differences().is_empty()))
     }
 
     /// Moves a unit for its requirements or its health, together with the units tied to it.

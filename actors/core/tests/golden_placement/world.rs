@@ -195,6 +195,12 @@ impl World {
                 let (server, epoch) = self.opened(volume);
                 self.volume(volume, VolumeCommand::UpToDate { server, epoch, copy: copy.into() });
             }
+            ["verify", volume, result @ ("differs" | "equal")] => {
+                self.raise_level();
+                let (server, epoch) = self.opened(volume);
+                let different = if result == "differs" { vec![(0, 4096)] } else { Vec::new() };
+                self.volume(volume, VolumeCommand::Verified { server, epoch, different, complete: true });
+            }
             ["close", volume] => {
                 let (server, epoch) = self.opened(volume);
                 self.volume(volume, VolumeCommand::Close { server, epoch });

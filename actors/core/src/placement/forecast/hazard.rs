@@ -1,7 +1,7 @@
 //! The consequences of a command that an operator has to accept explicitly.
 
 use crate::{
-    ids::{GroupName, ServerName},
+    ids::{GroupName, ServerName, VolumeName},
     placement::constraint::Rejection,
     wording::{Worded, Wording, display_stable, sentence},
 };
@@ -47,6 +47,12 @@ pub enum Hazard {
         server: ServerName,
         rejection: Rejection,
     },
+    /// A group would change to another replica of a disk whose replicas are known to differ.
+    ReplicasDiffer {
+        group: GroupName,
+        server: ServerName,
+        volume: VolumeName,
+    },
 }
 
 display_stable!(Hazard);
@@ -78,6 +84,15 @@ impl Worded for Hazard {
             }
             Self::ShutdownWaits { server } => {
                 sentence!(wording, "the shutdown of {server} would wait for groups that do not stop", server)
+            }
+            Self::ReplicasDiffer { group, server, volume } => {
+                sentence!(
+                    wording,
+                    "{group} would read different data on {server}, because the replicas of {volume} differ (TSK-1911)",
+                    group,
+                    server,
+                    volume
+                )
             }
             Self::Rejected { group, server, rejection } => {
                 sentence!(

@@ -1,5 +1,5 @@
 //! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
-//! it does not name, or miss its aim?
+//! it does not name, move a group to a replica that is known to differ, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -167,6 +167,7 @@ impl<'a> Trial<'a> {
             _ => self.missed_aims(),
         };
         let mut side_effects = self.side_effects();
+        side_effects.extend(self.moves_to_differing_replicas());
         if hazards.is_empty() && side_effects.is_empty() {
             return hazards;
         }
@@ -179,6 +180,7 @@ impl<'a> Trial<'a> {
         side_effects.retain(|hazard| match hazard {
             Hazard::Stops { group, .. } => baseline.online.contains_key(group),
             Hazard::Restarts { group, .. } => !interrupted.contains(group),
+            Hazard::ReplicasDiffer { group, server, .. } => baseline.online.get(group) != Some(server),
             _ => true,
         });
         if side_effects.is_empty() && self.shuts_down_idle_cluster(&baseline) {
@@ -225,6 +227,23 @@ impl<'a> Trial<'a> {
             (!is_expected).then(|| Hazard::Restarts { group: group.clone(), server })
         });
         stops.chain(restarts).collect()
+    }
+
+    /// The groups that would leave the replica that they used last, although it differs from the next and is still available.
+    fn moves_to_differing_replicas(&self) -> impl Iterator<Item = Hazard> {
+        let state = &self.snapshot.state;
+        let differing = state.volumes.iter().filter(|(_, item)| !item.value.differences().is_empty());
+        differing.filter_map(|(name, item)| {
+            let volume = &item.value;
+            let (from, to) = (volume.opened_by.as_ref()?, self.end.online.get(&volume.group)?);
+            let could_stay =
+                volume.good.contains(from) && state.presence(from).is_some_and(|presence| presence.up);
+            (from != to && could_stay).then(|| Hazard::ReplicasDiffer {
+                group: volume.group.clone(),
+                server: to.clone(),
+                volume: name.clone(),
+            })
+        })
     }
 
     /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.
