@@ -155,6 +155,31 @@ fn r43_a_unit_rides_through_frozen_and_blocks_neither_systemd_nor_a_shutdown() {
     kiki.until("nothing is left", || !kiki.is("systemctl is-active user"));
 }
 
+#[test]
+fn r47_a_frozen_unit_runs_no_stop_command_that_could_reach_the_new_owner() {
+    const GROUP: &str = r#"
+[[group]]
+name = "shop"
+servers = ["kiki", "lala"]
+failback = "manual"
+resource = [{ name = "db", type = "systemd", unit = "db.service" }]
+"#;
+    const STOP: &str = "RemainAfterExit=yes\nExecStop=/bin/touch /run/stop-has-run\n";
+    let Some(site) = boot() else { return };
+    for server in ["kiki", "lala"] {
+        site.on(server).write("/etc/systemd/system/db.service", &format!("{WRITER}{STOP}"));
+    }
+    form_cluster(&site, GROUP);
+    let (kiki, lala) = (site.on("kiki"), site.on("lala"));
+    kiki.until("db runs", || kiki.is("systemctl is-active db && tasuki status | grep 'server? yes'"));
+    kiki.sh("ip link set public down; ip link set interconnect down").unwrap();
+    lala.until("the takeover", || lala.is("systemctl is-active db"));
+    kiki.sh("ip link set public up; ip link set interconnect up").unwrap();
+    kiki.until("the unit is released", || kiki.is("[ ! -e /run/systemd/system/db.service.d ]"));
+    assert!(!kiki.is("test -e /run/stop-has-run"));
+    lala.sh("tasuki group stop shop; test -e /run/stop-has-run").unwrap();
+}
+
 fn has_pam_systemd() -> bool {
     std::fs::read_to_string("/etc/pam.d/common-session").is_ok_and(|it| it.contains("pam_systemd"))
         && Path::new("/usr/bin/dbus-daemon").exists()

@@ -189,10 +189,13 @@ impl Services {
         &self,
         before: &UnitStatus,
         at_shutdown: AtShutdown,
+        is_never_frozen: bool,
     ) -> Result<UnitStatus, AgentError> {
         let unit = &before.unit.id;
-        let replaced =
-            self.drop_ins.write(unit, at_shutdown, before.commands_to_ensure()).map_err(|error| {
+        let replaced = self
+            .drop_ins
+            .write(unit, at_shutdown, before.commands_to_ensure(is_never_frozen))
+            .map_err(|error| {
                 failed(
                     "TSK-1341",
                     format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()),
@@ -208,7 +211,12 @@ impl Services {
     }
 
     /// Puts the drop-in into effect, and checks that nothing overrides it.
-    async fn take_control(&self, seen: &UnitStatus, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn take_control(
+        &self,
+        request: &ResourceRequest,
+        seen: &UnitStatus,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
         let unit = &seen.unit.id;
         // systemd breaks an ordering cycle by dropping a job of its choice, which may be Tasuki's stop.
         let cycle = self.bus.first_after(OWN_UNIT, &seen.after).await.map_err(bus_error)?;
@@ -220,7 +228,8 @@ impl Services {
                  ordering with `systemctl edit --full {unit}`"
             )
         }));
-        if self.write_drop_in(seen, at_shutdown).await?.restarts {
+        let is_never_frozen = service_config(request)?.text("isolation") == "stop";
+        if self.write_drop_in(seen, at_shutdown, is_never_frozen).await?.restarts {
             let why = format!(
                 "another drop-in overrides {}, so systemd would restart {unit} after the guard has killed it; \
                  find it with `systemctl cat {unit}`, and remove its `Restart=` and `RestartForceExitStatus=`",
@@ -262,7 +271,7 @@ impl Services {
         };
         let held = record(self.locate(seen).await?)?;
         self.record_stop(request, &held, seen)?;
-        self.take_control(seen, remarks).await?;
+        self.take_control(request, seen, remarks).await?;
         self.permit_starts(remarks).await?;
         let result = self.bus.run_job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
         let now = self.bus.read_state(unit).await.map_err(bus_error)?;
@@ -361,7 +370,7 @@ impl Agent for Services {
                 // An earlier version has started it, with a drop-in that others can override.
                 let path = self.drop_ins.path(&held.unit).display().to_string();
                 if !seen.drop_ins.contains(&path)
-                    && let Err(error) = self.take_control(&seen, &mut Vec::new()).await
+                    && let Err(error) = self.take_control(request, &seen, &mut Vec::new()).await
                 {
                     tracing::warn!(resource = %request.resource, %error, "systemd may restart the adopted service");
                 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tasuki_core::{
-    group::isolation::units::{UnitTraits, outlives_its_processes},
+    group::isolation::units::{UnitTraits, must_repeat_stop},
     types::unit::{Activity, Unit},
 };
 use tokio::{
@@ -97,8 +97,8 @@ pub(super) struct UnitStatus {
 
 impl UnitStatus {
     /// The stop commands that must run however the unit ends, because the end of its processes does not end its work.
-    pub(super) fn commands_to_ensure(&self) -> Option<&StopCommands> {
-        outlives_its_processes(&self.unit).then_some(&self.stop_commands)
+    pub(super) fn commands_to_ensure(&self, is_never_frozen: bool) -> Option<&StopCommands> {
+        must_repeat_stop(&self.unit, self.traits, is_never_frozen).then_some(&self.stop_commands)
     }
 }
 

@@ -171,7 +171,7 @@ impl Services {
             while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {
                 sleep(SHUTDOWN_POLL_INTERVAL).await;
             }
-            self.write_drop_in(seen, AtShutdown::Goes).await?;
+            self.write_drop_in(seen, AtShutdown::Goes, true).await?; // a unit that is being stopped is not frozen
             sleep(ORDERING_GRACE.min(until.duration_since(Instant::now()) / 2)).await;
             if self.bus.read_state(unit).await.is_ok_and(|now| now.unit.active == "active") {
                 self.bus.stop_out_of_order(unit).await.map_err(bus_error)?;

@@ -82,6 +82,15 @@ pub fn outlives_its_processes(unit: &Unit) -> bool {
     unit.remains || controls_container(unit)
 }
 
+/// R47: whether a unit's stop commands must run even after a kill or a crash. `is_never_frozen` is its `isolation = "stop"`.
+///
+/// A unit that can be frozen is killed only when its group is lost. A command that connects to the virtual IP would then
+/// stop the new owner's service.
+#[must_use]
+pub fn must_repeat_stop(unit: &Unit, traits: UnitTraits, is_never_frozen: bool) -> bool {
+    outlives_its_processes(unit) && (is_never_frozen || FreezeObstacle::of(unit, traits).is_some())
+}
+
 fn controls_container(unit: &Unit) -> bool {
     unit.programs
         .iter()
