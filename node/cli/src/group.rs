@@ -64,7 +64,7 @@ pub enum GroupVerb {
         /// Server to move it to (default: the next allowed one)
         #[arg(long, value_name = "SERVER")]
         to: Option<String>,
-        /// Proceed even if this stops dependent groups or resources, or would not end on that server
+        /// Proceed even if this stops dependent groups or resources, would not end on that server, or would use a replica that is known to differ
         #[arg(long)]
         force: bool,
         /// Reason to record in the history

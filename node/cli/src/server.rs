@@ -44,7 +44,7 @@ pub enum ServerVerb {
         /// Resume automatically after this time, like 30m or 2h (default: until `tasuki server resume`)
         #[arg(long = "for", value_name = "SPAN", value_parser = span)]
         lasts: Option<Duration>,
-        /// Also stop groups that can run nowhere else, and those that others depend on
+        /// Also stop groups that can run nowhere else or that others depend on, and move groups whose replicas differ
         #[arg(long)]
         force: bool,
         /// Reason to record in the history

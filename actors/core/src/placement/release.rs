@@ -285,9 +285,8 @@ impl<'b, 'a> Releases<'b, 'a> {
 
     /// Whether a verification has found that the unit would read different data on another server.
     fn has_differing_replicas(&self, config: &GroupConfig) -> bool {
-        let volumes = &self.board.snapshot.state.volumes;
-        volumes_of(config)
-            .any(|name| volumes.get(&name).is_some_and(|item| !item.value.differences().is_empty()))
+        let mut differing = self.board.snapshot.state.differing_volumes();
+        differing.any(|(name, _)| volumes_of(config).any(|own| own == *name))
     }
 
     /// Moves a unit for its requirements or its health, together with the units tied to it.

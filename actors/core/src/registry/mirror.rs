@@ -40,6 +40,12 @@ impl State {
             || offline_source(self, volume).is_some_and(|(source, _)| volume.owner.as_ref() == Some(source))
     }
 
+    /// The volumes in whose replicas a verification has found differences that are not repaired.
+    pub fn differing_volumes(&self) -> impl Iterator<Item = (&VolumeName, &Volume)> {
+        let volumes = self.volumes.iter().map(|(name, item)| (name, &item.value));
+        volumes.filter(|(_, volume)| !volume.differences().is_empty())
+    }
+
     /// Whether that server still owns the group. A crashed owner loses it when it is declared dead (R13).
     pub(super) fn is_open_on_owner(&self, volume: &Volume) -> bool {
         let group = self.groups.get(&volume.group);

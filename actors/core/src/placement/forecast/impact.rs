@@ -232,9 +232,7 @@ impl<'a> Trial<'a> {
     /// The groups that would leave the replica that they used last, although it differs from the next and is still available.
     fn moves_to_differing_replicas(&self) -> impl Iterator<Item = Hazard> {
         let state = &self.snapshot.state;
-        let differing = state.volumes.iter().filter(|(_, item)| !item.value.differences().is_empty());
-        differing.filter_map(|(name, item)| {
-            let volume = &item.value;
+        state.differing_volumes().filter_map(|(name, volume)| {
             let (from, to) = (volume.opened_by.as_ref()?, self.end.online.get(&volume.group)?);
             let could_stay =
                 volume.good.contains(from) && state.presence(from).is_some_and(|presence| presence.up);
