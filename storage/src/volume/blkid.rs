@@ -10,20 +10,30 @@ use super::{Area, Content};
 
 /// The second is for a `PATH` without the administrator's directories.
 const PROGRAMS: [&str; 2] = ["blkid", "/sbin/blkid"];
-/// The exit code of `blkid -p` for an area with several signatures.
+/// The exit codes of `blkid -p` for an area without a signature, and for one with several.
+const NOTHING_FOUND: i32 = 2;
 const AMBIVALENT: i32 = 8;
 
 /// Describes the content that would be lost if the area were overwritten. `None` if it has no signature that [`Content`]
 /// or `blkid` knows. A server without `blkid` relies on [`Content`] alone.
 ///
 /// # Errors
-/// If the area cannot be read, or `blkid` is installed and cannot be run.
+/// If the area cannot be read, or `blkid` is installed and fails.
 pub fn describe_content(area: &dyn Area) -> io::Result<Option<String>> {
     if let Some(content) = Content::of(area)? {
         return Ok(Some(content.to_string()));
     }
-    Ok(probe(area.place())?
-        .and_then(|output| describe(output.status.code(), &String::from_utf8_lossy(&output.stdout))))
+    let Some(output) = probe(area.place())? else { return Ok(None) };
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    if !has_examined(output.status.code(), &complaint) {
+        return Err(io::Error::other(format!("blkid has failed ({}): {}", output.status, complaint.trim())));
+    }
+    Ok(describe(output.status.code(), &String::from_utf8_lossy(&output.stdout)))
+}
+
+/// `blkid` has the same exit code for an area without a signature and for one that it cannot open.
+fn has_examined(exit_code: Option<i32>, complaint: &str) -> bool {
+    matches!(exit_code, Some(0 | AMBIVALENT)) || exit_code == Some(NOTHING_FOUND) && complaint.is_empty()
 }
 
 fn probe(path: &Path) -> io::Result<Option<Output>> {
@@ -53,6 +63,15 @@ fn describe(exit_code: Option<i32>, output: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_blkid_that_fails_or_is_killed_has_not_found_the_area_blank() {
+        assert!(
+            has_examined(Some(2), "") && has_examined(Some(0), "") && has_examined(Some(8), "ambivalent")
+        );
+        assert!(!has_examined(Some(2), "blkid: error: /dev/sdb: Permission denied"));
+        assert!(!has_examined(Some(4), "") && !has_examined(None, ""));
+    }
 
     #[test]
     fn every_signature_counts_but_a_blank_partition_does_not() {
