@@ -3,7 +3,9 @@
 //! checker must then find a violation. Each model's head comment says what it leaves out.
 
 pub mod awaited;
+pub mod bad_blocks;
 pub mod boots;
+pub mod changed_device;
 pub mod complete_server;
 pub mod consistency;
 pub mod containment;

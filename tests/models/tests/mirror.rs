@@ -114,6 +114,41 @@ fn r51_a_group_keeps_or_regains_a_complete_server() {
 }
 
 #[test]
+fn r50_an_incomplete_copy_neither_serves_nor_overwrites_in_place_of_a_complete_replica() {
+    use tasuki_models::changed_device::{Copies, Rules};
+    let with = |change: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        change(&mut rules);
+        let walk = tasuki_models::walk::walk("changed devices", Copies(rules), 10_000);
+        (walk.broken.map(|(what, _)| what), walk.never.is_empty())
+    };
+    assert_eq!(with(|_| ()), (None, true));
+    assert_eq!(with(|rules| rules.waits_for_peer = false).0, Some("an unchanged replica is preferred"));
+    assert_eq!(with(|rules| rules.gives_way = false).0, Some("an unchanged replica is preferred"));
+    assert_eq!(
+        with(|rules| rules.resyncs_changed_peer = false).0,
+        Some("an unchanged primary ends the doubt")
+    );
+    assert_eq!(with(|rules| rules.spares_peer = false).0, Some("no complete replica is destroyed"));
+}
+
+#[test]
+fn r57_a_bad_block_never_reads_as_older_data() {
+    use tasuki_models::bad_blocks::{BadBlock, Rules};
+    let with = |change: fn(&mut Rules)| {
+        let mut rules = Rules::ALL;
+        change(&mut rules);
+        let walk = tasuki_models::walk::walk("bad blocks", BadBlock(rules), 10_000);
+        (walk.broken.map(|(what, _)| what), walk.never.is_empty())
+    };
+    let stale = Some("a read fails or has the last write");
+    assert_eq!(with(|_| ()), (None, true));
+    assert_eq!(with(|rules| rules.checks_dirty_map = false).0, stale);
+    assert_eq!(with(|rules| rules.marks_lost = false).0, stale);
+    assert_eq!(with(|rules| rules.stores_mark = false).0, stale);
+}
+
+#[test]
 fn r50_a_restored_replica_is_never_the_source_and_no_crash_looks_like_a_restore() {
     use tasuki_models::rollback::{Restores, Rules};
     let with = |change: fn(&mut Rules)| {
