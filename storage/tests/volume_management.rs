@@ -59,6 +59,26 @@ fn block(area: &MemoryArea, at: u64) -> Vec<u8> {
     block
 }
 
+/// With names of 40 characters, three replicas, a volume of 64 TiB, and every list full.
+#[test]
+fn r57_a_superblock_has_room_for_the_lost_blocks() {
+    let server = |letter: &str| ServerName::new(letter.repeat(40));
+    let (_, management) = made();
+    management.set_peers(&[server("b"), server("c")].into()).unwrap();
+    let stored = management.store(|superblock| {
+        (superblock.owner.server, superblock.owner.volume) = (server("a"), "v".repeat(40).as_str().into());
+        (100_000..100_100).for_each(|number| superblock.history.step(Generation(number), &server("a")));
+        superblock.fail(&"x".repeat(1000));
+        let (binding, blocks) = (superblock.bind(), 1 << 34..);
+        (binding.identity, binding.path, binding.repaired) = (Some(u32::MAX), Some(u32::MAX), 1 << 20);
+        (binding.is_unverified, binding.is_displaced) = (true, true);
+        binding.counters = [(server("b"), 1 << 30), (server("c"), 1 << 30)].into();
+        binding.samples = blocks.clone().take(32).map(|block| (block, u32::MAX)).collect();
+        binding.lost = blocks.take(tasuki_core::mirror::bad_blocks::MAX_LOST).collect();
+    });
+    stored.unwrap();
+}
+
 #[test]
 fn stored_data_survives_reopening() {
     let (area, management) = made();

@@ -72,6 +72,70 @@ fn r52_a_sparse_mirror_stays_thin_is_snapshotted_and_moves_without_losing_its_se
 }
 
 #[test]
+fn r50_an_incomplete_copy_is_never_the_source_and_a_half_copied_replica_returns_to_its_snapshot() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(4)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    let disk = RawDisk::new(&cluster, "copied", areas.path());
+    let tasuki = |line: &str| succeeded(&cluster.tasuki(2, &line.split(' ').collect::<Vec<_>>()).unwrap());
+    let mut content = vec![7; 16 << 20];
+    (0..2).for_each(|server| fs::write(disk.data_area(server), &content).unwrap());
+    let keys = "initial_mkfs = false\nsnapshot_before_resync = true";
+    disk.push(keys).unwrap();
+    assert_eq!(disk.await_in_sync().unwrap(), 0);
+
+    // The first server's copy lacks blocks that no sample covers.
+    tasuki("group stop copied-group").unwrap();
+    content[5 << 20..7 << 20].fill(0);
+    let copy = disk.data_area(0).with_extension("new");
+    fs::write(&copy, &content).unwrap();
+    let set_resync_rate = |rate: &str| {
+        let section = disk.section(&format!("{keys}\nresync = {{ floor = \"1MiB\", ceiling = \"{rate}\" }}"));
+        let section = section.replace(&disk.data_area(0).display().to_string(), &copy.display().to_string());
+        cluster.push(0, &(cluster.config() + &section)).unwrap();
+    };
+    let await_copied_block =
+        || disk.await_status("a copied block", |_| fs::read(&copy).unwrap()[5 << 20] == 7).unwrap();
+    let force = || disk.command("force", &["--server", NAMES[0], "--confirm", "may lose data"]);
+    set_resync_rate("1MiB");
+    disk.await_status("a changed device", |status| status.to_string().contains("another device now"))
+        .unwrap();
+    assert!(force().unwrap_err().to_string().contains("may be incomplete"));
+    tasuki("group start copied-group --no-wait").unwrap();
+    assert_eq!(await_copied_block()["owner"], NAMES[1]);
+    assert!(
+        tasuki("mirror snapshot list").unwrap().contains("no snapshots"),
+        "that copy is nothing to go back to"
+    );
+    set_resync_rate("1GiB");
+    assert_eq!(disk.await_in_sync().unwrap(), 1);
+    assert!(fs::read(&copy).unwrap() == vec![7; 16 << 20]);
+
+    set_resync_rate("1MiB");
+    File::options()
+        .write(true)
+        .open(&copy)
+        .unwrap()
+        .write_all_at(&content[5 << 20..7 << 20], 5 << 20)
+        .unwrap();
+    disk.command("rebuild", &["--full", "--no-wait"]).unwrap();
+    await_copied_block();
+    tasuki("group stop copied-group").unwrap();
+    let refusal = force().unwrap_err().to_string();
+    assert!(
+        refusal.contains("inconsistent") && refusal.contains("snapshot revert copied-group"),
+        "{refusal}"
+    );
+    assert!(tasuki("mirror snapshot revert copied-group").unwrap().contains("consistent again"));
+    assert!(fs::read(&copy).unwrap() == content);
+    force().unwrap();
+}
+
+#[test]
 fn r52_raw_data_on_a_newcomer_is_kept_until_a_rebuild_names_its_server() {
     if let Some(why) = MirroredCluster::impossible() {
         return println!("skipped, because {why}");

@@ -298,7 +298,7 @@ const DESTRUCTIVE_PROGRAMS: [&str; 13] = [
 ];
 
 /// Arguments with which another program does so.
-const DESTRUCTIVE_ARGUMENTS: [&str; 12] = [
+const DESTRUCTIVE_ARGUMENTS: [&str; 13] = [
     "--accept-loss",
     "--discard",
     "--force",
@@ -310,6 +310,7 @@ const DESTRUCTIVE_ARGUMENTS: [&str; 12] = [
     "restore",
     "server remove",
     "snapshot delete",
+    "snapshot revert",
     "wipe-md",
 ];
 

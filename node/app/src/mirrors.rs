@@ -295,9 +295,7 @@ fn merged_status(
             // The server responds, but cannot use its replica.
             Some(copy) if copy.disk == DiskState::Diskless && !copy.problem.is_empty() => Colour::Red,
             Some(copy) => match Colour::of(copy.disk, link) {
-                Colour::Green if !different.is_empty() || copy.problem.starts_with("TSK-1833") => {
-                    Colour::Yellow
-                }
+                Colour::Green if !different.is_empty() || is_degraded(copy) => Colour::Yellow,
                 colour => colour,
             },
             None => Colour::Grey,
@@ -335,6 +333,11 @@ fn merged_status(
     }
 }
 
+/// Whether a replica's drive is slow, has changed, or has bad blocks.
+fn is_degraded(replica: &LocalReplica) -> bool {
+    ["TSK-1833", "TSK-1831", "TSK-1869"].iter().any(|code| replica.problem.starts_with(code))
+}
+
 /// The unrepaired differences that verifications have found. Below feature level 13, only the primary knows them.
 fn known_differences(state: &State, volume: &VolumeName, primary: Option<&LocalReplica>) -> Vec<(u64, u64)> {
     if state.level() >= Level::INTEGRITY {
@@ -346,8 +349,7 @@ fn known_differences(state: &State, volume: &VolumeName, primary: Option<&LocalR
 
 /// The disks whose replicas the registry knows to differ, with their groups.
 pub(crate) fn differing_disks(state: &State) -> impl Iterator<Item = (&VolumeName, &GroupName)> {
-    let differing = state.volumes.iter().filter(|(_, item)| !item.value.differences().is_empty());
-    differing.map(|(name, item)| (name, &item.value.group))
+    state.differing_volumes().map(|(name, volume)| (name, &volume.group))
 }
 
 /// A replica's link state: the primary's view of it if there is one, otherwise the worst of its own links.

@@ -45,6 +45,7 @@ const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("MirrorSnapshots/List", &["mirror snapshot"]),
     ("MirrorSnapshots/Export", &["mirror snapshot"]),
     ("MirrorSnapshots/Delete", &["mirror snapshot"]),
+    ("MirrorSnapshots/Revert", &["mirror snapshot"]),
     ("Registry/History", &["registry history", "history"]),
     ("Wording/Events", &["history", "alert list"]),
 ];

@@ -124,7 +124,7 @@ pub enum MirrorVerb {
         /// The server with the replica to use
         #[arg(long, value_name = "SERVER")]
         server: String,
-        /// Confirm with the words "may lose data"
+        /// Confirm with the words "may lose data", or "may be corrupt" for a replica that may be half copied
         #[arg(long, value_name = "WORDS")]
         confirm: Option<String>,
     },

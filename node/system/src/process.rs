@@ -105,6 +105,14 @@ pub fn stat(pid: i32) -> Option<Stat> {
     try_stat(pid).ok()?
 }
 
+/// Whether the process's main thread has exited. Its other threads may still be waiting in the kernel.
+pub(crate) fn has_main_thread_exited(pid: i32) -> bool {
+    let stat = procfs::read(format!("/proc/{pid}/stat"));
+    stat.is_ok_and(|text| {
+        text.rsplit_once(')').is_some_and(|(_, fields)| fields.trim_start().starts_with('Z'))
+    })
+}
+
 /// Fails for lack of descriptors or memory, which says nothing about the process.
 fn try_stat(pid: i32) -> io::Result<Option<Stat>> {
     match procfs::read(format!("/proc/{pid}/stat")) {

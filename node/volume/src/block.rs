@@ -27,7 +27,8 @@ pub enum Request {
     Flush {
         answer: oneshot::Sender<Result<(), BlockError>>,
     },
-    /// Discards a range, which then reads as zeroes.
+    /// Discards a range, which then reads as zeroes. A mirror declines a long one with [`BlockError::Invalid`] if a
+    /// drive would have to read it all. Any part of the range may keep its content then.
     Trim {
         offset: u64,
         length: u64,

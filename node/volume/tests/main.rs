@@ -9,6 +9,7 @@ mod path_common;
 mod nbd_clients;
 mod nbd_garbage;
 mod path_acknowledge;
+mod path_bad_blocks;
 mod path_beside;
 mod path_bound;
 mod path_drives;

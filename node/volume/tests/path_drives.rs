@@ -11,7 +11,10 @@ use std::{
 
 use tasuki_core::{ids::Epoch, mirror::geometry::LOG_SLOTS};
 use tasuki_storage::volume::{Area, MemoryArea, memory::Operation};
-use tasuki_volume::path::{Limits, VolumeEvent};
+use tasuki_volume::{
+    block::BlockError,
+    path::{Limits, VolumeEvent},
+};
 
 use crate::path_common::{EXTENT, Pair, SIZE, block, flush, read, run, trim, until, write};
 
@@ -176,4 +179,19 @@ fn a_flush_that_fails_after_its_stream_has_ended_fails_the_replica() {
             () = until(|| pair.up(1).volume.view().failed.is_some()) => {}
         }
     });
+}
+
+#[test]
+fn a_long_discard_is_declined_if_either_drive_would_have_to_read_it() {
+    for slow in 0..2 {
+        run(async {
+            let mut pair = Pair::new(None);
+            let handle = pair.promote(0).await;
+            write(&handle, 0, [block(1), block(2)].concat()).await.unwrap();
+            pair.hosts[slow].data.make_trims_slow();
+            assert_eq!(trim(&handle, 0, SIZE).await, Err(BlockError::Invalid));
+            trim(&handle, 0, EXTENT).await.unwrap();
+            assert!(read(&handle, 0, 8192).await.unwrap() == [block(0), block(2)].concat() && pair.equal());
+        });
+    }
 }

@@ -4,19 +4,26 @@ use std::{
     collections::BTreeSet,
     fs,
     os::unix::fs::{FileExt as _, PermissionsExt as _},
-    sync::{Arc, atomic::Ordering::SeqCst},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use tasuki_core::{config::SnapshotConfig, ids::VolumeName, mirror::DiskState};
+use tasuki_core::{
+    config::SnapshotConfig,
+    ids::VolumeName,
+    mirror::{DiskState, wire::COUNTERS},
+};
 use tasuki_storage::volume::{Area, memory::Operation};
 use tasuki_volume::{
     block::{BlockError, VolumeHandle},
     path::VolumeGroup,
 };
 
-use crate::path_common::{EXTENT, Pair, block, name, read, run, until, write};
+use crate::path_common::{EXTENT, Pair, block, flush, name, read, run, until, write};
 
 /// A log disk and a data disk, with server 0 as their primary.
 async fn group() -> ([Pair; 2], [VolumeHandle; 2]) {
@@ -179,10 +186,11 @@ fn r53_a_snapshot_that_holds_writes_back_for_half_the_peer_timeout_ends() {
         let (pair, handle) = with_snapshot(|_| ()).await;
         pair.hosts[1].data.watch(|operation| {
             if matches!(operation, Operation::Read(_, length) if length > EXTENT) {
-                std::thread::sleep(Duration::from_millis(100));
+                std::thread::sleep(Duration::from_millis(400));
             }
             Ok(())
         });
+        // The first writes to one mebibyte wait for each other.
         let scatter = |count: u64| {
             futures::future::try_join_all((0..count).map(|it| write(&handle, it << 16, block(2))))
         };
@@ -282,5 +290,78 @@ fn the_target_of_a_resync_keeps_its_moment_until_it_is_consistent() {
         pair.cable.restore();
         pair.both_good().await;
         until(|| secondary.report().snapshots.is_empty()).await;
+    });
+}
+
+#[test]
+fn a_half_copied_replica_returns_to_its_snapshot_and_a_later_resync_still_completes_it() {
+    const LATE: u64 = 8 << 20;
+    run(async {
+        let mut pair = Pair::new(None);
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
+        let before = pair.hosts[1].data.snapshot();
+        pair.cable.cut();
+        for offset in [0, LATE] {
+            write(&handle, offset, block(2)).await.unwrap();
+        }
+        // An older secondary cannot mark this block as lost, so the resync stays incomplete.
+        pair.kill(1).await;
+        pair.wires[1].newest = COUNTERS;
+        pair.boot(1);
+        configure(&pair, |config| config.before_resync = true);
+        pair.hosts[0].data.watch(|operation| match operation {
+            Operation::Read(LATE, _) => Err(std::io::Error::other("a bad sector")),
+            _ => Ok(()),
+        });
+        pair.cable.restore();
+        let (primary, secondary) = (&pair.up(0).volume, &pair.up(1).volume);
+        until(|| primary.lacks(&name(1)) == [(LATE, EXTENT)]).await;
+        assert_eq!(on_secondary(&pair), 2);
+        assert!(secondary.revert_resync().await.unwrap_err().to_string().contains("is connected"));
+
+        pair.cable.cut();
+        until(|| secondary.view().peers.is_empty()).await;
+        secondary.revert_resync().await.unwrap();
+        assert_eq!(
+            (secondary.copy().disk, pair.hosts[1].data.differs(&before)),
+            (DiskState::Consistent, None)
+        );
+
+        pair.hosts[0].data.unwatch();
+        let _exported_so_that_it_stays = secondary.snapshot_handle("before-resync").unwrap();
+        pair.cable.restore();
+        pair.both_good().await;
+        assert!(pair.equal(), "the primary had cleared the dirty bit of the first block");
+        pair.cable.cut();
+        until(|| secondary.view().peers.is_empty()).await;
+        assert!(
+            secondary.revert_resync().await.unwrap_err().to_string().contains("has finished") && pair.equal()
+        );
+    });
+}
+
+#[test]
+fn first_writes_to_distant_blocks_save_their_old_content_at_the_same_time() {
+    run(async {
+        let (pairs, handles) = group().await;
+        pairs[0].up(1).volume.take_snapshot("nightly", &both()).await.unwrap();
+        let (reads, most) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let peak = most.clone();
+        pairs[0].hosts[1].data.watch(move |operation| {
+            if matches!(operation, Operation::Read(_, length) if length > EXTENT) {
+                peak.fetch_max(reads.fetch_add(1, SeqCst) + 1, SeqCst);
+                let began = std::time::Instant::now();
+                while peak.load(SeqCst) < 4 && began.elapsed() < Duration::from_secs(5) {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                reads.fetch_sub(1, SeqCst);
+            }
+            Ok(())
+        });
+        let writes = (0..4).map(|megabyte| write(&handles[0], megabyte << 20, block(1)));
+        futures::future::try_join_all(writes).await.unwrap();
+        assert_eq!(most.load(SeqCst), 4);
     });
 }

@@ -81,6 +81,11 @@ pub trait Area: Debug + Send + Sync + 'static {
     /// As `write_at`.
     fn trim(&self, offset: u64, length: u64) -> io::Result<()>;
 
+    /// False if [`Self::trim`] must read or write the range at the drive's own speed.
+    fn trims_cheaply(&self) -> bool {
+        true
+    }
+
     /// Zeroes a range, keeping it allocated.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Binds a replica's metadata to its data area (R50).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, Metadata},
     io,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
@@ -39,12 +39,22 @@ pub struct Binding {
     /// The [write counter](tasuki_core::mirror::rollback) for each peer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub counters: BTreeMap<ServerName, u64>,
-    /// The identity has changed, and no verification has compared the whole area since.
+    /// The area is on a [changed device](tasuki_core::mirror::changed_device), and has not been compared in full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
     /// The replica counts as failed only because its path led to another drive, so it is examined again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
+    /// The numbers of the [lost blocks](tasuki_core::mirror::bad_blocks).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost: BTreeSet<u64>,
+    /// The number of unreadable blocks that were rewritten on this device.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub repaired: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Binding {

@@ -9,7 +9,7 @@
 
 use std::{
     fs::{self, File},
-    os::unix::fs::MetadataExt as _,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
 
@@ -26,22 +26,51 @@ const DRAT: u16 = 1 << 14;
 
 /// Discards a range if that is safe. A discard is only a hint, so its result does not matter.
 pub(super) fn discard(device: &File, offset: u64, length: u64) {
-    let Ok(number) = device.metadata().map(|it| it.rdev()) else { return };
-    if has_stable_discards(format!("/sys/dev/block/{}:{}", major(number), minor(number)).as_ref()) {
+    if sysfs_directory(device).is_some_and(|device| has_stable_discards(&device)) {
         // SAFETY: BLKDISCARD reads two 64-bit numbers, and keeps no pointer to them.
         let _the_caller_reads_it_back =
             unsafe { ioctl(device, Setter::<BLKDISCARD, _>::new([offset, length])) };
     }
 }
 
-/// `device` is a directory in sysfs. The legs of a software RAID could differ, so an array does not count.
-fn has_stable_discards(device: &Path) -> bool {
-    let Ok(device) = fs::canonicalize(device) else { return false };
-    let disk = if device.join("partition").exists() { device.parent().unwrap_or(&device) } else { &device };
-    let below: Vec<PathBuf> =
+/// Whether it is a block device that has no command to write zeroes.
+pub(super) fn lacks_write_zeroes(device: &File) -> bool {
+    let disk = sysfs_directory(device).and_then(|device| disk_and_below(&device));
+    let limit = disk.and_then(|(disk, _)| fs::read_to_string(disk.join("queue/write_zeroes_max_bytes")).ok());
+    limit.is_some_and(|limit| limit.trim() == "0")
+}
+
+pub(super) fn is_thin_volume(device: &File) -> bool {
+    sysfs_directory(device).is_some_and(|device| is_on_thin_pool(&device))
+}
+
+/// `None` for a regular file.
+fn sysfs_directory(device: &File) -> Option<PathBuf> {
+    let number = device.metadata().ok().filter(|it| it.file_type().is_block_device())?.rdev();
+    Some(format!("/sys/dev/block/{}:{}", major(number), minor(number)).into())
+}
+
+/// The whole disk of a device, and the devices that it is stacked on. All are directories in sysfs.
+fn disk_and_below(device: &Path) -> Option<(PathBuf, Vec<PathBuf>)> {
+    let device = fs::canonicalize(device).ok()?;
+    let disk = if device.join("partition").exists() { device.parent()?.to_owned() } else { device };
+    let below =
         fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten().map(|it| it.path()).collect();
-    let is_thin_pool =
-        |it: &Path| fs::read_to_string(it.join("dm/uuid")).is_ok_and(|id| id.trim_end().ends_with("-tpool"));
+    Some((disk, below))
+}
+
+fn is_thin_pool(device: &Path) -> bool {
+    fs::read_to_string(device.join("dm/uuid")).is_ok_and(|id| id.trim_end().ends_with("-tpool"))
+}
+
+fn is_on_thin_pool(device: &Path) -> bool {
+    let Some((_, below)) = disk_and_below(device) else { return false };
+    matches!(below.as_slice(), [one] if is_thin_pool(one) || is_on_thin_pool(one))
+}
+
+/// The legs of a software RAID could differ, so an array does not count.
+fn has_stable_discards(device: &Path) -> bool {
+    let Some((disk, below)) = disk_and_below(device) else { return false };
     match below.as_slice() {
         [one] => is_thin_pool(one) || has_stable_discards(one),
         [] if disk.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"nvme")) => true,
@@ -91,5 +120,7 @@ mod tests {
         let all = ["sda", "sdb", "nvme0n1", "linear", "unstable", "thin", "raid", "missing"];
         let stable: Vec<_> = all.into_iter().filter(|it| has_stable_discards(&sys.path().join(it))).collect();
         assert_eq!(stable, ["sda", "nvme0n1", "linear", "thin"]);
+        let thin: Vec<_> = all.into_iter().filter(|it| is_on_thin_pool(&sys.path().join(it))).collect();
+        assert_eq!(thin, ["thin"]);
     }
 }

@@ -12,7 +12,7 @@ use std::{
         unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _},
     },
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use rustix::{
@@ -23,8 +23,9 @@ use rustix::{
 use super::{
     area::Area,
     direct::{DirectIo, needs_no_copy},
-    discard::discard,
+    discard::{discard, is_thin_volume, lacks_write_zeroes},
     error::AreaError,
+    isolated::Workers,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
     occupant::occupants,
 };
@@ -38,10 +39,15 @@ static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
 /// A device or file that this process has opened exclusively.
 #[derive(Debug)]
 pub struct FileArea {
+    workers: Workers,
     file: File,
     path: PathBuf,
     size: AtomicU64,
     direct: Option<DirectIo>,
+    /// The kernel has said so, or a trim has found it out.
+    cannot_punch_holes: AtomicBool,
+    /// What is discarded there reads back without any I/O on the drive.
+    is_thin_volume: bool,
 }
 
 impl Drop for FileArea {
@@ -61,7 +67,7 @@ impl FileArea {
             create_if_missing(path, size, |file| preallocate(file, 0, size))?;
         }
         let mut area = Self::open(path)?;
-        area.direct = DirectIo::enable(&area.file);
+        area.direct = area.isolated(|| Ok(DirectIo::enable(&area.file))).unwrap_or_default();
         if area.direct.is_none() {
             let path = path.display();
             tracing::warn!(%path, "no direct I/O in 4 KiB blocks; a verification may read the page cache");
@@ -121,7 +127,15 @@ impl FileArea {
             Err(Errno::WOULDBLOCK) => return Err(in_use()),
             other => other.map_err(|errno| AreaError::io("lock", path, errno.into()))?,
         }
-        let area = Self { file, path: path.to_owned(), size: AtomicU64::new(0), direct: None };
+        let area = Self {
+            workers: Workers::default(),
+            cannot_punch_holes: AtomicBool::new(lacks_write_zeroes(&file)),
+            is_thin_volume: is_thin_volume(&file),
+            file,
+            path: path.to_owned(),
+            size: AtomicU64::new(0),
+            direct: None,
+        };
         area.measure().map_err(error("measure"))?;
         Ok(area)
     }
@@ -144,6 +158,11 @@ impl FileArea {
     #[must_use]
     pub fn is_device(&self) -> bool {
         self.file.metadata().is_ok_and(|found| found.file_type().is_block_device())
+    }
+
+    /// Runs system calls that wait for the drive.
+    fn isolated<T: Send + 'static>(&self, call: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        self.workers.run(self.file.as_fd(), call)
     }
 
     /// Zeroes the edges of a range, and its aligned middle with `fallocate`. Returns the middle if that is not supported.
@@ -170,7 +189,9 @@ impl FileArea {
         let mut buffer = vec![0; length.min(READ_BACK_BYTES) as usize];
         for at in (offset..offset + length).step_by(READ_BACK_BYTES as usize) {
             let bytes = &mut buffer[..(offset + length - at).min(READ_BACK_BYTES) as usize];
-            self.read_at(bytes, at)?;
+            if self.read_at(bytes, at).is_err() {
+                bytes.fill(1); // so all of it is written, which repairs a bad sector
+            }
             let has_data: Vec<bool> =
                 bytes.chunks(ZEROES.len()).map(|it| *it != ZEROES[..it.len()]).collect();
             bytes.fill(0);
@@ -205,38 +226,42 @@ impl Area for FileArea {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        match self.direct {
+        self.isolated(|| match self.direct {
             Some(_) => DirectIo::read(&self.file, bytes, offset),
             None => self.file.read_exact_at(bytes, offset),
-        }
+        })
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.check_bounds(bytes.len(), offset)?;
-        match &self.direct {
-            Some(direct) => direct.write(&self.file, bytes, offset),
-            None => self.file.write_all_at(bytes, offset),
-        }
+        self.isolated(|| {
+            self.check_bounds(bytes.len(), offset)?;
+            match &self.direct {
+                Some(direct) => direct.write(&self.file, bytes, offset),
+                None => self.file.write_all_at(bytes, offset),
+            }
+        })
     }
 
     fn next_data(&self, offset: u64) -> u64 {
-        match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)) {
-            Ok(data) => data,
-            Err(Errno::NXIO) => self.size().max(offset),
-            Err(_) => offset,
-        }
+        let seek = || match rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)) {
+            Err(Errno::NXIO) => Ok(self.size().max(offset)),
+            found => Ok(found?),
+        };
+        self.isolated(seek).unwrap_or(offset)
     }
 
     fn probe(&self) -> io::Result<()> {
-        if self.direct.is_some() {
-            return self.read_at(&mut [0], 0);
-        }
-        // A second descriptor bypasses the page cache.
-        let file = File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
-        match file.ok().filter(|file| DirectIo::enable(file).is_some()) {
-            Some(file) => DirectIo::read(&file, &mut [0], 0),
-            None => self.read_at(&mut [0], 0),
-        }
+        self.isolated(|| {
+            if self.direct.is_some() {
+                return self.read_at(&mut [0], 0);
+            }
+            // A second descriptor bypasses the page cache.
+            let file = File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
+            match file.ok().filter(|file| DirectIo::enable(file).is_some()) {
+                Some(file) => DirectIo::read(&file, &mut [0], 0),
+                None => self.read_at(&mut [0], 0),
+            }
+        })
     }
 
     fn direct_file(&self) -> Option<BorrowedFd<'_>> {
@@ -244,49 +269,62 @@ impl Area for FileArea {
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        if self.direct.is_some() && !needs_no_copy(bytes, offset) {
-            return self.write_at(bytes, offset).and_then(|()| self.flush());
-        }
-        self.check_bounds(bytes.len(), offset)?;
-        let mut done = 0;
-        while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
-            let at = offset + done as u64;
-            match pwritev2(&self.file, &[io::IoSlice::new(rest)], at, ReadWriteFlags::DSYNC) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => done += written,
-                Err(Errno::INTR) => {}
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    self.file.write_all_at(rest, at)?;
-                    return self.flush();
-                }
-                Err(errno) => return Err(errno.into()),
+        self.isolated(|| {
+            if self.direct.is_some() && !needs_no_copy(bytes, offset) {
+                return self.write_at(bytes, offset).and_then(|()| self.flush());
             }
-        }
-        Ok(())
+            self.check_bounds(bytes.len(), offset)?;
+            let mut done = 0;
+            while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
+                let at = offset + done as u64;
+                match pwritev2(&self.file, &[io::IoSlice::new(rest)], at, ReadWriteFlags::DSYNC) {
+                    Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                    Ok(written) => done += written,
+                    Err(Errno::INTR) => {}
+                    Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+                        self.file.write_all_at(rest, at)?;
+                        return self.flush();
+                    }
+                    Err(errno) => return Err(errno.into()),
+                }
+            }
+            Ok(())
+        })
     }
 
     fn flush(&self) -> io::Result<()> {
-        loop {
-            match fdatasync(&self.file) {
-                Err(Errno::INTR) => {}
-                other => return other.map_err(io::Error::from),
+        self.isolated(|| {
+            loop {
+                match fdatasync(&self.file) {
+                    Err(Errno::INTR) => {}
+                    other => return other.map_err(io::Error::from),
+                }
             }
-        }
+        })
     }
 
     fn trim(&self, offset: u64, length: u64) -> io::Result<()> {
-        let Some((offset, length)) = self.zero_range(offset, length, FallocateFlags::PUNCH_HOLE)? else {
-            return Ok(());
-        };
-        if self.is_device() {
-            discard(&self.file, offset, length);
-        }
-        self.overwrite_non_zero(offset, length)
+        self.isolated(|| {
+            let Some((offset, length)) = self.zero_range(offset, length, FallocateFlags::PUNCH_HOLE)? else {
+                return Ok(());
+            };
+            self.cannot_punch_holes.store(true, Ordering::Relaxed);
+            if self.is_device() {
+                discard(&self.file, offset, length);
+            }
+            self.overwrite_non_zero(offset, length)
+        })
+    }
+
+    fn trims_cheaply(&self) -> bool {
+        self.is_thin_volume || !self.cannot_punch_holes.load(Ordering::Relaxed)
     }
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {
-        let rest = self.zero_range(offset, length, FallocateFlags::ZERO_RANGE)?;
-        rest.map_or(Ok(()), |(offset, length)| self.write_zeroes(offset, length))
+        self.isolated(|| {
+            let rest = self.zero_range(offset, length, FallocateFlags::ZERO_RANGE)?;
+            rest.map_or(Ok(()), |(offset, length)| self.write_zeroes(offset, length))
+        })
     }
 }
 

@@ -54,6 +54,7 @@ struct MemoryAreaState {
     /// Counts the writes.
     writes: u64,
     watcher: Option<Watcher>,
+    trims_cheaply: bool,
 }
 
 impl Debug for MemoryArea {
@@ -72,6 +73,7 @@ impl MemoryArea {
             unsynced: VecDeque::new(),
             writes: 0,
             watcher: None,
+            trims_cheaply: true,
         };
         Self { state: Arc::new(Mutex::new(kept)) }
     }
@@ -79,6 +81,11 @@ impl MemoryArea {
     /// Calls `watcher` before each operation, without a lock. It may block, and an error fails the operation.
     pub fn watch(&self, watcher: impl Fn(Operation) -> io::Result<()> + Send + Sync + 'static) {
         self.lock_state().watcher = Some(Arc::new(watcher));
+    }
+
+    /// From now on it claims to be a drive without a command to write zeroes.
+    pub fn make_trims_slow(&self) {
+        self.lock_state().trims_cheaply = false;
     }
 
     /// Removes the watcher.
@@ -124,6 +131,7 @@ impl MemoryArea {
             unsynced: kept.unsynced.clone(),
             writes: kept.writes,
             watcher: None,
+            trims_cheaply: kept.trims_cheaply,
         };
         Self { state: Arc::new(Mutex::new(copy)) }
     }
@@ -230,6 +238,10 @@ impl Area for MemoryArea {
 
     fn trim(&self, offset: u64, length: u64) -> io::Result<()> {
         self.zero(offset, length)
+    }
+
+    fn trims_cheaply(&self) -> bool {
+        self.lock_state().trims_cheaply
     }
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {

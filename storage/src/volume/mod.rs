@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`area`] | the interface to backing storage, and the classes of I/O error |
 //! | [`file_area`] | an area on a block device or file, opened exclusively |
+//! | [`isolated`] | the threads on which an area makes its system calls |
 //! | [`memory`] | an in-memory area with fault injection, for tests |
 //! | [`occupant`] | detects devices that are in use, or must not be used for a volume |
 //! | [`direct`] | direct I/O, and its aligned buffers |
@@ -27,6 +28,7 @@ pub mod direct;
 mod discard;
 pub mod error;
 pub mod file_area;
+pub mod isolated;
 mod layout;
 pub mod management;
 pub mod memory;

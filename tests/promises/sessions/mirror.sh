@@ -14,6 +14,7 @@ mkdir mnt
 truncate -s 16M {kiki,lala}.{data,meta}
 in_sync() { await shows '("colour":"green".*){2}' mirror status; }
 pin mirror create disk --group=db --data-area="$PWD/kiki.data" --metadata-area="$PWD/kiki.meta" mount="$PWD/mnt" \
+  snapshot_before_resync=true \
   "per_server={ lala = { data = '$PWD/lala.data', metadata = '$PWD/lala.meta' } }"
 await tasuki group start db --on=kiki --idempotent
 in_sync
@@ -42,6 +43,10 @@ in_sync
 truncate -s 20M {kiki,lala}.data
 pin mirror resize disk
 in_sync
+tasuki mirror pause disk
+tasuki mirror rebuild disk --server=lala --full --no-wait
+await shows '"disk":"inconsistent"' mirror status
 tasuki group stop db
+pin mirror snapshot revert db
 pin mirror force disk --server=kiki --confirm='may lose data'
 pin mirror status

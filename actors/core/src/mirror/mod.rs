@@ -11,6 +11,8 @@
 //! | `wire` | protocol version negotiation |
 //! | `history` | data generations: same, ahead, behind or diverged |
 //! | `evidence`, `rollback` | whether a replica was changed, replaced or restored |
+//! | `changed_device` | which replica is trusted after a data area was copied to another device |
+//! | `bad_blocks` | the blocks that a replica cannot read |
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
 //! | `verification` | the schedule of verifications, and the differences that are stored |
@@ -22,6 +24,8 @@
 //! | `events` | the data path's events and status |
 
 pub mod activity;
+pub mod bad_blocks;
+pub mod changed_device;
 pub mod consistency;
 pub mod dirty_map;
 pub mod events;

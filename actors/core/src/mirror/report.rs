@@ -2,7 +2,7 @@
 //! the mirror process and a node, whose versions may differ.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     path::PathBuf,
     time::Duration,
 };
@@ -64,9 +64,17 @@ pub struct ReplicaReport {
     /// On a secondary whose data area is too small: the volume's size.
     pub needed_size: Option<u64>,
     pub snapshots: Vec<VolumeSnapshot>,
+    /// Its data area is on a [changed device](super::changed_device), and has not been compared in full.
+    pub is_on_changed_device: bool,
+    /// On the primary: the peers that said the same in their last handshake.
+    pub peers_on_changed_devices: BTreeSet<ServerName>,
+    /// The offsets of its [bad blocks](super::bad_blocks), in bytes.
+    pub bad_blocks: Vec<u64>,
+    /// The number of unreadable blocks that were rewritten on this drive.
+    pub repaired_blocks: u64,
 }
 
-/// Begins the only degradation with which a replica still works.
+/// Begins the only problem of TSK-1833 with which a replica still works.
 pub(super) const IS_SLOW: &str = "TSK-1833: its disk is slow";
 
 impl ReplicaReport {
@@ -76,8 +84,27 @@ impl ReplicaReport {
         if let Some(why) = &self.unresponsive {
             return Some(format!("TSK-1833: {why}"));
         }
+        if let Some(first) = self.bad_blocks.first() {
+            let count = self.bad_blocks.len();
+            return Some(format!("TSK-1869: unreadable blocks: {count}, the first at byte {first}"));
+        }
+        if self.is_on_changed_device {
+            let why =
+                "its data area is on another device now, and has not been compared with the other replica";
+            return Some(format!("TSK-1831: {why}"));
+        }
         let slow = self.disk_latency.filter(|latency| *latency >= SLOW_DISK)?;
         Some(format!("{IS_SLOW}: a request takes {} s", slow.as_secs()))
+    }
+
+    /// The degradation, or else a snapshot that has ended.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let ended = |snapshot: &VolumeSnapshot| {
+            let why = snapshot.ended.as_ref()?;
+            Some(format!("TSK-1867: the snapshot {} has ended, because {why}", snapshot.name))
+        };
+        self.degradation().or_else(|| self.snapshots.iter().find_map(ended))
     }
 
     /// Why the replica refuses its primary, if that needs an operator.
@@ -133,11 +160,23 @@ pub enum SnapshotCall {
     Delete {
         name: String,
     },
+    /// Returns a half-copied replica to its snapshot [`BEFORE_RESYNC`].
+    Revert,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_that_has_ended_is_a_warning_but_no_problem_of_the_replica() {
+        let snapshot = VolumeSnapshot { name: "nightly".to_owned(), ..VolumeSnapshot::default() };
+        let mut report = ReplicaReport { snapshots: vec![snapshot], ..ReplicaReport::default() };
+        assert_eq!(report.warning(), None);
+        report.snapshots[0].ended = Some("its store is full".to_owned());
+        let expected = "TSK-1867: the snapshot nightly has ended, because its store is full";
+        assert_eq!((report.warning().as_deref(), report.problem()), (Some(expected), None));
+    }
 
     #[test]
     fn a_disk_is_slow_only_while_most_requests_are() {

@@ -70,6 +70,9 @@ pub struct Mirror {
     pub group: GroupReplicas,
     /// See [`GroupReplicas::diskless_peers`]. Refreshed before each event; a wrong value is not unsafe.
     pub diskless_peers: BTreeSet<ServerName>,
+    /// The servers whose replicas are on [changed devices](super::changed_device): this one unless it is serving
+    /// already, and peers that have said so. Refreshed before each event.
+    pub changed_devices: BTreeSet<ServerName>,
     volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
@@ -100,6 +103,7 @@ impl Mirror {
             away: BTreeSet::new(),
             group: GroupReplicas::default(),
             diskless_peers: BTreeSet::new(),
+            changed_devices: BTreeSet::new(),
             volume: None,
             owner: None,
             tenure: None,

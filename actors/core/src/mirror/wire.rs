@@ -21,7 +21,7 @@ pub struct WireVersions {
 
 impl WireVersions {
     /// The versions that this program supports.
-    pub const OURS: Self = Self { oldest: FIRST, newest: COUNTERS };
+    pub const OURS: Self = Self { oldest: FIRST, newest: BAD_BLOCKS };
 
     #[must_use]
     pub const fn only(version: u32) -> Self {
@@ -56,6 +56,8 @@ pub const FIRST: u32 = 1;
 pub const QUERIES: u32 = 2;
 /// Adds the write counters (R50).
 pub const COUNTERS: u32 = 3;
+/// Adds unreadable and lost blocks (R57), and a query for the cost of discards.
+pub const BAD_BLOCKS: u32 = 4;
 
 /// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]

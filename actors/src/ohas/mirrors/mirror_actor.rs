@@ -26,6 +26,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
     mirror::{
+        Role,
         group::GroupReplicas,
         state::{Event, Mirror, ResyncRequest, Wake},
     },
@@ -42,7 +43,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    ports::volumes::{OpenedVolume, VolumeError, VolumeEvent},
+    ports::volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumePath},
     reconciler::Reconcile,
     supervise::Slot,
 };
@@ -229,6 +230,13 @@ fn down_peers(registry: &Registry, peers: &BTreeSet<ServerName>) -> BTreeSet<Ser
     peers.iter().filter(|peer| !is_up(peer)).cloned().collect()
 }
 
+/// A data path's report is never older than its events.
+fn changed_devices(path: &dyn VolumePath, me: &ServerName) -> BTreeSet<ServerName> {
+    let report = path.report().unwrap_or_default();
+    let is_own_changed = report.is_on_changed_device && path.view().role != Role::Primary;
+    report.peers_on_changed_devices.into_iter().chain(is_own_changed.then(|| me.clone())).collect()
+}
+
 impl State {
     fn on_registry_change(&mut self) {
         let registry = self.context.state();
@@ -346,6 +354,11 @@ impl State {
         machine.group = GroupReplicas::around(&self.context.state(), &self.volume);
         let in_sync = |volume: &VolumeName| self.volume_slot.peers_in_sync_with(volume).unwrap_or_default();
         machine.diskless_peers = machine.group.diskless_peers(self.context.me(), in_sync);
+        machine.changed_devices = self
+            .volume_slot
+            .path()
+            .map(|path| changed_devices(&*path, self.context.me()))
+            .unwrap_or_default();
         let actions = machine.on(event);
         self.volume_slot.inner().in_sync = machine.in_sync();
         self.volume_slot.inner().apart = machine.apart();

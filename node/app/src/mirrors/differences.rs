@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
+    config::MirrorDiskConfig,
     ids::{ServerName, VolumeName},
+    mirror::bad_blocks::BLOCK_SIZE,
     registry::State,
 };
 
@@ -21,7 +23,7 @@ const MAX_EXTENTS: usize = 1000;
 pub struct Difference {
     /// The server that has the data.
     pub server: ServerName,
-    /// The server that lacks it; `None` if `server` could not be queried.
+    /// The server that lacks it; `None` if `server` could not be queried, or cannot read these extents itself.
     pub lacks: Option<ServerName>,
     pub bytes: u64,
     /// The first thousand extents: offsets and lengths in bytes.
@@ -142,37 +144,60 @@ impl App {
             parts.push((peer.clone(), known_differences(state, volume, own.as_ref()), true));
         }
         let mut all = Vec::new();
-        for (peer, ranges, mismatch) in parts {
-            if ranges.is_empty() {
-                continue;
-            }
-            let found = match (&disk.mount, &self.files) {
-                (Some(mount), Some(files)) => {
-                    let search = FileSearch {
-                        data: disk.areas(&me).data,
-                        filesystem: disk.filesystem.clone(),
-                        mounted: is_open.then(|| mount.clone()),
-                        places: ranges.clone(),
-                    };
-                    files.find(search, &self.scripts.join("saved")).await
-                }
-                _ => FilesFound {
-                    note: "it is used without a file system".to_owned(),
-                    ..FilesFound::default()
-                },
-            };
+        for (peer, ranges, mismatch) in parts.into_iter().filter(|(_, ranges, _)| !ranges.is_empty()) {
             all.push(Difference {
-                server: me.clone(),
                 lacks: Some(peer),
-                bytes: ranges.iter().map(|(_, length)| length).sum(),
-                places_in_all: ranges.len() as u64,
-                places: ranges.into_iter().take(MAX_EXTENTS).collect(),
-                filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
-                files: found.files,
-                note: found.note,
                 mismatch,
+                ..self.describe_ranges(&disk, is_open, ranges).await
             });
+        }
+        let bad_blocks = mirrors.report(volume).unwrap_or_default().bad_blocks;
+        if !bad_blocks.is_empty() {
+            let ranges = bad_blocks.into_iter().map(|offset| (offset, BLOCK_SIZE)).collect();
+            let found = self.describe_ranges(&disk, is_open, ranges).await;
+            all.push(Difference { note: describe_bad_blocks(&found), ..found });
         }
         Ok(all)
     }
+
+    /// Lists ranges of the local replica with their files.
+    async fn describe_ranges(
+        &self,
+        disk: &MirrorDiskConfig,
+        is_open: bool,
+        ranges: Vec<(u64, u64)>,
+    ) -> Difference {
+        let me = self.node.status().server;
+        let found = match (&disk.mount, &self.files) {
+            (Some(mount), Some(files)) => {
+                let search = FileSearch {
+                    data: disk.areas(&me).data,
+                    filesystem: disk.filesystem.clone(),
+                    mounted: is_open.then(|| mount.clone()),
+                    places: ranges.clone(),
+                };
+                files.find(search, &self.scripts.join("saved")).await
+            }
+            _ => FilesFound { note: "it is used without a file system".to_owned(), ..FilesFound::default() },
+        };
+        Difference {
+            bytes: ranges.iter().map(|(_, length)| length).sum(),
+            places_in_all: ranges.len() as u64,
+            places: ranges.into_iter().take(MAX_EXTENTS).collect(),
+            filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
+            files: found.files,
+            ..Difference::unknown(me, found.note)
+        }
+    }
+}
+
+/// A client shows only the note of an entry without a peer, so the note says everything.
+fn describe_bad_blocks(found: &Difference) -> String {
+    let offsets: Vec<String> = found.places.iter().map(|(offset, _)| offset.to_string()).collect();
+    let files = match (found.files.as_slice(), found.note.as_str()) {
+        ([], "") => "no file has such a block".to_owned(),
+        ([], why) => format!("no files are known: {why}"),
+        (files, _) => format!("files with such a block: {}", files.join(", ")),
+    };
+    format!("TSK-1869: it cannot read the blocks at these byte offsets: {}; {files}", offsets.join(", "))
 }

@@ -25,6 +25,8 @@ pub struct ReplicaIo {
     pub disk_latency_us: Option<u64>,
     /// On the primary: from sending a write until the slowest peer acknowledges it.
     pub peer_latency_us: Option<u64>,
+    /// The number of unreadable blocks that were rewritten on its drive.
+    pub repaired_blocks: u64,
 }
 
 impl ReplicaIo {
@@ -40,6 +42,7 @@ impl ReplicaIo {
             device_backend: report.device_backend.map(|backend| name(backend).to_owned()),
             disk_latency_us: report.disk_latency.as_ref().map(micros),
             peer_latency_us: report.peer_latency.values().max().map(micros),
+            repaired_blocks: report.repaired_blocks,
             disk_backend: report.disk_backend,
         }
     }

@@ -66,7 +66,9 @@ impl App {
         facts: &Volume,
     ) -> Option<ServerName> {
         for server in &facts.good {
-            let replica = self.replica_on(by, state, volume, server).await.filter(|it| it.problem.is_empty());
+            // A resync finishes in spite of bad blocks.
+            let works = |it: &LocalReplica| it.problem.is_empty() || it.problem.starts_with("TSK-1869");
+            let replica = self.replica_on(by, state, volume, server).await.filter(works);
             if replica.is_some_and(|it| it.disk == DiskState::UpToDate && it.generation == facts.generation) {
                 return Some(server.clone());
             }

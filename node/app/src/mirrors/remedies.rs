@@ -1,5 +1,10 @@
 //! One-line remedies for a replica that cannot be opened. `docs/errors` has the details.
 
+/// Whether the problem is that of an open replica on a changed device. One that cannot be opened has the same code.
+pub(super) fn is_unverified_copy(problem: &str) -> bool {
+    problem.starts_with("TSK-1831: its data area is on another device")
+}
+
 /// The remedy for a problem whose text begins with its code.
 #[must_use]
 pub fn remedy(problem: &str) -> Option<&'static str> {
@@ -26,6 +31,9 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         }
         "TSK-1828" => "free some space; it is retried automatically",
         "TSK-1829" => "use a dedicated partition or file",
+        "TSK-1831" if is_unverified_copy(problem) => {
+            "run its group while both servers are up, which compares the replicas; until then the group does not start here alone"
+        }
         "TSK-1831" => {
             "check the path and the mount; it is resynced once another replica is primary, or `tasuki mirror force` uses it as it is"
         }
@@ -35,6 +43,9 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         "TSK-1862" => {
             "check the other server's disk; with a `peer_timeout` other than `0s`, writes continue without it"
         }
+        "TSK-1869" => {
+            "`tasuki mirror verify NAME` repairs what the other replica has; `tasuki mirror differences NAME` names the files of the rest"
+        }
         "TSK-1861" => "stop the program that listens on that port, or give the disk another `port`",
         _ => return None,
     })
@@ -43,6 +54,14 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_report_of_a_changed_device_is_recognised() {
+        let mut report = tasuki_core::mirror::report::ReplicaReport::default();
+        report.is_on_changed_device = true;
+        assert!(report.problem().is_some_and(|problem| is_unverified_copy(&problem)));
+        assert!(!is_unverified_copy("TSK-1831: /dev/sdb is not the data area that the metadata describes"));
+    }
 
     #[test]
     fn a_problem_with_a_code_has_a_remedy_and_other_text_has_none() {

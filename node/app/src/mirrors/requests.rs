@@ -7,7 +7,7 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
-    mirror::{DiskState, rebuild::Condition, state::ResyncRequest},
+    mirror::{DiskState, rebuild::Condition, report::BEFORE_RESYNC, state::ResyncRequest},
     registry::{
         Command, Key, State,
         mirror::{VolumeCommand, volumes_of},
@@ -15,11 +15,15 @@ use tasuki_core::{
 };
 use tokio::time::timeout;
 
-use super::{LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences};
+use super::{
+    LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences, remedies::is_unverified_copy,
+};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
 pub const CONFIRM: &str = "may lose data";
+/// The phrase that also confirms the use of a replica that may be half copied.
+const CONFIRM_INCONSISTENT: &str = "may be corrupt";
 
 /// Shorter than the timeout of a forwarded request.
 const RESIZE_WAIT: Duration = Duration::from_secs(5);
@@ -342,12 +346,21 @@ impl App {
     ) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let (_, group) = group_of_disk(&state, volume)?;
+        let (group_name, group) = group_of_disk(&state, volume)?;
         if !group.servers.contains(server) {
             let remedy = "`tasuki mirror status` shows the servers with replicas";
             return Err(refusal(format!("{server} has no replica of {volume}"), remedy));
         }
-        if confirm != CONFIRM {
+        let replicas = self.replicas_on(by, &state, server).await.unwrap_or_default();
+        let mut replicas =
+            replicas.iter().filter(|replica| volumes_of(&group).any(|own| own == replica.volume));
+        if confirm != CONFIRM_INCONSISTENT
+            && let Some(refusal) =
+                replicas.find_map(|replica| refuse_if_half_copied(replica, &group_name, server))
+        {
+            return Err(refusal);
+        }
+        if ![CONFIRM, CONFIRM_INCONSISTENT].contains(&confirm) {
             return Err(coded(
                 "TSK-1816",
                 format!("continuing from the replica on {server} may lose acknowledged writes"),
@@ -369,6 +382,32 @@ impl App {
         }
         Ok(revision)
     }
+}
+
+/// The refusal of a force, if the replica's resync did not finish, or it is a copy that was never compared.
+fn refuse_if_half_copied(replica: &LocalReplica, group: &GroupName, server: &ServerName) -> Option<AppError> {
+    let volume = &replica.volume;
+    let (what, better) = if replica.disk == DiskState::Inconsistent {
+        let revert = format!(
+            "if `tasuki mirror snapshot list` shows `{BEFORE_RESYNC}`, go back to it with `tasuki mirror snapshot revert {group}` before any reboot, and force again"
+        );
+        ("is inconsistent: its resync did not finish, so it mixes old and new blocks", revert)
+    } else if is_unverified_copy(&replica.problem) {
+        (
+            "is a copy on another device, which may be incomplete",
+            "bring the other server back if you can".to_owned(),
+        )
+    } else {
+        return None;
+    };
+    Some(coded(
+        "TSK-1816",
+        format!("the replica of {volume} on {server} {what}; its file system can be corrupt"),
+        &format!(
+            "{better}; to use the replica as it is, run `tasuki mirror force {volume} --server {server} --confirm \"{CONFIRM_INCONSISTENT}\"`"
+        ),
+        Exit::Refused,
+    ))
 }
 
 fn still_growing(volume: &VolumeName, progress: Option<(u64, u64)>) -> AppError {

@@ -46,6 +46,8 @@ pub enum SnapshotRequest {
     List(Option<GroupName>),
     Export(GroupName, String),
     Delete(GroupName, String),
+    /// Returns half-copied replicas to their snapshot `before-resync`, and deletes it.
+    Revert(GroupName),
 }
 
 fn refused(message: String, remedy: &str) -> AppError {
@@ -119,6 +121,18 @@ fn calls(
                 .flat_map(|call| parts.iter().map(|part| to(part, call.clone())))
                 .collect()
         }
+        // The disks must end at one moment. The snapshot stays until all are done, so that the request can be repeated.
+        SnapshotRequest::Revert(group) => {
+            let is_usable = |volume: &VolumeName| {
+                parts.iter().any(|it| it.volume == volume.as_str() && it.ended.is_none())
+            };
+            if let Some(volume) = volumes.iter().find(|volume| !is_usable(volume)) {
+                return Err(format!("{volume} has no such snapshot, or it has ended"));
+            }
+            let deletion =
+                calls(&SnapshotRequest::Delete(group.clone(), name.clone()), &name, parts, volumes)?;
+            parts.iter().map(|part| to(part, SnapshotCall::Revert)).chain(deletion).collect()
+        }
         _ => {
             let first = volumes.first().cloned();
             first.map(|first| (first, SnapshotCall::Create { name, volumes })).into_iter().collect()
@@ -127,7 +141,7 @@ fn calls(
 }
 
 impl App {
-    /// Takes, lists, exports or deletes snapshots, and returns those concerned.
+    /// Takes, lists, exports, deletes or reverts to snapshots, and returns those concerned.
     ///
     /// # Errors
     /// Not allowed, no such group or snapshot, no up-to-date replica, or the server's refusal.
@@ -137,7 +151,11 @@ impl App {
         request: SnapshotRequest,
         server: Option<ServerName>,
     ) -> Result<Vec<SnapshotPart>, AppError> {
-        by.must_be(if matches!(request, SnapshotRequest::List(_)) { Role::Viewer } else { Role::Operator })?;
+        by.must_be(match request {
+            SnapshotRequest::List(_) => Role::Viewer,
+            SnapshotRequest::Revert(_) => Role::Admin,
+            _ => Role::Operator,
+        })?;
         let state = self.applied();
         let has_replicas =
             |server: &ServerName| disks(&state).any(|(_, _, group, _)| group.servers.contains(server));
@@ -153,6 +171,9 @@ impl App {
             }
             SnapshotRequest::Export(ref group, ref name) | SnapshotRequest::Delete(ref group, ref name) => {
                 (self.holder(by, &state, group, name, server).await?, request)
+            }
+            SnapshotRequest::Revert(ref group) => {
+                (self.holder(by, &state, group, BEFORE_RESYNC, server).await?, request)
             }
         };
         self.snapshots_on(by, &state, &server, &request).await
@@ -220,6 +241,7 @@ impl App {
             SnapshotRequest::Export(group, name) | SnapshotRequest::Delete(group, name) => {
                 (group, name.clone())
             }
+            SnapshotRequest::Revert(group) => (group, BEFORE_RESYNC.to_owned()),
         };
         let parts = || self.local_snapshots(state, Some(group)).into_iter().filter(|part| part.name == name);
         let (before, volumes): (Vec<_>, Vec<_>) =
@@ -230,6 +252,9 @@ impl App {
             let (verb, remedy) = match request {
                 SnapshotRequest::Export(..) => ("exported", LIST_REMEDY),
                 SnapshotRequest::Delete(..) => ("deleted", "unmount or close its devices, and try again"),
+                SnapshotRequest::Revert(_) => {
+                    ("restored", "`tasuki mirror status` shows the state of the replicas")
+                }
                 _ => ("taken", "nothing was left behind; correct that, and try again"),
             };
             refused(format!("the snapshot {name} of {group} cannot be {verb} on {server}: {why}"), remedy)
@@ -237,7 +262,11 @@ impl App {
         for (volume, call) in calls(request, &name, &before, volumes).map_err(failed)? {
             mirrors.snapshot(&volume, call).await.map_err(|error| failed(error.to_string()))?;
         }
-        Ok(if matches!(request, SnapshotRequest::Delete(..)) { before } else { parts().collect() })
+        Ok(if matches!(request, SnapshotRequest::Delete(..) | SnapshotRequest::Revert(_)) {
+            before
+        } else {
+            parts().collect()
+        })
     }
 
     fn local_snapshots(&self, state: &State, only: Option<&GroupName>) -> Vec<SnapshotPart> {
@@ -284,6 +313,23 @@ mod tests {
         let all = planned(&SnapshotRequest::Delete("db".into(), "n".to_owned()), None).unwrap_or_default();
         let deletes: Vec<bool> = all.iter().map(|call| matches!(call, SnapshotCall::Delete { .. })).collect();
         assert_eq!(deletes, [false, false, true, true]);
+    }
+
+    #[test]
+    fn all_disks_are_reverted_before_the_snapshot_is_deleted_or_none_is() {
+        let part = |volume: &str| SnapshotPart { volume: volume.to_owned(), ..SnapshotPart::default() };
+        let revert = |parts: &[SnapshotPart]| {
+            calls(
+                &SnapshotRequest::Revert("db".into()),
+                BEFORE_RESYNC,
+                parts,
+                vec!["data".into(), "log".into()],
+            )
+        };
+        let all = revert(&[part("data"), part("log")]).unwrap_or_default();
+        let reverts: Vec<bool> = all.iter().map(|(_, call)| *call == SnapshotCall::Revert).collect();
+        assert_eq!(reverts, [true, true, false, false, false, false]);
+        assert!(revert(&[part("data")]).is_err_and(|why| why.starts_with("log has no such snapshot")));
     }
 
     #[test]

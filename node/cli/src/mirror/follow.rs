@@ -218,7 +218,12 @@ pub(super) async fn verify(
         let here =
             status.copies.iter().find(|copy| copy.server == server).and_then(|copy| copy.here.as_ref());
         match here {
-            Some(LocalReplica { verified: Some(verified), .. }) => verify_outcome(verified),
+            Some(LocalReplica { verified: Some(verified), .. }) => {
+                match (verify_outcome(verified), unreadable_blocks(status)) {
+                    (Step::Done(verdict), Some(why)) => Step::Failed(format!("{verdict}, but {why}")),
+                    (outcome, _) => outcome,
+                }
+            }
             Some(here) => {
                 let progress = here.peers.iter().find_map(|peer| peer.progress.as_ref());
                 progress.map_or(Step::Idle, |far| {
@@ -229,6 +234,13 @@ pub(super) async fn verify(
         }
     };
     watch(context, client, volume, wait, check).await
+}
+
+/// The blocks that a verification could not repair, because no replica can read them.
+fn unreadable_blocks(status: &VolumeStatus) -> Option<String> {
+    let mut problems = status.copies.iter().filter_map(|copy| Some(&copy.here.as_ref()?.problem));
+    let problem = problems.find(|problem| problem.starts_with("TSK-1869"))?;
+    Some(format!("{problem}; `tasuki mirror differences {}` names their files", status.name))
 }
 
 fn verify_outcome(verified: &VerifyResult) -> Step {

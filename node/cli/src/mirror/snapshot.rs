@@ -1,4 +1,4 @@
-//! `tasuki mirror snapshot [create] | list | export | delete`
+//! `tasuki mirror snapshot [create] | list | export | delete | revert`
 //!
 //! It is no variant of [`MirrorVerb`](super::MirrorVerb), because other programs match on that.
 
@@ -60,6 +60,14 @@ enum SnapshotVerb {
     Export(Existing),
     /// Delete a snapshot with its devices
     Delete(Existing),
+    /// Return half-copied replicas to their snapshot `before-resync`, after the primary was lost during a resync
+    Revert {
+        /// The group
+        group: String,
+        /// The snapshot's server, if two have it
+        #[arg(long, value_name = "SERVER")]
+        server: Option<String>,
+    },
 }
 
 pub(super) fn command() -> Command {
@@ -79,7 +87,7 @@ pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<E
         (None, Some(create)) => SnapshotVerb::Create(create),
         _ => {
             return Err(AppError::Invalid(
-                "name a group, or put `list`, `export` or `delete` first".to_owned(),
+                "name a group, or put `list`, `export`, `delete` or `revert` first".to_owned(),
             ));
         }
     };
@@ -98,6 +106,16 @@ pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<E
             let parts =
                 client.snapshot_export(GroupName::new(group), name, server.map(ServerName::new)).await?;
             context.out.show(&parts, |parts| render(parts, color))?;
+        }
+        SnapshotVerb::Revert { group, server } => {
+            let parts = client.snapshot_revert(GroupName::new(group), server.map(ServerName::new)).await?;
+            let line = |part: &SnapshotPart| {
+                let SnapshotPart { volume, server, taken_at, .. } = part;
+                format!("the replica of {volume} on {server} is consistent again, as it was at {taken_at}")
+            };
+            context
+                .out
+                .outcome(true, &parts, |parts| parts.iter().map(line).collect::<Vec<_>>().join("\n"))?;
         }
         SnapshotVerb::Delete(Existing { group, name, server }) => {
             let text = format!("the snapshot {name} of {group} is deleted");

@@ -175,6 +175,10 @@ fn io_detail(io: &ReplicaIo) -> String {
     };
     line("backend", [Some(format!("disk {}", io.disk_backend)), device])
         + &line("latency", [time("disk", io.disk_latency_us), time("peer", io.peer_latency_us)])
+        + &line(
+            "repaired",
+            [(io.repaired_blocks > 0).then(|| format!("unreadable blocks: {}", io.repaired_blocks)), None],
+        )
 }
 
 fn copy_detail(copy: &CopyStatus, color: bool) -> String {

@@ -224,6 +224,10 @@ impl Fleet for PeerFleet {
                     let group = group.into_wire();
                     client.ask_on_behalf(wire::DeleteMirrorSnapshotRequest { group, name, server }, by).await
                 }
+                SnapshotRequest::Revert(group) => {
+                    let group = group.into_wire();
+                    client.ask_on_behalf(wire::RevertMirrorSnapshotRequest { group, server }, by).await
+                }
                 other => Err(AppError::Invalid(format!("{other:?} cannot be forwarded"))),
             }
         };

@@ -16,6 +16,9 @@ calls! {
     /// Deletes a snapshot with its devices.
     fn snapshot_delete(group: GroupName, name: String, server: Option<ServerName>) -> Vec<SnapshotPart>
         = DeleteMirrorSnapshotRequest, |app, by| app.mirror_snapshot(&by, SnapshotRequest::Delete(group, name), server).await;
+    /// Returns half-copied replicas to their snapshot `before-resync`.
+    fn snapshot_revert(group: GroupName, server: Option<ServerName>) -> Vec<SnapshotPart>
+        = RevertMirrorSnapshotRequest, |app, by| app.mirror_snapshot(&by, SnapshotRequest::Revert(group), server).await;
     /// The latency and the backends of a disk's replicas: on every server, or only the answering one.
     fn mirror_io(volume: VolumeName, here: bool) -> Vec<ReplicaIo> = MirrorIoRequest,
         |app, by| app.mirror_io(&by, &volume, here).await;
@@ -25,7 +28,9 @@ open_messages! {
     SnapshotPart = MirrorSnapshot {
         group, name, server, volume, paused_ms, used, limit, location, ended; taken_at = taken_at_ms
     }
-    ReplicaIo = MirrorReplicaIo { server, disk_backend, device_backend, disk_latency_us, peer_latency_us }
+    ReplicaIo = MirrorReplicaIo {
+        server, disk_backend, device_backend, disk_latency_us, peer_latency_us, repaired_blocks
+    }
 }
 wrapped! {
     Vec<SnapshotPart> = MirrorSnapshotsResponse { snapshots }

@@ -74,6 +74,7 @@ impl SnapshotExports {
                 self.unexport(&name).await?;
                 volume.delete_snapshot(&name).await.map_err(to_volume_error)
             }
+            SnapshotCall::Revert => volume.revert_resync().await.map_err(to_volume_error),
             other => Err(VolumeError::Area(format!("{other:?} is not supported"))),
         }
     }

@@ -168,8 +168,12 @@ fn bind(data: &dyn Area, management: &Management, matched: Option<&Examination>)
             superblock.disk = DiskState::Inconsistent;
         }
         let binding = superblock.bind();
+        // Without an identity, only a new path shows that it is another device.
+        let is_new_path = binding.path.is_some_and(|old| old != path_hash(data));
+        let is_changed = binding.identity != identity || identity.is_none() && is_new_path;
         (binding.identity, binding.path, binding.is_displaced) = (identity, Some(path_hash(data)), false);
-        binding.is_unverified |= matched.is_some_and(|found| !found.has_same_identity);
+        binding.is_unverified |= is_changed && matched.is_some();
+        binding.repaired = if is_changed { 0 } else { binding.repaired };
         binding.samples.retain(|_| matched.is_some());
     });
     bound.map_err(area_error)

@@ -7,15 +7,12 @@
 //! kernel fails the pending I/O, and this thread exits too.
 
 use std::{
-    fs, io,
+    io,
     os::fd::{AsRawFd, BorrowedFd, RawFd},
     thread,
 };
 
-use nix::{
-    sched::{CloneFlags, unshare},
-    unistd::close,
-};
+use tasuki_storage::volume::isolated::unshare_files;
 
 /// The name of the threads.
 pub const NAME: &str = "apart";
@@ -35,18 +32,6 @@ pub fn run_isolated<T: Send + 'static>(
     thread.join().map_err(|_| io::Error::other("the thread that waits for the device has panicked"))?
 }
 
-/// Unshares the file table, and closes all but the standard streams and `keep`.
-fn unshare_files(keep: &[RawFd]) -> io::Result<()> {
-    unshare(CloneFlags::CLONE_FILES)?;
-    let numbers = |entry: io::Result<fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse::<RawFd>().ok();
-    // Collect first: the directory is itself an open file.
-    let open: Vec<RawFd> = fs::read_dir("/proc/thread-self/fd")?.filter_map(numbers).collect();
-    for descriptor in open.into_iter().filter(|number| *number > 2 && !keep.contains(number)) {
-        let _closed = close(descriptor); // the directory's own is closed already
-    }
-    Ok(())
-}
-
 // Former names.
 #[doc(hidden)]
 pub use self::run_isolated as apart;
@@ -56,7 +41,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use std::{
-        fs::File,
+        fs::{self, File},
         io::Read as _,
         os::{fd::AsFd as _, unix::fs::FileExt as _},
     };

@@ -15,6 +15,18 @@ pub(crate) enum BlockOp {
     Zero { offset: u64, length: u64, may_trim: bool, durable: bool },
 }
 
+/// As [`submit_op`], for a client to which a discard is only a hint, and which has checked the range.
+pub(crate) async fn submit_with_optional_trim(
+    handle: &VolumeHandle,
+    what: BlockOp,
+) -> Result<Bytes, BlockError> {
+    let is_trim = matches!(what, BlockOp::Trim { .. });
+    match submit_op(handle, what).await {
+        Err(BlockError::Invalid) if is_trim => Ok(Bytes::new()),
+        result => result,
+    }
+}
+
 /// Waits for queue space, then for the reply. Only reads return bytes.
 pub(crate) async fn submit_op(handle: &VolumeHandle, what: BlockOp) -> Result<Bytes, BlockError> {
     match what {

@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     negotiate::{fill, protocol_error},
-    submit::{BlockOp, submit_op},
+    submit::{BlockOp, submit_with_optional_trim},
     wire::{self, Header, REQUEST_BYTES, chunk, command, error},
 };
 use crate::block::VolumeHandle;
@@ -132,7 +132,7 @@ async fn read_commands<R: AsyncRead + Unpin>(
             Ok(what) => {
                 let (handle, replies) = (handle.clone(), replies.clone());
                 tasks.spawn(async move {
-                    let answer = submit_op(&handle, what).await.map_err(wire::error_number);
+                    let answer = submit_with_optional_trim(&handle, what).await.map_err(wire::error_number);
                     replies.send(reply(&header, structured, answer, permit)).is_ok()
                 });
             }

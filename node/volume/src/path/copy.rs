@@ -13,13 +13,17 @@ use std::{
 
 use tasuki_core::{
     ids::{Epoch, Generation, Lineage, ServerName, VolumeName},
-    mirror::{DiskState, dirty_map::DirtyMap, geometry::Geometry, handshake::LocalCopy, history::History},
+    mirror::{
+        DiskState, bad_blocks::BadBlocks, dirty_map::DirtyMap, geometry::Geometry, handshake::LocalCopy,
+        history::History,
+    },
 };
 use tasuki_storage::volume::{Area, AreaError, Fault, Management};
 use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 
 use super::{journal::Journal, snapshot::Snapshots};
 
+mod bad_blocks;
 mod data;
 mod evidence;
 mod flush;
@@ -28,6 +32,7 @@ mod persist;
 mod ring;
 mod timeout;
 
+pub(super) use bad_blocks::PartialRead;
 pub use data::Change;
 use evidence::Evidence;
 use flush::Flusher;
@@ -79,6 +84,7 @@ pub struct ReplicaStore {
     flushed: Notify,
     timeout: DiskTimeout,
     evidence: Option<Arc<Evidence>>,
+    bad_blocks: Mutex<BadBlocks>,
     /// From the volume's end up to here, the data area has been zeroed for a growth.
     zeroed_until: tokio::sync::Mutex<u64>,
     /// Its disk has failed, and the registry no longer counts it as up to date.
@@ -111,6 +117,7 @@ impl ReplicaStore {
         if superblock.primary.is_some() {
             journal.fold(management.active().regions());
         }
+        let bad_blocks = superblock.binding().map(|it| BadBlocks::new(it.lost.clone(), it.repaired));
         let owner = superblock.owner;
         Ok(Self {
             lineage: owner.lineage,
@@ -118,6 +125,7 @@ impl ReplicaStore {
             server: owner.server,
             data,
             evidence: Evidence::of(&management),
+            bad_blocks: Mutex::new(bad_blocks.unwrap_or_default()),
             management: Arc::new(management),
             journal: Mutex::new(journal),
             log_lock: tokio::sync::Mutex::default(),
@@ -188,6 +196,10 @@ impl ReplicaStore {
     /// write of the dirty maps. A new peer `lacks_all`, or nothing.
     pub(super) fn set_peers(&self, peers: &BTreeSet<ServerName>, lacks_all: bool) {
         self.journal().set_peers(peers, lacks_all);
+    }
+
+    pub(super) fn trims_cheaply(&self) -> bool {
+        self.data.trims_cheaply()
     }
 
     pub(super) fn data_path(&self) -> &Path {

@@ -79,7 +79,8 @@ pub enum Body {
     Adopt(History),
     /// The primary lost its disk, and lacks these extents (R27). Durable when answered.
     Record(Vec<(u64, u64)>),
-    /// Reads for a diskless primary, or for a comparison.
+    /// Reads for a diskless primary, or for a repair. From [`wire::BAD_BLOCKS`] on, the answer is empty if the range has
+    /// a bad block.
     Read { offset: u64, length: u32 },
     /// Starts a resync (R30). The target durably becomes `Inconsistent`, and reports the extents in its own
     /// dirty map and activity log. The answer's data is a token for the resync stream, or empty.
@@ -176,18 +177,33 @@ impl Body {
     }
 }
 
-/// A request for a number, as the data of [`Body::Measure`]. [`Body`] is exhaustive, and so cannot grow. Needs
-/// [`wire::QUERIES`]; new variants go last.
+/// A request for a number, as the data of [`Body::Measure`]. [`Body`] is exhaustive, and so cannot grow. New variants
+/// go last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Query {
     /// The first offset from this one on that may hold anything but zeroes.
     NextData(u64),
     /// Takes a step in zeroing the data area from the volume's end up to this size. The answer is how far that is done.
     PrepareGrowth(u64),
-    /// Durably raises the write counter for the primary to this value (R50). Needs [`wire::COUNTERS`], like the next.
+    /// Durably raises the write counter for the primary to this value (R50).
     RaiseCounter(u64),
-    /// A verification has compared the whole replica.
+    /// A verification has compared the whole replica, or a resync will.
     Verified,
+    /// Durably marks this block as lost (R57). The answer is 0 if the list is full.
+    MarkLost(u64),
+    /// The answer is 0 if a discard costs as much as reading the range.
+    TrimsCheaply,
+}
+
+impl Query {
+    /// The protocol version that introduced it.
+    pub fn since(self) -> u32 {
+        match self {
+            Self::NextData(_) | Self::PrepareGrowth(_) => wire::QUERIES,
+            Self::RaiseCounter(_) | Self::Verified => wire::COUNTERS,
+            Self::MarkLost(_) | Self::TrimsCheaply => wire::BAD_BLOCKS,
+        }
+    }
 }
 
 /// What a replica's metadata says about its standing with one peer (R50). From [`wire::COUNTERS`] on, it is the data of

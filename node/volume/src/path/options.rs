@@ -1,7 +1,7 @@
 //! The settings of a volume's data path, and the state that its parts share.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::PathBuf,
     sync::{
@@ -168,6 +168,7 @@ pub(super) struct PrimaryActivity {
     pub waits_for: BTreeMap<ServerName, Vec<VolumeName>>,
     pub growth: Option<(u64, u64)>,
     pub needed_size: Option<u64>,
+    pub peers_on_changed_devices: BTreeSet<ServerName>,
 }
 
 /// The volume's state, for status output.

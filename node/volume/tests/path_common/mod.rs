@@ -24,7 +24,7 @@ use tasuki_core::{
         wire::WireVersions,
     },
 };
-use tasuki_storage::volume::{Management, MemoryArea, Owner};
+use tasuki_storage::volume::{Management, MemoryArea, Owner, Superblock};
 use tasuki_volume::{
     block::{BlockError, Request, VolumeHandle},
     path::{Options, Planted, StreamAcceptor, Volume, VolumeEvent},
@@ -103,13 +103,30 @@ impl Pair {
         Self::of(volume.into(), None, SIZE, LOG_SLOTS)
     }
 
+    /// With metadata that is bound to its data area (R50), as a node's is.
+    pub fn bound() -> Self {
+        Self::with_superblocks("data".into(), None, SIZE, LOG_SLOTS, |superblock| {
+            superblock.bind().samples.clear()
+        })
+    }
+
     fn of(volume: VolumeName, planted: Option<Planted>, size: u64, slots: usize) -> Self {
+        Self::with_superblocks(volume, planted, size, slots, |_| ())
+    }
+
+    fn with_superblocks(
+        volume: VolumeName,
+        planted: Option<Planted>,
+        size: u64,
+        slots: usize,
+        prepare: fn(&mut Superblock),
+    ) -> Self {
         let host = |number| {
             let management = MemoryArea::new(10 << 20);
             let made =
                 Management::create(Arc::new(management.clone()), &owner(&volume, number), Geometry::of(size))
                     .unwrap();
-            drop(made);
+            made.store(prepare).unwrap();
             Host { data: MemoryArea::new(size), management, up: None }
         };
         let facts = Facts { epoch: Epoch(0), owner: 0, good: BTreeSet::from([0, 1]), generation: 1 };

@@ -198,10 +198,16 @@ impl Mirror {
         if !self.has_latest_generation() {
             return Ok(None);
         }
-        let away: BTreeSet<_> =
-            self.away.intersection(&facts.good).filter(|peer| *peer != me).cloned().collect();
+        let may_go = |peer: &&ServerName| *peer != me && !self.is_starting_on_changed_device();
+        let away: BTreeSet<_> = self.away.intersection(&facts.good).filter(may_go).cloned().collect();
         let without = &away - &self.group.last_among(&away);
         Ok(Some(VolumeCommand::Open { server: me.clone(), group_epoch, epoch: facts.epoch.next(), without }))
+    }
+
+    /// Such a replica may be an incomplete copy, so it must meet every up-to-date peer before it serves (R50).
+    pub(super) fn is_starting_on_changed_device(&self) -> bool {
+        self.changed_devices.contains(&self.rules.me)
+            && self.tenure.as_ref().is_some_and(|tenure| !tenure.promoted)
     }
 
     /// Whether the local replica may become primary.

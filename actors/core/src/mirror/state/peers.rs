@@ -1,9 +1,10 @@
 //! The primary's state for each peer: connected, in sync, resyncing or lost.
 
-use super::{Action, Mirror, Note, OwnDisk, PeerMode, ResyncRequest, Wake, opening::Tenure};
+use super::{Action, Mirror, Note, OwnDisk, PeerMode, PromoteError, ResyncRequest, Wake, opening::Tenure};
 use crate::{
     ids::{Generation, ServerName},
     mirror::{
+        changed_device::ChangedDevice,
         handshake::{CompletedHandshake, HandshakeRefusal, SyncDecision, Welcome, course},
         mutant::{self, MirrorMutant},
     },
@@ -305,6 +306,11 @@ impl Mirror {
             return;
         }
         let good = facts.good.contains(name);
+        let changed =
+            ChangedDevice::of(self.is_starting_on_changed_device(), self.changed_devices.contains(name));
+        if good && changed == ChangedDevice::Primary {
+            return self.give_way_to(name, peer, todo);
+        }
         let compare = facts.compare.contains(name) && !mutant::is_active(MirrorMutant::NotCompared);
         let decision = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
@@ -318,7 +324,7 @@ impl Mirror {
             SyncDecision::Diverged | SyncDecision::PeerIsNewer => {
                 if good && let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
                     let (volume, peer) = (self.rules.volume.clone(), name.clone());
-                    tenure.end(super::PromoteError::PeerIsNewer { volume, peer });
+                    tenure.end(PromoteError::PeerIsNewer { volume, peer });
                 } else {
                     todo.push(Action::Tell(Note::Diverged(name.clone())));
                 }
@@ -327,6 +333,18 @@ impl Mirror {
                 Stream::Apart
             }
         };
+    }
+
+    /// Ends a promotion on a changed device, so that the group starts on this peer's unchanged one (R50).
+    fn give_way_to(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+        let why =
+            format!("TSK-1831: it is on another device now, so the replica on {name} must be the source");
+        if let Some(tenure) = &mut self.tenure {
+            tenure.end(PromoteError::NoDisk(self.rules.volume.clone(), why));
+        }
+        todo.push(Action::Disconnect { peer: name.clone() });
+        peer.reset_stream();
+        peer.stream = Stream::Apart;
     }
 
     fn advance_peer(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {

@@ -139,7 +139,7 @@ impl Mirror {
             return false;
         }
         match &peer.stream {
-            Stream::Calling => waited,
+            Stream::Calling => waited && !self.is_starting_on_changed_device(),
             // R50: a peer whose newer data has ended this promotion must remain able to take over.
             Stream::Apart if !self.is_serving() => false,
             Stream::Resting | Stream::Apart => true,

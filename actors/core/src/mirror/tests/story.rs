@@ -78,6 +78,7 @@ impl World {
             ["disk", "of", who, "fails"] => self.make(&Move::FailDisk(side(who))),
             ["disk", "of", who, "works"] => self.make(&Move::MendDisk { side: side(who), other: false }),
             ["disk", "of", who, "is", "new"] => self.make(&Move::MendDisk { side: side(who), other: true }),
+            ["device", "of", who, "has", "changed"] => self.change_device(side(who)),
             ["slow", who, peer] => self.make(&Move::Slow(side(who), side(peer))),
             ["patience", who] => self.make(&Move::Wake(side(who), Wake::Patience)),
             ["force", who] => self.make(&Move::Force(side(who))),
@@ -100,6 +101,16 @@ impl World {
         if !made {
             self.say(format!("   not possible: {text}"));
         }
+    }
+
+    /// The simulated data path has no devices, so every state machine is told directly.
+    fn change_device(&mut self, changed: Side) -> bool {
+        for side in 0..self.sides() {
+            if let Some(process) = self.process(side) {
+                process.machine.changed_devices.insert(name(changed));
+            }
+        }
+        true
     }
 
     fn deliver_one(&mut self) -> bool {

@@ -60,7 +60,7 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     if let Some(why) = report.refusal() {
         return unhealthy(why);
     }
-    report.degradation().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful)
+    report.warning().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful)
 }
 
 fn resyncs_automatically(registry: &State, config: &MonitorConfig) -> bool {

@@ -284,21 +284,43 @@ async fn r50_the_write_counters_show_which_server_was_restored_as_a_whole() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r50_a_copy_whose_samples_match_is_verified_and_neither_replica_is_overwritten() {
-    for copied in 0..2 {
-        let dir = TempDir::new().unwrap();
-        let (kiki, lala) = two(&dir);
-        let mut first = Meeting::of(&kiki, &lala, 1).await;
-        first.serve(1000..1001).await;
-        first.end().await;
-        let mut content = fs::read(kiki.data()).unwrap();
-        content[3001 * 4096] = 1;
-        swap_data_area([&kiki, &lala][copied], &content);
-        let mut second = Meeting::of(&kiki, &lala, 2).await;
-        second.serve(0..0).await;
-        let VolumeEvent::Verified(report) = next(&mut second.events).await else { panic!("no verification") };
-        assert_eq!((report.compared, report.different), (SIZE, vec![(3001 * 4096, 4096)]));
-        assert!(fs::read(kiki.data()).unwrap() != fs::read(lala.data()).unwrap());
+/// Replicates one block between two hosts, and copies the data areas of some. lala's copy gets a wrong block.
+async fn copy_data_areas(kiki: &Host, lala: &Host, copied: &[&Host]) {
+    let mut first = Meeting::of(kiki, lala, 1).await;
+    first.serve(1000..1001).await;
+    first.end().await;
+    for host in copied {
+        let mut content = fs::read(host.data()).unwrap();
+        content[3001 * 4096] = u8::from(host.name == lala.name);
+        swap_data_area(host, &content);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r50_a_copied_secondary_is_resynced_in_full_and_once_although_its_samples_match() {
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    copy_data_areas(&kiki, &lala, &[&lala]).await;
+    let mut second = Meeting::of(&kiki, &lala, 2).await;
+    assert_eq!(second.welcome.differing, second.welcome.copy.geometry.extents());
+    assert!(second.paths[1].report().unwrap().problem().unwrap().contains("another device"));
+    second.serve(0..0).await;
+    assert_eq!(second.paths[1].report().unwrap().problem(), None);
+    second.end().await;
+    assert!(fs::read(kiki.data()).unwrap() == fs::read(lala.data()).unwrap());
+    assert_eq!(Meeting::of(&kiki, &lala, 3).await.welcome.differing, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r50_two_copied_replicas_are_verified_and_neither_is_overwritten() {
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    copy_data_areas(&kiki, &lala, &[&kiki, &lala]).await;
+    let mut second = Meeting::of(&kiki, &lala, 2).await;
+    let report = second.paths[0].report().unwrap();
+    assert!(report.is_on_changed_device && report.peers_on_changed_devices.contains(&lala.name));
+    second.serve(0..0).await;
+    let VolumeEvent::Verified(report) = next(&mut second.events).await else { panic!("no verification") };
+    assert_eq!((report.compared, report.different), (SIZE, vec![(3001 * 4096, 4096)]));
+    assert!(fs::read(kiki.data()).unwrap() != fs::read(lala.data()).unwrap());
 }

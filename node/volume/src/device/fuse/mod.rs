@@ -25,10 +25,24 @@ pub(super) use mount::open_dev_fuse;
 
 use self::server::{FileState, OneFile, serve};
 use super::loop_device::{self, LoopDevice};
-use crate::block::VolumeHandle;
+use crate::{
+    block::VolumeHandle,
+    export::submit::{BlockOp, submit_op},
+};
 
 /// How long the kernel may take to release an unused device.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a volume may take to answer its first request.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The loop driver syncs its file while it holds a lock for all loop devices of the machine. So a volume whose requests
+/// wait must wait here instead. An error is an answer too.
+async fn await_answer(handle: &VolumeHandle) -> io::Result<()> {
+    let answer = tokio::time::timeout(FIRST_ANSWER_TIMEOUT, submit_op(handle, BlockOp::Flush)).await;
+    let why = || format!("the volume has not answered a flush within {FIRST_ANSWER_TIMEOUT:?}");
+    answer.map(drop).map_err(|_| io::Error::new(io::ErrorKind::TimedOut, why()))
+}
 
 /// A loop device over a FUSE file.
 #[derive(Debug)]
@@ -48,6 +62,7 @@ impl FileDevice {
         is_read_only: bool,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
+        await_answer(&handle).await?;
         let kernel = open_dev_fuse()?;
         let mount = mount::mount(kernel.as_fd())?;
         let file = Arc::new(OneFile::new(handle.size.clone()));
@@ -124,4 +139,19 @@ impl Drop for FileDevice {
 /// The descriptor as the loop driver takes it.
 pub(super) fn descriptor(file: &File) -> u32 {
     u32::try_from(file.as_raw_fd()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::block::{Request, Size};
+
+    #[tokio::test]
+    async fn no_loop_device_is_claimed_for_a_volume_that_does_not_answer() {
+        let (requests, mut unanswered) = tokio::sync::mpsc::channel(1);
+        let handle = VolumeHandle { size: Size::of(1 << 20), block: 4096, requests };
+        let attach = FileDevice::attach(handle, "silent", false, |_| Err(io::Error::other("it was claimed")));
+        assert!(tokio::time::timeout(Duration::from_millis(500), attach).await.is_err());
+        assert!(matches!(unanswered.try_recv(), Ok(Request::Flush { .. })));
+    }
 }

@@ -188,6 +188,8 @@ async fn perform(
         Err(error) => {
             let errno = match error {
                 BlockError::NoSpace => Errno::NOSPC,
+                // The loop driver may need zeroes there, so it must learn that a discard was declined.
+                BlockError::Invalid if matches!(asked, FuseRequest::Allocate { .. }) => Errno::OPNOTSUPP,
                 BlockError::Invalid => Errno::INVAL,
                 BlockError::Io | BlockError::Closing | BlockError::ReadOnly => Errno::IO,
             };

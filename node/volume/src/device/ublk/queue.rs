@@ -18,7 +18,7 @@ use super::{
 use crate::{
     block::{BlockError, VolumeHandle},
     device::{flusher, polled},
-    export::submit::{BlockOp, submit_op},
+    export::submit::{BlockOp, submit_with_optional_trim},
 };
 
 /// Serves a device's single queue until it is stopped. `ready` becomes true when the device may be started,
@@ -100,7 +100,7 @@ async fn perform(device: &File, handle: &VolumeHandle, tag: u16, described: IoDe
         (IoDescriptor::WRITE_ZEROES, _) => BlockOp::Zero { offset, length, may_trim: !keeps_space, durable },
         _ => return -Errno::OPNOTSUPP.raw_os_error(),
     };
-    match submit_op(handle, what).await {
+    match submit_with_optional_trim(handle, what).await {
         Ok(data) if operation == IoDescriptor::READ => match copy_to_kernel(device, tag, &data) {
             Ok(()) => data.len() as i32,
             Err(error) => -error.raw_os_error(),

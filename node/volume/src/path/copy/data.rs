@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use tasuki_core::mirror::bad_blocks::BLOCK_SIZE;
 use tasuki_storage::volume::{
     Area,
     direct::{ALIGNMENT, AlignedBuffer, is_aligned},
@@ -65,7 +66,8 @@ impl ReplicaStore {
             self.needs_flush();
             result
         };
-        self.unsampled(range, write).await
+        self.unsampled(range, write).await?;
+        self.forget_bad_blocks(range).await
     }
 
     /// Makes a change that a flush will follow. If nothing else needs that flush, the write is made durable by itself,
@@ -78,7 +80,8 @@ impl ReplicaStore {
             Change::Bytes(bytes) if self.is_clean() => {
                 let range = (offset, bytes.len() as u64);
                 let _not_during_a_snapshot = self.preserve(range).await;
-                self.unsampled(range, || self.write_durably(offset, bytes)).await
+                self.unsampled(range, || self.write_durably(offset, bytes)).await?;
+                self.forget_bad_blocks(range).await
             }
             change => self.change(offset, change).await,
         }
@@ -111,8 +114,13 @@ impl ReplicaStore {
     /// Reads from the disk itself, unless its file system has no direct I/O.
     ///
     /// # Errors
-    /// If the disk fails.
+    /// If the disk fails, or the range has a bad block.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
+        self.refuse_lost(offset, length.into())?;
+        self.read_drive(offset, length).await
+    }
+
+    pub(super) async fn read_drive(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
         let length = length as usize;
         let read = || Operation::Read(offset, AlignedBuffer::zeroed(length));
         if let Some(Operation::Read(_, buffer)) = self.transfer(offset, length, read).await? {
@@ -159,10 +167,13 @@ impl ReplicaStore {
         Ok(completion.inspect(|_| self.timeout.record_latency(began)))
     }
 
-    /// The first offset from `offset` on that may hold anything but zeroes.
+    /// The first offset from `offset` on that may hold anything but zeroes. A lost block may, even in a hole.
     pub(in crate::path) async fn next_data(&self, offset: u64) -> Result<u64, DiskError> {
         let data = self.data.clone();
-        self.timeout.bound(async { Ok(spawn_blocking(move || data.next_data(offset)).await?) }).await
+        let next =
+            self.timeout.bound(async { Ok(spawn_blocking(move || data.next_data(offset)).await?) }).await?;
+        let lost = self.bad_blocks().first_lost(offset / BLOCK_SIZE..u64::MAX);
+        Ok(lost.map_or(next, |block| next.min(block * BLOCK_SIZE).max(offset)))
     }
 
     pub(in crate::path) fn backend(&self) -> &'static str {

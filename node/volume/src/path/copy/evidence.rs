@@ -131,6 +131,10 @@ impl ReplicaStore {
         })
     }
 
+    pub(in crate::path) fn is_on_changed_device(&self) -> bool {
+        self.evidence.is_some() && self.management.superblock().binding().is_some_and(|it| it.is_unverified)
+    }
+
     /// A counter never falls, so a call of an earlier session that completes late does no harm.
     pub(in crate::path) async fn raise_counter(&self, peer: ServerName, to: u64) -> Result<(), DiskError> {
         let peers = self.journal().peers();
@@ -146,7 +150,7 @@ impl ReplicaStore {
         self.change_binding(|binding| binding.is_unverified = false).await
     }
 
-    async fn change_binding(
+    pub(super) async fn change_binding(
         &self,
         change: impl FnOnce(&mut Binding) + Send + 'static,
     ) -> Result<(), DiskError> {

@@ -4,6 +4,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`requests`] | reads and writes from exports and devices |
+//! | [`bad_blocks`] | reads around bad blocks, and their repair |
+//! | [`trim`] | discards and zeroings |
 //! | [`flight`] | writes in flight, and when they may be acknowledged |
 //! | [`flush`] | flushes of both legs |
 //! | [`flush_predictor`] | predicts whether a flush will follow a write |
@@ -14,6 +16,7 @@
 //! | [`topology`] | changes of the peers, and keeping step with the group's other volumes |
 //! | [`diskless`] | continuing through a peer after a local disk failure |
 
+mod bad_blocks;
 mod diskless;
 mod flight;
 mod flush;
@@ -26,6 +29,7 @@ mod resize;
 mod resync_stream;
 mod session;
 mod topology;
+mod trim;
 
 use std::{
     cell::{Cell, RefCell},
@@ -117,7 +121,7 @@ impl Engine {
             dialer,
             ranges: RangeLocks::default(),
             permits: Arc::new(Semaphore::new(permits)),
-            trim_permits: Semaphore::new(requests::MAX_TRIM_BYTES as usize),
+            trim_permits: Semaphore::new(trim::MAX_TRIM_BYTES as usize),
             geometry: Cell::new(geometry),
             primary: Cell::new(None),
             peers: RefCell::new(peers),
@@ -174,7 +178,7 @@ impl Engine {
             if self.shared.status().disk_failed.is_some() {
                 return;
             }
-            if let Err(why) = self.copy.probe().await
+            if let Err(why) = self.copy.probe().await.and_then(|()| self.copy.refuse_worn_out())
                 && self.has_substitute()
             {
                 self.disk_failed(&why);

@@ -54,6 +54,8 @@ pub struct Peer {
     pub last_shared: Vec<u64>,
     /// From its last handshake; `None` if it keeps no write counter.
     pub(super) provenance: Option<Provenance>,
+    /// That handshake has put all extents into its dirty map, because only its device had changed.
+    pub(super) is_in_doubt: bool,
 }
 
 /// Whether a resync is paused.
@@ -85,6 +87,7 @@ impl Peer {
             resting: Rc::default(),
             last_shared: Vec::new(),
             provenance: None,
+            is_in_doubt: false,
         }
     }
 
@@ -225,7 +228,7 @@ impl Engine {
                 .shared
                 .tell(VolumeEvent::PeerLost { peer, why: "the volume grew during the handshake".to_owned() }),
             HandshakeOutcome::In(mut welcome, provenance, duplex) => {
-                self.compare_counters(slot, &mut welcome, provenance);
+                self.compare_provenances(slot, &mut welcome, provenance);
                 self.run_session(slot, epoch, welcome, duplex, (connect_once, at)).await
             }
             HandshakeOutcome::Refused(why) => self.shared.tell(VolumeEvent::PeerRefused { peer, why }),

@@ -1,9 +1,10 @@
-//! Keeps and compares the [write counters](tasuki_core::mirror::rollback), and has a replica verified whose device has
-//! changed (R50). No write waits for any of this.
+//! Keeps and compares the [write counters](tasuki_core::mirror::rollback), and has a replica on a
+//! [changed device](tasuki_core::mirror::changed_device) resynced or verified (R50). No write waits for any of this.
 
 use std::{convert::Infallible, time::Duration};
 
 use tasuki_core::mirror::{
+    changed_device::ChangedDevice,
     handshake::Welcome,
     rollback::{INCREMENTS, Rollback},
     state::PeerMode,
@@ -22,13 +23,18 @@ impl Engine {
         Some((self.copy.provenance(&self.name_of(slot))?, self.peers.borrow().get(slot)?.provenance?))
     }
 
-    pub(super) fn compare_counters(&self, slot: usize, welcome: &mut Welcome, theirs: Option<Provenance>) {
+    /// Amends a handshake if one replica was restored, or if only the peer's device has changed.
+    pub(super) fn compare_provenances(&self, slot: usize, welcome: &mut Welcome, theirs: Option<Provenance>) {
+        let has_peer_changed = theirs.is_some_and(|theirs| theirs.is_unverified);
+        let is_peer_in_doubt =
+            ChangedDevice::of(self.copy.is_on_changed_device(), has_peer_changed) == ChangedDevice::Secondary;
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
-            peer.provenance = theirs;
+            (peer.provenance, peer.is_in_doubt) = (theirs, is_peer_in_doubt);
         }
+        self.report_changed_devices();
         let found =
             self.provenances(slot).and_then(|(own, theirs)| Rollback::find(own.counter, theirs.counter));
-        let Some(rollback) = found else { return };
+        let Some(rollback) = found.or(is_peer_in_doubt.then_some(Rollback::Secondary)) else { return };
         let server = if rollback == Rollback::Primary { &self.copy.server } else { &welcome.server };
         tracing::warn!(volume = %self.copy.volume, "TSK-1831: the replica on {server} was restored or replaced");
         rollback.amend(welcome);
@@ -37,8 +43,18 @@ impl Engine {
         }
     }
 
-    /// For a resync whose dirty map is durable, and whose target is marked inconsistent. `None` after a failure.
-    pub(in crate::path) async fn level_counters(&self, slot: usize, session: &Session) -> Option<()> {
+    fn report_changed_devices(&self) {
+        let peers = self.peers.borrow();
+        let changed = peers.iter().filter(|peer| peer.provenance.is_some_and(|it| it.is_unverified));
+        self.shared.activity().peers_on_changed_devices = changed.map(|peer| peer.server.clone()).collect();
+    }
+
+    /// For a resync whose dirty map is durable, and whose target is marked inconsistent. From now on that map covers
+    /// what the handshake has found, so an interrupted resync does not start again. `None` after a failure.
+    pub(in crate::path) async fn level_provenances(&self, slot: usize, session: &Session) -> Option<()> {
+        if self.peers.borrow().get(slot).is_some_and(|peer| peer.is_in_doubt) {
+            self.mark_peer_verified(slot, session).await?;
+        }
         let Some((own, theirs)) = self.provenances(slot) else { return Some(()) };
         self.raise_counters(slot, session, own.counter.max(theirs.counter).unwrap_or_default()).await
     }
@@ -85,14 +101,19 @@ impl Engine {
             && both.iter().flatten().any(|it| it.is_unverified)
     }
 
-    /// The replicas are equal. A failure only causes another verification.
+    /// The replicas are equal. A failure only causes another comparison.
     pub(in crate::path) async fn mark_verified(&self, slot: usize, session: &Session) {
-        let take = |it: &mut Provenance| std::mem::take(&mut it.is_unverified);
-        let is_peer_unverified =
-            self.peers.borrow_mut().get_mut(slot).and_then(|it| it.provenance.as_mut()).is_some_and(take);
-        if is_peer_unverified {
-            session.query(Query::Verified).await;
-        }
         let _the_next_write_reports_it = self.copy.mark_verified().await;
+        self.mark_peer_verified(slot, session).await;
+    }
+
+    async fn mark_peer_verified(&self, slot: usize, session: &Session) -> Option<()> {
+        let was_unverified = {
+            let mut peers = self.peers.borrow_mut();
+            let provenance = peers.get_mut(slot)?.provenance.as_mut();
+            provenance.is_some_and(|it| std::mem::take(&mut it.is_unverified))
+        };
+        self.report_changed_devices();
+        if was_unverified { session.query(Query::Verified).await.map(drop) } else { Some(()) }
     }
 }

@@ -6,11 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     BYTES_PER_PERMIT, Engine, FRAME_PERMITS, IoRoute,
+    bad_blocks::PeerReadError,
     flight::{Client, Flight, OwnLeg, PeerLeg},
 };
 use crate::path::work::work;
@@ -34,9 +35,6 @@ pub enum Barrier {
     Awaited,
 }
 
-/// Trims and zeroings are split into pieces of this size. Each locks its range and its activity log regions.
-/// No more is in flight, because a drive without a command for them must read and write it all within its timeout.
-pub(super) const MAX_TRIM_BYTES: u64 = 64 * 1024 * 1024;
 /// How often held I/O checks whether the lease is back.
 const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -127,11 +125,11 @@ impl Engine {
         }
     }
 
-    fn in_bounds(&self, offset: u64, length: u64) -> bool {
+    pub(super) fn in_bounds(&self, offset: u64, length: u64) -> bool {
         offset.checked_add(length).is_some_and(|end| end <= self.geometry.get().size)
     }
 
-    async fn read(&self, offset: u64, length: u32) -> Result<Bytes, BlockError> {
+    async fn read(self: &Rc<Self>, offset: u64, length: u32) -> Result<Bytes, BlockError> {
         if !self.in_bounds(offset, u64::from(length)) {
             return Err(BlockError::Invalid);
         }
@@ -140,13 +138,18 @@ impl Engine {
                 return Err(BlockError::Io);
             }
             match self.route.get() {
-                IoRoute::Own if self.primary.get().is_some() => match self.copy.read(offset, length).await {
-                    Ok(bytes) => return Ok(bytes),
-                    Err(why) => self.disk_failed(&why),
-                },
+                IoRoute::Own if self.primary.get().is_some() => {
+                    match self.copy.read_partly(offset, length).await {
+                        Ok(read) if read.bad.is_empty() => return Ok(read.bytes),
+                        Ok(read) => return Box::pin(self.complete_read(read)).await,
+                        Err(why) => self.disk_failed(&why),
+                    }
+                }
                 IoRoute::Peer(slot) if self.session(slot).is_some_and(|session| session.is_used()) => {
-                    if let Some(bytes) = self.read_from_peer(slot, offset, length).await {
-                        return Ok(bytes);
+                    match self.read_from_peer(slot, offset, length).await {
+                        Ok(bytes) => return Ok(bytes),
+                        Err(PeerReadError::BadBlock) => return Err(BlockError::Io),
+                        Err(PeerReadError::Stream) => {}
                     }
                 }
                 IoRoute::Own | IoRoute::Nowhere | IoRoute::Peer(_) => {
@@ -154,26 +157,6 @@ impl Engine {
                 }
             }
         }
-    }
-
-    pub async fn read_from_peer(&self, slot: usize, offset: u64, length: u32) -> Option<Bytes> {
-        let mut whole = BytesMut::new();
-        let mut done = 0;
-        while done < length {
-            let part = (length - done).min(FRAME_LIMIT as u32);
-            let session = self.session(slot)?;
-            let asked = Body::Read { offset: offset + u64::from(done), length: part };
-            let bytes = session.ask(asked, Bytes::new()).await?.data;
-            if bytes.len() != part as usize {
-                return None;
-            }
-            if part == length {
-                return Some(bytes);
-            }
-            whole.extend_from_slice(&bytes);
-            done += part;
-        }
-        Some(whole.freeze())
     }
 
     async fn write(
@@ -201,43 +184,8 @@ impl Engine {
         self.flush_if_durable(written, barrier == Barrier::Awaited).await
     }
 
-    async fn change_in_pieces(
-        self: &Rc<Self>,
-        offset: u64,
-        length: u64,
-        change: impl Fn(u64) -> Change,
-    ) -> Result<(), BlockError> {
-        if !self.in_bounds(offset, length) {
-            return Err(BlockError::Invalid);
-        }
-        let mut done = 0;
-        while done < length {
-            let part = (length - done).min(MAX_TRIM_BYTES);
-            let _in_flight =
-                self.trim_permits.acquire_many(part as u32).await.map_err(|_| BlockError::Closing)?;
-            let hole = match change(part) {
-                Change::Zero { may_trim: false, .. } => 0,
-                _ => self.hole_at(offset + done).await?,
-            };
-            if hole < part {
-                self.change(offset + done, change(part), Barrier::None, None).await?;
-            }
-            done += part.max(hole);
-        }
-        Ok(())
-    }
-
-    /// The length of a hole in the local replica. A peer has zeroes there too, or its dirty map says otherwise.
-    async fn hole_at(&self, offset: u64) -> Result<u64, BlockError> {
-        self.wait_until_serving().await?;
-        // A write in flight, such as another trim, may not have reached the peer yet.
-        let is_certain = || self.has_own_disk() && self.flights.borrow().is_empty();
-        let data = if is_certain() { self.copy.next_data(offset).await.unwrap_or(offset) } else { offset };
-        Ok(if is_certain() { data.saturating_sub(offset) } else { 0 })
-    }
-
     /// One write of at most a frame, or one piece of a trim or zeroing.
-    async fn change(
+    pub(super) async fn change(
         self: &Rc<Self>,
         offset: u64,
         change: Change,
@@ -249,6 +197,9 @@ impl Engine {
             return self.wait_until_serving().await;
         }
         let _nobody_else_there = self.ranges.hold(offset, offset + length).await;
+        if self.has_own_disk() && self.copy.bad_blocks().is_split_by(offset, length) {
+            return Err(BlockError::Io); // the write could not be read back
+        }
         self.change_locked(offset, change, barrier, client).await
     }
 

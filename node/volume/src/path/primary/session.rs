@@ -9,10 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tasuki_core::{
-    ids::Epoch,
-    mirror::{report::Latency, wire},
-};
+use tasuki_core::{ids::Epoch, mirror::report::Latency};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{
@@ -231,9 +228,9 @@ impl Session {
         }
     }
 
-    /// `None` if the peer's version has no queries, or a stream ends first.
+    /// `None` if the peer's version does not have this query, or a stream ends first.
     pub(in crate::path) async fn query(&self, query: Query) -> Option<u64> {
-        let data = postcard::to_stdvec(&query).ok().filter(|_| self.encoding.wire >= wire::QUERIES)?;
+        let data = postcard::to_stdvec(&query).ok().filter(|_| self.encoding.wire >= query.since())?;
         let answer = self.ask_beside(Body::Measure, data.into()).await?;
         answer.data.first_chunk().copied().map(u64::from_le_bytes)
     }

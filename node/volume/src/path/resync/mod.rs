@@ -39,6 +39,8 @@ struct ResyncProgress {
     done: Cell<u64>,
     sent: Cell<u64>,
     last_sample: Cell<(Instant, u64, u64, u64)>,
+    /// A run stays dirty, because the target is too old to mark a block as lost, or has no room for another.
+    has_left_bad_blocks: Cell<bool>,
 }
 
 impl ResyncProgress {
@@ -54,6 +56,7 @@ impl ResyncProgress {
             done: Cell::new(0),
             sent: Cell::new(0),
             last_sample: Cell::new((Instant::now(), 0, writes, nanos)),
+            has_left_bad_blocks: Cell::new(false),
         })
     }
 

@@ -60,16 +60,15 @@ impl Repair {
         (offset, own, held): (u64, Bytes, RangeGuard),
         ranges: &[(u64, u64)],
     ) -> Result<(), String> {
-        let theirs =
-            engine.read_from_peer(slot, offset, own.len() as u32).await.ok_or("the stream has ended")?;
-        let (right, wrong) = if self.server == engine.copy.server { (theirs, own) } else { (own, theirs) };
-        let parts_of = |run: &Bytes| -> Vec<(u64, Bytes)> {
-            let part = |(at, length): &(u64, u64)| {
-                (*at, run.slice((at - offset) as usize..(at - offset + length) as usize))
-            };
-            ranges.iter().map(part).collect()
-        };
-        let (right, wrong, mut next) = (parts_of(&right), parts_of(&wrong), self.clone());
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        // Only these ranges are read, because the rest of the run may have a bad block.
+        for &(at, length) in ranges {
+            ours.push((at, own.slice((at - offset) as usize..(at - offset + length) as usize)));
+            let read = engine.read_from_peer(slot, at, length as u32).await;
+            theirs.push((at, read.map_err(|error| error.to_string())?));
+        }
+        let (right, wrong) = if self.server == engine.copy.server { (theirs, ours) } else { (ours, theirs) };
+        let mut next = self.clone();
         next.places.extend(ranges);
         let saved = spawn_blocking(move || next.save(&wrong).map(|()| next)).await.map_err(io::Error::other);
         *self = saved.and_then(|saved| saved).map_err(|error| {

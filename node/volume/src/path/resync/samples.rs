@@ -55,8 +55,8 @@ impl Engine {
             if is_shared() {
                 let compared =
                     timeout(READ_TIMEOUT, self.compare_run(session, offset, SAMPLE_SIZE as u32)).await;
-                let Ok(Ok((_, ranges))) = compared else { break };
-                different.extend(ranges.into_iter().filter(|_| is_shared() && self.has_own_disk()));
+                let Ok(Ok(found)) = compared else { break };
+                different.extend(found.different.into_iter().filter(|_| is_shared() && self.has_own_disk()));
             }
         }
         different

@@ -3,7 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -33,6 +33,9 @@ const MIN_HOLE_BYTES: u64 = 2 * RUN;
 const MAX_MISSES: u32 = 16;
 /// Then one run in this many is compared, until one is mostly equal.
 const RUNS_PER_TRIAL: u32 = 64;
+
+/// The pause before a resync tries again to read a block that the target cannot mark as lost.
+const BAD_BLOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Why a resync stops.
 enum ResyncError {
@@ -139,7 +142,7 @@ impl Engine {
                 }
             }
         }
-        self.level_counters(slot, session).await.ok_or(ResyncError::Stream)?;
+        self.level_provenances(slot, session).await.ok_or(ResyncError::Stream)?;
         // A stopped resync's blocks in flight must arrive before newer writes.
         session.fence().await.ok_or(ResyncError::Stream)?;
         session.open_beside(begin.data).await;
@@ -163,6 +166,9 @@ impl Engine {
             }
             if self.copy.journal().legs.get(slot).is_none_or(|leg| leg.map.is_empty()) {
                 break;
+            }
+            if progress.has_left_bad_blocks.take() {
+                tokio::time::sleep(BAD_BLOCK_RETRY_DELAY).await;
             }
         }
         self.await_group(slot, ConsistencyGroup::end_resync).await;
@@ -303,7 +309,7 @@ impl Engine {
         }
     }
 
-    /// Copies one run, with its range locked (R30).
+    /// Copies one run, with its range locked (R30). Returns the extents that the target now has: all, or none.
     async fn copy_run(
         &self,
         session: &Rc<Session>,
@@ -316,14 +322,22 @@ impl Engine {
         let (start, stop) = (first * geometry.extent, (end * geometry.extent).min(geometry.size));
         let held = Rc::new(self.ranges.hold(start, stop).await);
         let held = (!lacks!(self.shared.options, R30NoExclusion)).then_some(held);
-        let mut sent = 0;
-        let mut at = start;
-        while at < stop {
-            let length = (stop - at).min(RUN);
-            sent += self.copy_part(session, heuristic, at, length, held.as_ref()).await?;
-            at += length;
+        let (mut sent, mut is_complete) = (0, true);
+        for at in (start..stop).step_by(RUN as usize) {
+            let read = self.copy.read_partly(at, (stop - at).min(RUN) as u32).await?;
+            for (offset, bytes) in read.readable() {
+                sent += self.copy_part(session, heuristic, offset, bytes, held.as_ref()).await?;
+            }
+            // R57: whatever the target has in such a block must never be read as the volume's data.
+            for block in read.bad {
+                is_complete &= session.query(Query::MarkLost(block)).await == Some(1);
+            }
         }
         drop(held);
+        if !is_complete {
+            progress.has_left_bad_blocks.set(true);
+            return Ok((first, first));
+        }
         progress.advance(self, stop - start, sent);
         Ok((first, end))
     }
@@ -334,11 +348,10 @@ impl Engine {
         session: &Rc<Session>,
         heuristic: &ChecksumHeuristic,
         offset: u64,
-        length: u64,
+        bytes: Bytes,
         held: Option<&Rc<RangeGuard>>,
     ) -> Result<u64, ResyncError> {
-        let length32 = u32::try_from(length).unwrap_or(u32::MAX);
-        let bytes = self.copy.read(offset, length32).await?;
+        let length = bytes.len() as u64;
         let send =
             async |body, data| session.block(body, data, held.cloned()).await.ok_or(ResyncError::Stream);
         if sums::is_zero(&bytes) {
@@ -349,7 +362,7 @@ impl Engine {
             send(Body::SyncBlock { offset }, bytes).await?;
             return Ok(length);
         }
-        let asked = Body::Sums { offset, length: length32, chunk: CHECKSUM_CHUNK_BYTES };
+        let asked = Body::Sums { offset, length: length as u32, chunk: CHECKSUM_CHUNK_BYTES };
         let own = sums::of(bytes.clone(), CHECKSUM_CHUNK_BYTES);
         let (own, theirs) = tokio::join!(own, session.ask_beside(asked, Bytes::new()));
         let own = own.map_err(DiskError::from)?;

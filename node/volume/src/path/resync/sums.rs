@@ -5,8 +5,24 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{SHA256, digest};
 use tokio::task::{JoinError, spawn_blocking};
 
+use crate::path::copy::PartialRead;
+
 /// Bytes of one sum.
 pub const SUM: usize = 16;
+
+/// Stands for a chunk with a bad block. A primary that does not know this finds that the chunk differs.
+pub const UNREADABLE: [u8; SUM] = [0; SUM];
+
+/// As [`of`], with [`UNREADABLE`] for each chunk that has a bad block.
+pub(in crate::path) async fn of_partial(read: &PartialRead, chunk: u32) -> Result<Bytes, JoinError> {
+    let mut sums = BytesMut::from(of(read.bytes.clone(), chunk).await?);
+    let chunk = chunk.max(1) as usize;
+    for place in read.bad.iter().map(|block| read.place_of(*block)) {
+        let marked = sums.chunks_mut(SUM).take(place.end.div_ceil(chunk)).skip(place.start / chunk);
+        marked.for_each(|sum| sum.copy_from_slice(&UNREADABLE));
+    }
+    Ok(sums.freeze())
+}
 
 /// One checksum per chunk, computed on another thread.
 ///

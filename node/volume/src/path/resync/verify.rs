@@ -5,7 +5,7 @@ use std::{cell::Cell, rc::Rc, time::Instant};
 use bytes::Bytes;
 use tasuki_core::{
     ids::ServerName,
-    mirror::{LinkState, resync::RUN, state::PeerMode},
+    mirror::{LinkState, bad_blocks::BLOCK_SIZE, resync::RUN, state::PeerMode},
 };
 
 use super::{ResyncProgress, repair::Repair, sums};
@@ -17,10 +17,20 @@ use crate::path::{
     work::work,
 };
 
-/// Bytes per checksum.
-const CHECKSUM_CHUNK_BYTES: u32 = 4096;
+/// Bytes per checksum: one block.
+const CHECKSUM_CHUNK_BYTES: u32 = BLOCK_SIZE as u32;
 /// Verification stops once more ranges than this differ.
 const MAX_DIFFERING_SPANS: usize = 10_000;
+
+/// The result of comparing one run.
+pub(super) struct Comparison {
+    /// The local content.
+    own: Bytes,
+    /// Offsets and lengths in bytes.
+    pub different: Vec<(u64, u64)>,
+    /// The blocks that either replica cannot read. They do not count as different.
+    bad_blocks: Vec<u64>,
+}
 
 impl Engine {
     /// Compares a peer's replica with the local one, and ends with `Verified`. With a `source`, the differences are
@@ -84,11 +94,18 @@ impl Engine {
             let (began, length) = (Instant::now(), (size - offset).min(RUN));
             // With the range locked, no write is in flight, so any difference is real.
             let held = self.ranges.hold(offset, offset + length).await;
-            let (own, ranges) = self.compare_run(session, offset, length as u32).await?;
-            ranges.iter().for_each(|range| append(&mut report.different, *range));
-            match repair.as_mut().filter(|_| !ranges.is_empty()) {
-                Some(repair) => repair.run(self, slot, (offset, own, held), &ranges).await?,
+            let Comparison { own, different, bad_blocks } =
+                self.compare_run(session, offset, length as u32).await?;
+            different.iter().for_each(|range| append(&mut report.different, *range));
+            match repair.as_mut().filter(|_| !different.is_empty()) {
+                Some(repair) => repair.run(self, slot, (offset, own, held), &different).await?,
                 None => drop(held),
+            }
+            for block in bad_blocks {
+                // In its own task, which keeps the block locked even if the verification is cancelled.
+                let engine = self.clone();
+                let _the_report_lists_what_stays_bad =
+                    work(async move { drop(engine.repair_block(block).await) }).await;
             }
             report.compared += length;
             if report.different.len() > MAX_DIFFERING_SPANS {
@@ -100,30 +117,32 @@ impl Engine {
         Ok(())
     }
 
-    /// The local content of a run, and the ranges in it that differ.
     pub(super) async fn compare_run(
         &self,
         session: &Session,
         offset: u64,
         length: u32,
-    ) -> Result<(Bytes, Vec<(u64, u64)>), String> {
+    ) -> Result<Comparison, String> {
         let own = async {
-            let bytes = self.copy.read(offset, length).await?;
-            Ok::<_, DiskError>((sums::of(bytes.clone(), CHECKSUM_CHUNK_BYTES).await?, bytes))
+            let read = self.copy.read_partly(offset, length).await?;
+            Ok::<_, DiskError>((sums::of_partial(&read, CHECKSUM_CHUNK_BYTES).await?, read.bytes))
         };
         let asked = Body::Sums { offset, length, chunk: CHECKSUM_CHUNK_BYTES };
         let (own, theirs) = tokio::join!(own, session.ask(asked, Bytes::new()));
         let (own, bytes) =
             own.inspect_err(|why| self.disk_failed(why)).map_err(|why| format!("the disk failed: {why}"))?;
         let theirs = theirs.ok_or("the stream or the peer's disk failed")?.data;
-        let (chunk, mut ranges) = (u64::from(CHECKSUM_CHUNK_BYTES), Vec::new());
-        for (at, sum) in own.chunks(sums::SUM).enumerate() {
-            if theirs.get(at * sums::SUM..(at + 1) * sums::SUM) != Some(sum) {
-                let from = at as u64 * chunk;
-                append(&mut ranges, (offset + from, (u64::from(length) - from).min(chunk)));
+        let mut found = Comparison { own: bytes, different: Vec::new(), bad_blocks: Vec::new() };
+        for (at, own_sum) in own.chunks(sums::SUM).enumerate() {
+            let (their_sum, from) =
+                (theirs.get(at * sums::SUM..(at + 1) * sums::SUM), at as u64 * BLOCK_SIZE);
+            if [Some(own_sum), their_sum].contains(&Some(&sums::UNREADABLE[..])) {
+                found.bad_blocks.push((offset + from) / BLOCK_SIZE);
+            } else if their_sum != Some(own_sum) {
+                append(&mut found.different, (offset + from, (u64::from(length) - from).min(BLOCK_SIZE)));
             }
         }
-        Ok((bytes, ranges))
+        Ok(found)
     }
 }
 

@@ -240,7 +240,7 @@ impl Session<'_> {
         let number = frame.number;
         if frame.body == Body::Measure && !frame.data.is_empty() {
             let query = postcard::from_bytes(&frame.data).map_err(|why| StreamEnded(why.to_string()))?;
-            self.answer_query(number, query);
+            self.answer_query(number, query).await?;
             return Ok(ControlFlow::Continue(()));
         }
         let of_resync =
@@ -288,8 +288,14 @@ impl Session<'_> {
                 if length as usize > FRAME_LIMIT {
                     return Err(StreamEnded(format!("a read of {length} bytes is too long")).into());
                 }
-                let copy = self.copy().clone();
-                self.spawn_answer(number, async move { copy.read(offset, length).await });
+                let (copy, knows_bad_blocks) = (self.copy().clone(), self.encoding.wire >= wire::BAD_BLOCKS);
+                self.spawn_answer(number, async move {
+                    if !knows_bad_blocks {
+                        return copy.read(offset, length).await;
+                    }
+                    let read = copy.read_partly(offset, length).await?;
+                    Ok(if read.bad.is_empty() { read.bytes } else { Bytes::new() })
+                });
             }
             Body::Sums { offset, length, chunk } => {
                 self.check_bounds(offset, u64::from(length))?;
@@ -298,7 +304,7 @@ impl Session<'_> {
                 }
                 let copy = self.copy().clone();
                 self.spawn_answer(number, async move {
-                    Ok(sums::of(copy.read(offset, length).await?, chunk).await?)
+                    Ok(sums::of_partial(&copy.read_partly(offset, length).await?, chunk).await?)
                 });
             }
             Body::SyncBegin { full, save } => {
@@ -324,17 +330,27 @@ impl Session<'_> {
         Ok(ControlFlow::Break(()))
     }
 
-    fn answer_query(&self, number: u64, query: Query) {
+    async fn answer_query(&mut self, number: u64, query: Query) -> Result<(), DiskError> {
         let (copy, primary) = (self.copy().clone(), self.primary.clone());
-        self.spawn_answer(number, async move {
+        let answer = async move {
             let answer = match query {
                 Query::NextData(offset) => copy.next_data(offset).await?,
                 Query::PrepareGrowth(size) => copy.prepare_growth(size).await?,
                 Query::RaiseCounter(to) => copy.raise_counter(primary, to).await.map(|()| to)?,
                 Query::Verified => copy.mark_verified().await.map(|()| 0)?,
+                Query::MarkLost(block) => copy.mark_lost(block).await?.into(),
+                Query::TrimsCheaply => copy.trims_cheaply().into(),
             };
-            Ok(Bytes::copy_from_slice(&answer.to_le_bytes()))
-        });
+            Ok::<_, DiskError>(Bytes::copy_from_slice(&answer.to_le_bytes()))
+        };
+        if matches!(query, Query::MarkLost(_)) {
+            // Like a resync block, it must take effect before the next frame: that may be a newer write's fence.
+            let answer = answer.await?;
+            self.queue_frame(Body::Answer { of: number }, answer);
+        } else {
+            self.spawn_answer(number, answer);
+        }
+        Ok(())
     }
 
     fn check_bounds(&self, offset: u64, length: u64) -> Result<(), StreamEnded> {
@@ -386,6 +402,9 @@ impl Session<'_> {
     ) -> Result<ControlFlow<()>, SessionEnd> {
         let (copy, length) = (self.copy().clone(), change.length());
         self.check_bounds(offset, length)?;
+        if !record {
+            copy.refuse_worn_out()?; // a diskless primary has no other replica
+        }
         let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
         let entered = if recorded { Some(self.log_missed_write(offset, length).await?) } else { None };
         let write = move |flush_follows: bool| async move {

@@ -192,6 +192,19 @@ impl ReplicaGate {
         }
     }
 
+    /// Returns the replica to the snapshot from before its resync, and admits no primary meanwhile.
+    pub async fn revert_resync(&self) -> Result<(), String> {
+        let mut current = self.current.lock().await;
+        let source = self.shared.status().source.clone();
+        if let Some((primary, _)) = source {
+            return Err(format!("the primary {primary} is connected, and can finish the resync"));
+        }
+        if let Some(admitted) = current.take() {
+            admitted.end().await;
+        }
+        self.copy.revert_resync().await
+    }
+
     /// Answers a primary's handshake, and serves it until the stream ends. `demote` demotes this server if
     /// it is primary under an older epoch.
     pub async fn accept(

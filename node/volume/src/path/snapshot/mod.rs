@@ -4,6 +4,7 @@
 //! to this server's replicas gives a crash-consistent moment of the whole group, without help from the primary.
 
 mod command;
+mod revert;
 mod store;
 
 use std::{
@@ -20,6 +21,7 @@ use tasuki_core::{
     config::SnapshotConfig,
     mirror::{
         DiskState,
+        history::History,
         report::{BEFORE_RESYNC, VolumeSnapshot},
     },
     time::WallTime,
@@ -54,6 +56,8 @@ struct Snapshot {
     name: String,
     taken_at: SystemTime,
     paused: Duration,
+    /// The replica's, at that moment.
+    history: History,
     content: Content,
     was_exported: AtomicBool,
 }
@@ -137,6 +141,7 @@ pub(super) async fn take(copies: &[Arc<ReplicaStore>], name: &str) -> Result<(),
             name: name.to_owned(),
             taken_at,
             paused: began.elapsed(),
+            history: copy.local().history,
             content,
             was_exported: false.into(),
         };
@@ -219,6 +224,9 @@ impl ReplicaStore {
         let (is_wanted, local) = (lock(&self.snapshots.config).before_resync, self.local());
         if !is_wanted || local.disk != DiskState::Consistent || local.history.0.is_empty() {
             return;
+        }
+        if self.is_on_changed_device() {
+            return; // it may be an incomplete copy, which is no state to go back to (R50)
         }
         let replace = async {
             self.delete_resync_snapshot().await?;

@@ -21,7 +21,10 @@ use tokio::{task::spawn_blocking, time::timeout};
 use crate::path::{copy::ReplicaStore, resync::sums::is_zero};
 
 const CHUNK: u64 = 64 * 1024;
-const CHUNKS_PER_READ: u64 = 16;
+/// A window is read at once, and has one lock.
+const CHUNKS_PER_WINDOW: u64 = 16;
+/// Windows share locks. With far more of them than a drive has requests in flight, writes seldom wait for each other.
+const WINDOW_LOCKS: usize = 1021;
 /// Writes wait for the store, so one that hangs is given up.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESERVE: u64 = 1 << 30;
@@ -38,8 +41,8 @@ pub(super) struct Store {
     saved: Mutex<DirtyMap>,
     /// Of each chunk in the file. That is never synced, so the kernel would not report a failed writeback.
     checksums: Mutex<BTreeMap<u64, u32>>,
-    /// Held while a chunk that is not saved is read from the data area, which keeps writes away from it.
-    reading: tokio::sync::Mutex<()>,
+    /// A window's is held while a chunk that is not saved is read from the data area, which keeps writes away from it.
+    window_locks: Vec<tokio::sync::Mutex<()>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -62,7 +65,7 @@ impl Store {
             checksums: Mutex::default(),
             file: Mutex::new(Ok(Arc::new(file))),
             saved: Mutex::new(DirtyMap::new(size.div_ceil(CHUNK))),
-            reading: tokio::sync::Mutex::default(),
+            window_locks: (0..WINDOW_LOCKS).map(|_| tokio::sync::Mutex::default()).collect(),
         })
     }
 
@@ -80,9 +83,21 @@ impl Store {
         }
     }
 
-    /// The chunks from `first` on, below `end`, that are all saved or all not: their end, and which it is.
+    async fn lock_window(&self, chunk: u64) -> tokio::sync::MutexGuard<'_, ()> {
+        self.window_locks[(chunk / CHUNKS_PER_WINDOW) as usize % WINDOW_LOCKS].lock().await
+    }
+
+    /// The offset and length of each run of saved chunks. All else is unchanged since the snapshot.
+    pub fn changed(&self) -> Vec<(u64, u64)> {
+        let saved = lock(&self.saved);
+        let next = |from| saved.next_run(from, CHUNKS_PER_WINDOW);
+        std::iter::successors(next(0), |run| next(run.1)).map(|(first, end)| self.span(first, end)).collect()
+    }
+
+    /// The chunks from `first` on, below `end` and in one window, that are all saved or all not: their end, and which
+    /// it is.
     fn run(&self, first: u64, end: u64) -> (u64, bool) {
-        let (saved, end) = (lock(&self.saved), end.min(first + CHUNKS_PER_READ));
+        let (saved, end) = (lock(&self.saved), end.min((first + 1).next_multiple_of(CHUNKS_PER_WINDOW)));
         let is_saved = saved.contains(first);
         ((first..end).find(|chunk| saved.contains(*chunk) != is_saved).unwrap_or(end), is_saved)
     }
@@ -118,7 +133,7 @@ impl Store {
                 first = next;
                 continue;
             }
-            let _no_other_reader = self.reading.lock().await;
+            let _no_other_reader = self.lock_window(first).await;
             let (next, is_saved) = self.run(first, end);
             if !is_saved && deadline.is_some_and(|deadline| Instant::now() > deadline) {
                 self.give_up(copy, "it has delayed a write for half of `peer_timeout`");
@@ -147,10 +162,10 @@ impl Store {
         if is_zero(&old) {
             return Ok(());
         }
-        if self.used.load(Ordering::Relaxed) + length > self.limit {
-            return Err("its store is full".to_owned());
-        }
-        self.used.fetch_add(length, Ordering::Relaxed);
+        let grow = |used: u64| Some(used + length).filter(|used| *used <= self.limit);
+        self.used
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
+            .map_err(|_| "its store is full")?;
         lock(&self.checksums).extend((first..).zip(old.chunks(CHUNK as usize).map(checksum)));
         let write = move |file: &File| match free_space(file)?.is_some_and(|free| free < reserve + length) {
             true => Err(io::Error::other("the file system is nearly full")),
@@ -177,7 +192,8 @@ impl Store {
     pub async fn read(&self, copy: &ReplicaStore, offset: u64, length: u32) -> Result<Bytes, String> {
         let (mut bytes, stop) = (BytesMut::with_capacity(length as usize), offset + u64::from(length));
         while bytes.len() < length as usize {
-            let (from, reading) = (offset + bytes.len() as u64, self.reading.lock().await);
+            let from = offset + bytes.len() as u64;
+            let reading = self.lock_window(from / CHUNK).await;
             let (next, is_saved) = self.run(from / CHUNK, stop.div_ceil(CHUNK));
             let part = (next * CHUNK).min(stop) - from;
             if is_saved {

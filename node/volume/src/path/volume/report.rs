@@ -23,7 +23,10 @@ impl Volume {
         self.copy.backend().clone_into(&mut report.disk_backend);
         if self.shared.status().disk_failed.is_none() {
             (report.disk_latency, report.unresponsive) = (self.copy.latency(), self.copy.unresponsive());
+            report.bad_blocks = self.copy.bad_blocks().offsets();
         }
+        report.repaired_blocks = self.copy.bad_blocks().repaired();
+        report.is_on_changed_device = self.copy.is_on_changed_device();
         report.snapshots = self.copy.snapshots.list();
         let activity = self.shared.activity();
         for (peer, latency) in &activity.peer_latency {
@@ -32,6 +35,7 @@ impl Volume {
         }
         report.waits_for = activity.waits_for.values().flatten().cloned().collect();
         (report.growth, report.needed_size) = (activity.growth, activity.needed_size);
+        report.peers_on_changed_devices.clone_from(&activity.peers_on_changed_devices);
         report
     }
 
@@ -66,6 +70,16 @@ impl Volume {
     /// If `snapshot_command` fails.
     pub async fn delete_snapshot(&self, name: &str) -> Result<(), PathError> {
         self.copy.delete_snapshot(name).await.map_err(PathError::Disk)
+    }
+
+    /// Returns a half-copied replica to the snapshot from before its resync. That goes on if the caller stops waiting.
+    ///
+    /// # Errors
+    /// If a primary is connected, the built-in store has no such snapshot, or the disk fails.
+    pub async fn revert_resync(&self) -> Result<(), PathError> {
+        let gate = self.gate.clone();
+        let revert = self.call_engine(move |_| async move { gate.revert_resync().await }.boxed_local());
+        revert.await?.map_err(PathError::Disk)
     }
 
     /// A handle that reads a snapshot, and refuses writes.

@@ -1,0 +1,117 @@
+//! Reads around bad blocks, and repairs each from a replica that has it, as RAID 1 does (R57).
+
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+use tasuki_core::mirror::bad_blocks::BLOCK_SIZE;
+
+use super::{Barrier, Engine};
+use crate::{
+    block::BlockError,
+    path::{
+        copy::{Change, DiskError, PartialRead},
+        frame::{Body, FRAME_LIMIT},
+    },
+};
+
+/// Why a peer has returned no data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerReadError {
+    #[error("the stream has ended")]
+    Stream,
+    #[error("the peer cannot read a block")]
+    BadBlock,
+}
+
+impl Engine {
+    pub async fn read_from_peer(
+        &self,
+        slot: usize,
+        offset: u64,
+        length: u32,
+    ) -> Result<Bytes, PeerReadError> {
+        let mut whole = BytesMut::new();
+        let mut done = 0;
+        while done < length {
+            let part = (length - done).min(FRAME_LIMIT as u32);
+            let session = self.session(slot).ok_or(PeerReadError::Stream)?;
+            let asked = Body::Read { offset: offset + u64::from(done), length: part };
+            let bytes = session.ask(asked, Bytes::new()).await.ok_or(PeerReadError::Stream)?.data;
+            if bytes.len() != part as usize {
+                return Err(PeerReadError::BadBlock);
+            }
+            if part == length {
+                return Ok(bytes);
+            }
+            whole.extend_from_slice(&bytes);
+            done += part;
+        }
+        Ok(whole.freeze())
+    }
+
+    /// Completes a client's read with the peers' copies of its bad blocks.
+    pub(super) async fn complete_read(self: &Rc<Self>, read: PartialRead) -> Result<Bytes, BlockError> {
+        let mut bytes = BytesMut::from(&read.bytes[..]);
+        for block in &read.bad {
+            let (content, place) = (self.repair_block(*block).await?, read.place_of(*block));
+            let skipped = read.offset.saturating_sub(block * BLOCK_SIZE) as usize;
+            bytes[place.clone()].copy_from_slice(&content[skipped..][..place.len()]);
+        }
+        Ok(bytes.freeze())
+    }
+
+    /// Writes a block to all replicas again, from one that can read it, and returns its content. This is an ordinary
+    /// write, so the activity log covers it. The caller must hold no range, and must not be cancelled.
+    pub(in crate::path) async fn repair_block(self: &Rc<Self>, block: u64) -> Result<Bytes, BlockError> {
+        let offset = block * BLOCK_SIZE;
+        let _no_write_in_flight = self.ranges.hold(offset, offset + BLOCK_SIZE).await;
+        self.wait_until_serving().await?;
+        // A drive that has failed meanwhile may have missed a write.
+        let own = self.copy.read(offset, BLOCK_SIZE as u32).await.ok().filter(|_| self.has_own_disk());
+        let content = match own {
+            Some(content) => content,
+            None => self.current_block_of_any_peer(offset).await.ok_or(BlockError::Io)?,
+        };
+        self.change_locked(offset, Change::Bytes(content.clone()), Barrier::Awaited, None).await?;
+        match self.copy.read(offset, BLOCK_SIZE as u32).await {
+            Ok(_) => {
+                tracing::warn!(volume = %self.copy.volume, "TSK-1869: repaired the block at byte {offset}")
+            }
+            Err(error) if self.has_substitute() => {
+                let why = format!("the block at byte {offset} stays unreadable after a write: {error}");
+                self.disk_failed(&DiskError { why, ..error });
+            }
+            Err(_) => {}
+        }
+        Ok(content)
+    }
+
+    /// A peer that gets the writes has the current content, unless its dirty map names the block, or it may be an
+    /// incomplete copy (R50).
+    async fn current_block_of_any_peer(&self, offset: u64) -> Option<Bytes> {
+        let slots = self.peers.borrow().len();
+        for slot in 0..slots {
+            let is_current = {
+                let journal = self.copy.journal();
+                let is_dirty = journal
+                    .legs
+                    .get(slot)
+                    .is_none_or(|leg| leg.map.contains(offset / journal.geometry.extent));
+                !is_dirty && self.session(slot).is_some_and(|session| session.is_used())
+            };
+            let is_copy = self
+                .peers
+                .borrow()
+                .get(slot)
+                .and_then(|peer| peer.provenance)
+                .is_some_and(|it| it.is_unverified);
+            if is_current
+                && !is_copy
+                && let Ok(content) = self.read_from_peer(slot, offset, BLOCK_SIZE as u32).await
+            {
+                return Some(content);
+            }
+        }
+        None
+    }
+}
