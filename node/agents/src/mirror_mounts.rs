@@ -5,6 +5,7 @@
 //! mirror process still serves its device (R46). Otherwise the mount is dead, and gets detached.
 
 pub mod files;
+mod space;
 
 use std::{
     fs, io,
@@ -177,7 +178,14 @@ impl MirrorDisks {
         let is_new = !disks.is_formed(&volume) || self.is_mkfs_pending(&volume);
         let mkfs = is_new && config.mount.is_some();
         if mkfs && config.initial == InitialCopy::Mkfs && !self.is_mkfs_pending(&volume) {
-            self.refuse_existing_content(config)?;
+            let examined = timeout_at(until, self.refuse_existing_content(config)).await;
+            examined.map_err(|_| late("examining the data area"))??;
+        }
+        if let Some(server) = self.server.get().filter(|_| config.mount.is_some()) {
+            let space = timeout_at(until, space::await_space(config.areas(server).data)).await;
+            space
+                .map_err(|_| late("waiting for free space under the data area"))?
+                .map_err(|why| failed("TSK-1828", why))?;
         }
         let mkfs = mkfs && matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway);
         if mkfs {
@@ -439,10 +447,13 @@ impl MirrorDisks {
 
     /// Refuses to overwrite existing content unless `initial_mkfs` is `"force"`. Runs before the promotion,
     /// so that a refusal leaves no state.
-    fn refuse_existing_content(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+    async fn refuse_existing_content(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
         let Some(server) = self.server.get() else { return Ok(()) };
         let data = config.areas(server).data;
-        let found = filesystem::found(&data)
+        let path = data.clone();
+        let found = tokio::task::spawn_blocking(move || filesystem::found(&path))
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", data.display())))?;
         match found {
             None => Ok(()),

@@ -108,10 +108,12 @@ fn smallest_block(first: &[u8; 1088]) -> Option<(u32, &'static str)> {
     first.starts_with(b"XFSB").then_some((sector.into(), "mkfs.xfs -s size="))
 }
 
-/// Creates a file system, overwriting any existing one.
+/// Creates a file system, overwriting any existing one. The device is not discarded first, which takes hours on some
+/// drives.
 pub async fn make(name: &str, device: &Path) -> Result<(), String> {
     let over: &[&str] = match name {
-        "ext2" | "ext3" | "ext4" => &["-q", "-F"],
+        "ext2" | "ext3" | "ext4" => &["-q", "-F", "-E", "nodiscard"],
+        "xfs" | "btrfs" => &["-q", "-f", "-K"],
         "reiserfs" => &["-q", "-f", "-f"],
         _ => &["-q", "-f"],
     };
