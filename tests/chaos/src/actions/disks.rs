@@ -1,4 +1,4 @@
-//! Drives slow down, hang, fail, fill up, or come back without their latest content.
+//! Drives slow down, hang, fail, get bad sectors, fill up, or come back without their latest content.
 
 use std::{
     thread,
@@ -17,6 +17,8 @@ const SLOW: Duration = Duration::from_millis(200);
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The age of an old snapshot. A mirror detects it by blocks that were last written over 5 s ago (`docs/disks/mirror-drives.md`).
 const SNAPSHOT_AGE: Duration = Duration::from_secs(7);
+/// Few enough that many such steps do not wear a drive out.
+const BAD_SECTORS: usize = 16;
 
 pub const ACTIONS: &[Action] = &[
     Action::new("disk-slow", Kind::Failure, |step| degrade(step, Health::Slow(SLOW)))
@@ -25,6 +27,9 @@ pub const ACTIONS: &[Action] = &[
     Action::new("disk-hangs", Kind::Failure, hang).on(ANY_SERVER).only(has_drive),
     Action::new("disk-fails", Kind::Failure, fail).on(ANY_SERVER).only(has_drive),
     Action::new("disk-full", Kind::Failure, fill).only(has_drive),
+    Action::new("disk-bad-sectors", Kind::LossOfData, decay)
+        .on(ANY_SERVER)
+        .only(|layout, _| layout.mirror().is_some()),
     Action::new("disk-blank", Kind::LossOfData, blank)
         .on(ANY_SERVER)
         .only(has_drive)
@@ -70,6 +75,15 @@ fn hang(step: &Context<'_>) {
 fn fail(step: &Context<'_>) {
     degrade(step, Health::Failed);
     repair(step);
+}
+
+/// Nothing may stop for that. A verification repairs what the service has not read meanwhile.
+fn decay(step: &Context<'_>) {
+    let Some(disk) = step.cluster.layout.mirror() else { return };
+    step.on_machine(Impact::Weakened);
+    step.machine.disks[0].medium.decay(BAD_SECTORS);
+    step.hold();
+    step.insist(&format!("tasuki mirror verify {disk} --timeout 40s"));
 }
 
 /// The steps that a drive needs after it has failed.

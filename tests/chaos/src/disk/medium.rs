@@ -42,6 +42,8 @@ struct State {
     off: bool,
     flushed: Image,
     cache: Image,
+    /// The numbers of the blocks that fail every read until they are written.
+    unreadable: BTreeSet<usize>,
 }
 
 impl Medium {
@@ -78,6 +80,14 @@ impl Medium {
         self.changed.notify_all();
     }
 
+    /// Gives the drive up to `count` bad sectors, spread evenly over the blocks that hold data, except for the first.
+    pub fn decay(&self, count: usize) {
+        let mut state = self.lock();
+        let written: BTreeSet<usize> = state.flushed.0.keys().copied().collect();
+        let step = written.len().div_ceil(count.max(1)).max(1);
+        state.unreadable.extend(written.into_iter().skip(1).step_by(step).take(count));
+    }
+
     /// Fails every request from now on. Of the blocks that were written since the last flush, only those that
     /// `survives` names have reached the medium.
     pub fn power_off(&self, mut survives: impl FnMut(usize) -> bool) {
@@ -108,6 +118,14 @@ impl Medium {
         if let Some(target) = &self.target {
             return target.read(offset, length);
         }
+        if state
+            .unreadable
+            .range(offset / BLOCK_BYTES..(offset + length).div_ceil(BLOCK_BYTES))
+            .next()
+            .is_some()
+        {
+            return Err(Errno::EIO);
+        }
         let (mut bytes, end) = (Vec::with_capacity(length), state.size.min(offset + length));
         while offset + bytes.len() < end {
             let at = offset + bytes.len();
@@ -125,6 +143,9 @@ impl Medium {
         while !bytes.is_empty() {
             let (number, within) = (offset / BLOCK_BYTES, offset % BLOCK_BYTES);
             let (piece, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - within));
+            if piece.len() == BLOCK_BYTES {
+                state.unreadable.remove(&number);
+            }
             let old = state.block(number);
             if &old[within..within + piece.len()] != piece {
                 let mut block = *old;
@@ -184,6 +205,17 @@ mod tests {
         medium.power_on();
         assert_eq!(medium.read(BLOCK_BYTES - 1, 2).unwrap(), b"ab");
         assert_eq!(medium.read(2 * BLOCK_BYTES, 1).unwrap(), b"d");
+    }
+
+    #[test]
+    fn a_bad_sector_fails_its_reads_until_it_is_written() {
+        let medium = Medium::new(3 * BLOCK_BYTES);
+        medium.write(0, &[1; 3 * BLOCK_BYTES]).and_then(|()| medium.flush()).unwrap();
+        medium.decay(1);
+        let readable = || [0, 1, 2].map(|block| medium.read(block * BLOCK_BYTES, 1).is_ok());
+        assert_eq!(readable(), [true, false, true]);
+        medium.write(BLOCK_BYTES, &[1; BLOCK_BYTES]).unwrap();
+        assert_eq!(readable(), [true; 3]);
     }
 
     #[test]
