@@ -79,7 +79,7 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// In the child: serves the directory's file as a device, and returns the device node. Unless `answering` is
-/// set, only reads complete.
+/// set, only reads complete, and the flush that precedes an attach.
 pub fn attach(dir: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
     let data = File::options().read(true).write(true).open(dir.join("data")).unwrap();
     let (requests, asked) = mpsc::channel(128);
@@ -108,7 +108,7 @@ pub fn mount_apart(device: PathBuf, at: PathBuf) -> nix::Result<()> {
 }
 
 async fn answer(data: File, mut asked: Receiver<Request>, answering: Arc<AtomicBool>, silent: PathBuf) {
-    let mut never = Vec::new();
+    let (mut never, mut is_first_flush) = (Vec::new(), true);
     while let Some(request) = asked.recv().await {
         match request {
             Request::Read { offset, length, answer } => {
@@ -120,7 +120,7 @@ async fn answer(data: File, mut asked: Receiver<Request>, answering: Arc<AtomicB
                 data.write_all_at(&bytes, offset).unwrap();
                 let _gone = answer.send(Ok(()));
             }
-            Request::Flush { answer } if answering.load(SeqCst) => {
+            Request::Flush { answer } if std::mem::take(&mut is_first_flush) || answering.load(SeqCst) => {
                 let _gone = answer.send(Ok(()));
             }
             other => {
