@@ -4,18 +4,24 @@ use std::{
     collections::BTreeSet,
     io,
     ops::Range,
-    sync::{Arc, Mutex},
+    pin::pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
 };
 
 use tasuki_core::mirror::{
     bad_blocks::{MAX_LOST, MAX_REPAIRED},
     wire::{COUNTERS, WireVersions},
 };
-use tasuki_storage::volume::{MemoryArea, memory::Operation};
+use tasuki_storage::volume::{Area as _, MemoryArea, memory::Operation};
 use tasuki_volume::{
     block::{BlockError, VolumeHandle},
     path::VolumeEvent,
 };
+use tokio::time::timeout;
 
 use crate::path_common::{EXTENT, Pair, block, flush, name, read, run, trim, until, write};
 
@@ -167,8 +173,8 @@ fn r57_a_target_that_cannot_mark_a_block_stays_inconsistent_while_the_service_go
             until(|| pair.up(0).volume.report().bad_blocks.len() as u64 == count).await;
             write(&handle, FIRST, block(4)).await.unwrap();
             flush(&handle).await.unwrap();
-            let wait = std::time::Duration::from_millis(300);
-            assert!(tokio::time::timeout(wait, pair.both_good()).await.is_err() && !has_failed(&pair, 0));
+            let wait = Duration::from_millis(300);
+            assert!(timeout(wait, pair.both_good()).await.is_err() && !has_failed(&pair, 0));
         });
     }
 }
@@ -182,7 +188,29 @@ fn r57_a_diskless_primary_fails_only_the_reads_of_its_peers_bad_block() {
         pair.hosts[0].data.watch(|_| Err(io::Error::other("the drive is dead")));
         assert!(read(&handle, FIRST, 4096).await.unwrap() == block(1));
         assert_eq!(read(&handle, FIRST + EXTENT, 4096).await, Err(BlockError::Io));
+        assert_eq!(write(&handle, FIRST + EXTENT + 512, vec![5; 512]).await, Err(BlockError::Io));
+        write(&handle, FIRST + 512, vec![5; 512]).await.unwrap();
         assert!(has_failed(&pair, 0) && !has_failed(&pair, 1));
+    });
+}
+
+#[test]
+fn r57_a_drive_that_was_away_for_a_moment_has_no_bad_block() {
+    run(async {
+        let mut pair = Pair::new(None);
+        let handle = serving(&mut pair).await;
+        pair.cable.cut();
+        // The read of the whole range fails, and then that of its first block.
+        let errors = AtomicU32::new(0);
+        pair.hosts[0].data.watch(move |operation| match operation {
+            Operation::Read(FIRST, _) if errors.fetch_add(1, Ordering::Relaxed) < 2 => {
+                Err(io::Error::other("the link was reset"))
+            }
+            _ => Ok(()),
+        });
+        assert!(read(&handle, FIRST, 3 * 4096).await.unwrap() == content());
+        let report = pair.up(0).volume.report();
+        assert_eq!((report.repaired_blocks, report.problem()), (0, None));
     });
 }
 
@@ -203,5 +231,32 @@ fn r57_a_drive_with_too_many_bad_blocks_fails_unless_it_is_the_last() {
         write(&handle, 200 * EXTENT, vec![6; length]).await.unwrap();
         assert!(read(&handle, 200 * EXTENT, length as u32).await.unwrap() == vec![6; length]);
         assert!(pair.up(0).volume.report().repaired_blocks > MAX_REPAIRED && !has_failed(&pair, 0));
+    });
+}
+
+#[test]
+fn r57_a_bad_first_block_does_not_fail_the_periodic_probe() {
+    let area = MemoryArea::new(16 * EXTENT);
+    decay(&area, 0..1);
+    assert!(area.probe().is_ok());
+    decay(&area, 0..16);
+    assert!(area.probe().is_err());
+}
+
+#[test]
+fn r57_a_repair_whose_stream_ends_waits_for_the_decision_about_the_peer() {
+    run(async {
+        let mut pair = Pair::new(None);
+        let handle = serving(&mut pair).await;
+        decay(&pair.hosts[0].data, 100..101);
+        pair.still(0).await;
+        pair.cable.hold(true);
+        let mut reading = pin!(read(&handle, FIRST, 4096));
+        let wait = Duration::from_millis(300);
+        assert!(timeout(wait, &mut reading).await.is_err());
+        pair.cable.cut();
+        assert!(timeout(wait, &mut reading).await.is_err(), "the peer is still required, and may return");
+        pair.up(0).volume.fail_io();
+        assert_eq!(reading.await, Err(BlockError::Io));
     });
 }

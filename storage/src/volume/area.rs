@@ -28,12 +28,13 @@ pub trait Area: Debug + Send + Sync + 'static {
         offset
     }
 
-    /// Reads one block from the medium, to show that it responds.
+    /// Reads one block from the medium, to show that it responds. If the first is a bad sector, it reads the last (R57).
     ///
     /// # Errors
     /// When the disk fails.
     fn probe(&self) -> io::Result<()> {
         self.read_at(&mut [0; 512], 0)
+            .or_else(|_| self.read_at(&mut [0; 512], self.size().saturating_sub(512)))
     }
 
     /// Its descriptor, if that is in direct mode. Callers may then read, write and sync it themselves.

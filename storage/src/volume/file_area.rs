@@ -22,7 +22,7 @@ use rustix::{
 
 use super::{
     area::Area,
-    direct::{DirectIo, needs_no_copy},
+    direct::{ALIGNMENT, DirectIo, needs_no_copy},
     discard::{discard, is_thin_volume, lacks_write_zeroes},
     error::AreaError,
     isolated::Workers,
@@ -251,17 +251,19 @@ impl Area for FileArea {
     }
 
     fn probe(&self) -> io::Result<()> {
-        self.isolated(|| {
+        let read = |offset: u64| {
             if self.direct.is_some() {
-                return self.read_at(&mut [0], 0);
+                return self.read_at(&mut [0], offset);
             }
             // A second descriptor bypasses the page cache.
             let file = File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
             match file.ok().filter(|file| DirectIo::enable(file).is_some()) {
-                Some(file) => DirectIo::read(&file, &mut [0], 0),
-                None => self.read_at(&mut [0], 0),
+                Some(file) => DirectIo::read(&file, &mut [0], offset),
+                None => self.read_at(&mut [0], offset),
             }
-        })
+        };
+        let last_block = (self.size() / ALIGNMENT as u64).saturating_sub(1) * ALIGNMENT as u64;
+        self.isolated(|| read(0).or_else(|_| read(last_block)))
     }
 
     fn direct_file(&self) -> Option<BorrowedFd<'_>> {

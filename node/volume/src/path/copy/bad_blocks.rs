@@ -72,7 +72,7 @@ impl ReplicaStore {
         for block in touched_by(offset, length.into()) {
             let from = offset + bytes.len() as u64;
             let part = ((block + 1) * BLOCK_SIZE).min(offset + u64::from(length)) - from;
-            match self.read(from, part as u32).await {
+            match self.read_twice(from, part as u32).await? {
                 Ok(content) => {
                     bytes.extend_from_slice(&content);
                     self.bad_blocks().on_read(block, true);
@@ -89,6 +89,15 @@ impl ReplicaStore {
             self.bad_blocks().on_read(*block, false);
         }
         Some(PartialRead { offset, bytes: bytes.freeze(), bad })
+    }
+
+    /// A drive that was away for a moment has no bad block, so only a second error counts. `None` if the drive has failed.
+    async fn read_twice(&self, offset: u64, length: u32) -> Option<Result<Bytes, DiskError>> {
+        match self.read(offset, length).await {
+            Err(_) => self.responds().await.then_some(())?,
+            read => return Some(read),
+        }
+        Some(self.read(offset, length).await)
     }
 
     /// Tells a drive with bad sectors from one that has failed, which can read neither of its ends.

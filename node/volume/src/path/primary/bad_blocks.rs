@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use tasuki_core::mirror::bad_blocks::BLOCK_SIZE;
+use tasuki_core::mirror::bad_blocks::{BLOCK_SIZE, covered_by, touched_by};
 
 use super::{Barrier, Engine};
 use crate::{
@@ -60,18 +60,31 @@ impl Engine {
         Ok(bytes.freeze())
     }
 
+    /// Fails if a write would replace only part of a bad block, and so could not be read back.
+    pub(super) async fn refuse_part_of_bad_block(
+        self: &Rc<Self>,
+        offset: u64,
+        length: u64,
+    ) -> Result<(), BlockError> {
+        if self.has_own_disk() {
+            let is_split = self.copy.bad_blocks().is_split_by(offset, length);
+            return if is_split { Err(BlockError::Io) } else { Ok(()) };
+        }
+        // Only the peer knows its bad blocks. A diskless primary never gets its disk back, so these reads repair nothing,
+        // and take no lock.
+        let covered = covered_by(offset, length);
+        for block in touched_by(offset, length).filter(|block| !covered.contains(block)) {
+            self.read(block * BLOCK_SIZE, BLOCK_SIZE as u32).await?;
+        }
+        Ok(())
+    }
+
     /// Writes a block to all replicas again, from one that can read it, and returns its content. This is an ordinary
     /// write, so the activity log covers it. The caller must hold no range, and must not be cancelled.
     pub(in crate::path) async fn repair_block(self: &Rc<Self>, block: u64) -> Result<Bytes, BlockError> {
         let offset = block * BLOCK_SIZE;
         let _no_write_in_flight = self.ranges.hold(offset, offset + BLOCK_SIZE).await;
-        self.wait_until_serving().await?;
-        // A drive that has failed meanwhile may have missed a write.
-        let own = self.copy.read(offset, BLOCK_SIZE as u32).await.ok().filter(|_| self.has_own_disk());
-        let content = match own {
-            Some(content) => content,
-            None => self.current_block_of_any_peer(offset).await.ok_or(BlockError::Io)?,
-        };
+        let content = self.current_block(offset).await?;
         self.change_locked(offset, Change::Bytes(content.clone()), Barrier::Awaited, None).await?;
         match self.copy.read(offset, BLOCK_SIZE as u32).await {
             Ok(_) => {
@@ -84,6 +97,19 @@ impl Engine {
             Err(_) => {}
         }
         Ok(content)
+    }
+
+    /// Like a write, this waits for the cluster's decision about a peer whose stream has ended.
+    async fn current_block(&self, offset: u64) -> Result<Bytes, BlockError> {
+        loop {
+            self.wait_until_serving().await?;
+            // A drive that has failed meanwhile may have missed a write.
+            let own = self.copy.read(offset, BLOCK_SIZE as u32).await.ok().filter(|_| self.has_own_disk());
+            let content = if own.is_some() { own } else { self.current_block_of_any_peer(offset).await };
+            if content.is_some() || self.can_serve() {
+                return content.ok_or(BlockError::Io);
+            }
+        }
     }
 
     /// A peer that gets the writes has the current content, unless its dirty map names the block, or it may be an

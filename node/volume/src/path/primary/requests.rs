@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use tasuki_core::mirror::bad_blocks::BLOCK_SIZE;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -129,7 +130,7 @@ impl Engine {
         offset.checked_add(length).is_some_and(|end| end <= self.geometry.get().size)
     }
 
-    async fn read(self: &Rc<Self>, offset: u64, length: u32) -> Result<Bytes, BlockError> {
+    pub(super) async fn read(self: &Rc<Self>, offset: u64, length: u32) -> Result<Bytes, BlockError> {
         if !self.in_bounds(offset, u64::from(length)) {
             return Err(BlockError::Invalid);
         }
@@ -197,8 +198,8 @@ impl Engine {
             return self.wait_until_serving().await;
         }
         let _nobody_else_there = self.ranges.hold(offset, offset + length).await;
-        if self.has_own_disk() && self.copy.bad_blocks().is_split_by(offset, length) {
-            return Err(BlockError::Io); // the write could not be read back
+        if !(offset | length).is_multiple_of(BLOCK_SIZE) {
+            Box::pin(self.refuse_part_of_bad_block(offset, length)).await?;
         }
         self.change_locked(offset, change, barrier, client).await
     }
