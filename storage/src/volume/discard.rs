@@ -18,6 +18,8 @@ use rustix::{
     ioctl::{Opcode, Setter, ioctl, opcode},
 };
 
+use super::thin_pool::{is_thin_pool, pool_under};
+
 const BLKDISCARD: Opcode = opcode::none(0x12, 119);
 /// The offset of IDENTIFY DEVICE word 69 in the ATA Information page of a SCSI device.
 const ATA_WORD_69: usize = 60 + 2 * 69;
@@ -41,31 +43,26 @@ pub(super) fn lacks_write_zeroes(device: &File) -> bool {
 }
 
 pub(super) fn is_thin_volume(device: &File) -> bool {
-    sysfs_directory(device).is_some_and(|device| is_on_thin_pool(&device))
+    sysfs_directory(device).is_some_and(|device| pool_under(&device).is_some())
+}
+
+fn sysfs_directory(device: &File) -> Option<PathBuf> {
+    sysfs_directory_of(&device.metadata().ok()?)
 }
 
 /// `None` for a regular file.
-fn sysfs_directory(device: &File) -> Option<PathBuf> {
-    let number = device.metadata().ok().filter(|it| it.file_type().is_block_device())?.rdev();
+pub(super) fn sysfs_directory_of(device: &fs::Metadata) -> Option<PathBuf> {
+    let number = device.file_type().is_block_device().then(|| device.rdev())?;
     Some(format!("/sys/dev/block/{}:{}", major(number), minor(number)).into())
 }
 
 /// The whole disk of a device, and the devices that it is stacked on. All are directories in sysfs.
-fn disk_and_below(device: &Path) -> Option<(PathBuf, Vec<PathBuf>)> {
+pub(super) fn disk_and_below(device: &Path) -> Option<(PathBuf, Vec<PathBuf>)> {
     let device = fs::canonicalize(device).ok()?;
     let disk = if device.join("partition").exists() { device.parent()?.to_owned() } else { device };
     let below =
         fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten().map(|it| it.path()).collect();
     Some((disk, below))
-}
-
-fn is_thin_pool(device: &Path) -> bool {
-    fs::read_to_string(device.join("dm/uuid")).is_ok_and(|id| id.trim_end().ends_with("-tpool"))
-}
-
-fn is_on_thin_pool(device: &Path) -> bool {
-    let Some((_, below)) = disk_and_below(device) else { return false };
-    matches!(below.as_slice(), [one] if is_thin_pool(one) || is_on_thin_pool(one))
 }
 
 /// The legs of a software RAID could differ, so an array does not count.
@@ -120,7 +117,7 @@ mod tests {
         let all = ["sda", "sdb", "nvme0n1", "linear", "unstable", "thin", "raid", "missing"];
         let stable: Vec<_> = all.into_iter().filter(|it| has_stable_discards(&sys.path().join(it))).collect();
         assert_eq!(stable, ["sda", "nvme0n1", "linear", "thin"]);
-        let thin: Vec<_> = all.into_iter().filter(|it| is_on_thin_pool(&sys.path().join(it))).collect();
+        let thin: Vec<_> = all.into_iter().filter(|it| pool_under(&sys.path().join(it)).is_some()).collect();
         assert_eq!(thin, ["thin"]);
     }
 }

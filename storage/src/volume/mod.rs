@@ -34,6 +34,7 @@ pub mod management;
 pub mod memory;
 pub mod occupant;
 pub mod superblock;
+mod thin_pool;
 
 pub use self::{
     area::{Area, Fault},
@@ -45,6 +46,7 @@ pub use self::{
     management::{ActiveRegions, Management, MapPage, StoredDirtyMap},
     memory::MemoryArea,
     superblock::{Owner, Superblock},
+    thin_pool::full_thin_pool_under,
 };
 
 // Former names.

@@ -1,5 +1,5 @@
-//! Keeps `fsck` and the journal's replay away from a sparse data area whose file system is full. Their own writes would
-//! fail halfway, which damages what they repair.
+//! Keeps `fsck` and the journal's replay away from a data area whose thin pool or file system is full. Their own writes
+//! would fail halfway, which damages what they repair.
 
 use std::{
     fs::{self, OpenOptions},
@@ -13,6 +13,7 @@ use nix::{
     fcntl::{FallocateFlags, fallocate},
     libc,
 };
+use tasuki_storage::volume::full_thin_pool_under;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -29,10 +30,7 @@ pub(super) async fn await_space(data: PathBuf) -> Result<(), String> {
     let (deadline, mut has_warned) = (Instant::now() + MAX_WAIT, false);
     loop {
         let path = data.clone();
-        if !spawn_blocking(move || is_out_of_space(&path)).await.unwrap_or(false) {
-            return Ok(());
-        }
-        let why = format!("the file system that holds the sparse data area {} is full", data.display());
+        let Ok(Some(why)) = spawn_blocking(move || what_is_full(&path)).await else { return Ok(()) };
         if Instant::now() >= deadline {
             return Err(format!("{why}; free at least {} MiB there", NEEDED >> 20));
         }
@@ -40,6 +38,16 @@ pub(super) async fn await_space(data: PathBuf) -> Result<(), String> {
             tracing::warn!("TSK-1828: the start waits, because {why}");
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Blocks.
+fn what_is_full(data: &Path) -> Option<String> {
+    let path = data.display();
+    match full_thin_pool_under(data) {
+        Some(pool) => Some(format!("the thin pool {pool}, which holds the data area {path}, is full")),
+        None => is_out_of_space(data)
+            .then(|| format!("the file system that holds the sparse data area {path} is full")),
     }
 }
 
