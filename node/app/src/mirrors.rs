@@ -32,7 +32,9 @@ pub use self::{
     differences::{Difference, FileFinder, FileSearch, FilesFound},
     io::ReplicaIo,
     remedies::remedy,
-    requests::{CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, needs_repair, not_open},
+    requests::{
+        CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, needs_repair, not_open, phrase_to_force,
+    },
     snapshots::{SnapshotPart, SnapshotRequest},
     status::{
         CopyStatus, Counters, ForcedStatus, LocalReplica, PeerStatus, ProgressView, VerifyResult,

@@ -84,14 +84,15 @@ impl ReplicaReport {
         if let Some(why) = &self.unresponsive {
             return Some(format!("TSK-1833: {why}"));
         }
-        if let Some(first) = self.bad_blocks.first() {
-            let count = self.bad_blocks.len();
-            return Some(format!("TSK-1869: unreadable blocks: {count}, the first at byte {first}"));
-        }
+        // Before the bad blocks, because a force must find it.
         if self.is_on_changed_device {
             let why =
                 "its data area is on another device now, and has not been compared with the other replica";
             return Some(format!("TSK-1831: {why}"));
+        }
+        if let Some(first) = self.bad_blocks.first() {
+            let count = self.bad_blocks.len();
+            return Some(format!("TSK-1869: unreadable blocks: {count}, the first at byte {first}"));
         }
         let slow = self.disk_latency.filter(|latency| *latency >= SLOW_DISK)?;
         Some(format!("{IS_SLOW}: a request takes {} s", slow.as_secs()))

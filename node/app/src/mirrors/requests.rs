@@ -384,6 +384,13 @@ impl App {
     }
 }
 
+/// The phrase that a force needs, given all replicas of the group on the server that is forced.
+pub fn phrase_to_force<'a>(mut replicas: impl Iterator<Item = &'a LocalReplica>) -> &'static str {
+    let is_half_copied =
+        |it: &LocalReplica| it.disk == DiskState::Inconsistent || is_unverified_copy(&it.problem);
+    if replicas.any(is_half_copied) { CONFIRM_INCONSISTENT } else { CONFIRM }
+}
+
 /// The refusal of a force, if the replica's resync did not finish, or it is a copy that was never compared.
 fn refuse_if_half_copied(replica: &LocalReplica, group: &GroupName, server: &ServerName) -> Option<AppError> {
     let volume = &replica.volume;

@@ -3,10 +3,13 @@
 use async_trait::async_trait;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    mirrors::{CONFIRM, CopyStatus, MirrorRequest, VolumeStatus, already_in_sync, needs_repair, not_open},
+    mirrors::{
+        CONFIRM, CopyStatus, MirrorRequest, VolumeStatus, already_in_sync, needs_repair, not_open,
+        phrase_to_force,
+    },
 };
 use tasuki_core::{
-    ids::{ServerName, VolumeName},
+    ids::{GroupName, ServerName, VolumeName},
     mirror::{DiskState, LinkState},
 };
 use tasuki_render::mirror::bytes;
@@ -381,6 +384,10 @@ impl WebAction for MirrorAction {
         let Some(disk) = disks.first() else { return Ok(ActionPreview::default()) };
         let open = open_on(seen, disk);
         let (effects, less_safe) = self.effects_and_risks(disk, open.as_ref())?;
+        let phrase = match &self.operation {
+            MirrorOperation::Force(server) => Some(phrase_on(seen, &disk.group, server).await?),
+            MirrorOperation::Order(_) => None,
+        };
         // Omits the amount to copy, which changes constantly.
         let copies = disk
             .copies
@@ -392,7 +399,7 @@ impl WebAction for MirrorAction {
             content: render_effects(&effects, &less_safe),
             fingerprint,
             force: false,
-            may_lose_data: loses,
+            phrase,
             pictures: None,
         })
     }
@@ -407,6 +414,17 @@ impl WebAction for MirrorAction {
             }
         }
     }
+}
+
+/// A force applies to all disks of the group, so any of them can call for the stronger phrase.
+async fn phrase_on(
+    seen: &PageContext<'_>,
+    group: &GroupName,
+    server: &ServerName,
+) -> Result<&'static str, AppError> {
+    let disks = seen.app.mirror_status(seen.by, None).await?;
+    let copies = disks.iter().filter(|disk| disk.group == *group).flat_map(|disk| &disk.copies);
+    Ok(phrase_to_force(copies.filter(|copy| copy.server == *server).filter_map(|copy| copy.here.as_ref())))
 }
 
 #[cfg(test)]

@@ -74,8 +74,8 @@ struct ActionPreview {
     force: bool,
     /// The operator must accept these with a checkbox.
     hazards: Vec<Hazard>,
-    /// The action may lose data, so the operator must type a confirmation.
-    may_lose_data: bool,
+    /// The action may lose data, so the operator must type this phrase.
+    phrase: Option<&'static str>,
 }
 
 /// The options submitted with the confirmation.
@@ -216,6 +216,7 @@ async fn page(
         None => picture::current(seen).await,
     };
     let needs_force = preview.force || !preview.hazards.is_empty() && web_action.has_force_flag();
+    let command = web_action.command().replace(CONFIRM, preview.phrase.unwrap_or(CONFIRM));
     let content = html! {
         @if let Some(before) = before {
             p.changed role="alert" {
@@ -227,16 +228,16 @@ async fn page(
         (preview.content)
         p {
             (t!("Equivalent command:")) " "
-            code { "tasuki " (web_action.command()) @if needs_force { " --force" } }
+            code { "tasuki " (command) @if needs_force { " --force" } }
         }
         form.confirm method="post" action="/do" {
             @for (name, value) in web_action.fields() { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="revision" value=(revision);
             input type="hidden" name="plan" value=(preview.digest());
             (hazards(&preview.hazards, true))
-            @if preview.may_lose_data {
-                label for="confirm" { (t_html!("Data may be lost. To confirm, type: {words}", words = html! { strong { (CONFIRM) } })) }
-                input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
+            @if let Some(phrase) = preview.phrase {
+                label for="confirm" { (t_html!("Data may be lost. To confirm, type: {words}", words = html! { strong { (phrase) } })) }
+                input #confirm name="confirm" required pattern=(phrase) autocomplete="off";
             }
             @if web_action.keeps_reason() {
                 label for="because" { (t!("Reason, for the history (optional)")) }
