@@ -10,6 +10,7 @@ use std::{
 };
 
 use nix::sys::signal::Signal;
+use serde_json::Value;
 use tasuki_tests::{
     hosts::{
         Cluster, ClusterOptions, GROUP, NAMES, mirrored::MirroredCluster, raw_disk::RawDisk, witness::Witness,
@@ -133,6 +134,47 @@ fn r50_an_incomplete_copy_is_never_the_source_and_a_half_copied_replica_returns_
     assert!(tasuki("mirror snapshot revert copied-group").unwrap().contains("consistent again"));
     assert!(fs::read(&copy).unwrap() == content);
     force().unwrap();
+    disk.command("force", &["--server", NAMES[0], "--confirm", "may be corrupt"]).unwrap();
+}
+
+#[test]
+fn r58_a_new_mirror_overwrites_no_file_system_on_its_second_server() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(4)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    let run = |command: &mut Command| succeeded(&command.output().unwrap()).unwrap();
+    let files = areas.path().join("files");
+    fs::create_dir(&files).and_then(|()| fs::write(files.join("needed"), "by somebody")).unwrap();
+    let with_data_on_second_server = |name: &'static str| {
+        let disk = RawDisk::new(&cluster, name, areas.path());
+        (0..2).for_each(|server| File::create(disk.data_area(server)).unwrap().set_len(16 << 20).unwrap());
+        run(Command::new("mkfs.ext4")
+            .args(["-q", "-F", "-b", "4096", "-d"])
+            .arg(&files)
+            .arg(disk.data_area(1)));
+        disk
+    };
+    let needed = |area: &Path| run(Command::new("debugfs").args(["-R", "cat /needed"]).arg(area));
+    let mount = |name: &str| format!("mount = \"{}\"", areas.path().join(name).display());
+
+    let new = with_data_on_second_server("new");
+    new.push(&mount("mount-of-new")).unwrap();
+    let is_refused = |status: &Value| status["owner"] == NAMES[0] && status.to_string().contains("TSK-1811");
+    new.await_status("a refused secondary", is_refused).unwrap();
+    assert_eq!(needed(&new.data_area(1)), "by somebody");
+    run(Command::new("wipefs").arg("--all").arg(new.data_area(1)));
+    assert_eq!(new.await_in_sync().unwrap(), 0);
+
+    let kept = with_data_on_second_server("kept");
+    let sections = new.section(&mount("mount-of-new"))
+        + &kept.section(&(mount("mount-of-kept") + "\ninitial_mkfs = false"));
+    cluster.push(0, &(cluster.config() + &sections)).unwrap();
+    assert_eq!(kept.await_in_sync().unwrap(), 1);
+    assert_eq!(needed(&kept.data_area(0)), "by somebody");
 }
 
 #[test]

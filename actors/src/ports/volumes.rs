@@ -14,6 +14,7 @@ use tasuki_core::{
     mirror::{
         handshake::LocalCopy,
         report::{ReplicaReport, SnapshotCall},
+        standing::Standing,
         state::PeerMode,
     },
 };
@@ -85,6 +86,15 @@ pub trait Volumes: Send + Sync + 'static {
     /// failed, so that only an operator's rebuild overwrites it (R52).
     async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         self.open(spec).await
+    }
+    /// The same for a replica of any standing. One whose content [is protected](Standing::protects_content) is not
+    /// opened (R58).
+    async fn open_with_standing(
+        &self,
+        spec: VolumeSpec,
+        standing: Standing,
+    ) -> Result<OpenedVolume, VolumeError> {
+        if standing == Standing::Newcomer { self.open_as_newcomer(spec).await } else { self.open(spec).await }
     }
 }
 

@@ -177,8 +177,8 @@ impl MirrorDisks {
         self.detach_dead_mount(&request.group, &request.resource)?;
         let is_new = !disks.is_formed(&volume) || self.is_mkfs_pending(&volume);
         let mkfs = is_new && config.mount.is_some();
-        if mkfs && config.initial == InitialCopy::Mkfs && !self.is_mkfs_pending(&volume) {
-            let examined = timeout_at(until, self.refuse_existing_content(config)).await;
+        if mkfs && !self.is_mkfs_pending(&volume) {
+            let examined = timeout_at(until, self.examine_first_primary(config)).await;
             examined.map_err(|_| late("examining the data area"))??;
         }
         if let Some(server) = self.server.get().filter(|_| config.mount.is_some()) {
@@ -445,25 +445,34 @@ impl MirrorDisks {
         Ok(())
     }
 
-    /// Refuses to overwrite existing content unless `initial_mkfs` is `"force"`. Runs before the promotion,
-    /// so that a refusal leaves no state.
-    async fn refuse_existing_content(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+    /// Refuses to format existing content, and to copy an empty area over the data that the other replica may have
+    /// (R58). Runs before the promotion, so that a refusal leaves no state.
+    async fn examine_first_primary(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
         let Some(server) = self.server.get() else { return Ok(()) };
+        if !matches!(config.initial, InitialCopy::Mkfs | InitialCopy::Copy) {
+            return Ok(());
+        }
         let data = config.areas(server).data;
         let path = data.clone();
         let found = tokio::task::spawn_blocking(move || filesystem::found(&path))
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", data.display())))?;
-        match found {
-            None => Ok(()),
-            Some(content) => Err(failed(
+        let data = data.display();
+        match (config.initial, found) {
+            (InitialCopy::Mkfs, Some(content)) => Err(failed(
                 "TSK-1811",
                 format!(
-                    "{} holds {content}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it",
-                    data.display()
+                    "{data} holds {content}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it"
                 ),
             )),
+            (InitialCopy::Copy, None) => Err(failed(
+                "TSK-1812",
+                format!(
+                    "{data} has no file system, but initial_mkfs is false; start the group on the server that has the data"
+                ),
+            )),
+            _ => Ok(()),
         }
     }
 

@@ -24,6 +24,7 @@ use tasuki_core::{
     mirror::{
         handshake::LocalCopy,
         report::{ReplicaReport, SnapshotCall},
+        standing::Standing,
         state::PeerMode,
     },
     registry::State,
@@ -177,16 +178,19 @@ async fn keep_configured(connection: Arc<Connection>, identity: Identity, node: 
 #[async_trait]
 impl Volumes for RemoteVolumes {
     async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        self.open_replica(OpenRequest { spec, is_newcomer: false }).await
+        self.open_with_standing(spec, Standing::Member).await
     }
 
     async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        self.open_replica(OpenRequest { spec, is_newcomer: true }).await
+        self.open_with_standing(spec, Standing::Newcomer).await
     }
-}
 
-impl RemoteVolumes {
-    async fn open_replica(&self, mut request: OpenRequest) -> Result<OpenedVolume, VolumeError> {
+    async fn open_with_standing(
+        &self,
+        spec: VolumeSpec,
+        standing: Standing,
+    ) -> Result<OpenedVolume, VolumeError> {
+        let mut request = OpenRequest::new(spec, standing);
         let connection = self.connect().await?;
         if request.spec.is_forced() {
             request.spec.start_over = connection.ask(Request::CanForce).await.is_ok();

@@ -18,6 +18,7 @@ use tasuki_core::{
     mirror::{
         handshake::LocalCopy,
         report::{ReplicaReport, SnapshotCall},
+        standing::Standing,
         state::PeerMode,
     },
     registry::State,
@@ -57,9 +58,21 @@ pub enum Request {
 pub struct OpenRequest {
     #[serde(flatten)]
     pub spec: VolumeSpec,
-    /// An older mirror process ignores it.
+    /// All that an older node says about the standing, and all that an older mirror process reads.
     #[serde(default)]
-    pub is_newcomer: bool,
+    is_newcomer: bool,
+    #[serde(default)]
+    standing: Option<Standing>,
+}
+
+impl OpenRequest {
+    pub fn new(spec: VolumeSpec, standing: Standing) -> Self {
+        Self { spec, is_newcomer: standing == Standing::Newcomer, standing: Some(standing) }
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.standing.unwrap_or(if self.is_newcomer { Standing::Newcomer } else { Standing::Member })
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]

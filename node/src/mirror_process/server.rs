@@ -196,7 +196,7 @@ impl Server {
         request: OpenRequest,
         node: &Node,
     ) -> Result<(), VolumeError> {
-        let OpenRequest { spec, is_newcomer } = request;
+        let (standing, spec) = (request.standing(), request.spec);
         let (name, turn) =
             (spec.volume.clone(), lock(&self.opening).entry(spec.volume.clone()).or_default().clone());
         let _turn = turn.lock().await;
@@ -206,10 +206,7 @@ impl Server {
             None => {
                 let volumes = lock(&self.volumes).as_ref().map(|(_, volumes)| volumes.clone());
                 let volumes = volumes.ok_or(VolumeError::Ended)?;
-                let opened = match is_newcomer {
-                    true => volumes.open_as_newcomer(spec.clone()).await?,
-                    false => volumes.open(spec.clone()).await?,
-                };
+                let opened = volumes.open_with_standing(spec.clone(), standing).await?;
                 lock(&self.replicas)
                     .insert(name.clone(), Replica { spec, path: opened.path, reporter: None });
                 Some(opened.events)

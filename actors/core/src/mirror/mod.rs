@@ -12,6 +12,7 @@
 //! | `history` | data generations: same, ahead, behind or diverged |
 //! | `evidence`, `rollback` | whether a replica was changed, replaced or restored |
 //! | `changed_device` | which replica is trusted after a data area was copied to another device |
+//! | `standing` | whether a data area that was never used may be overwritten |
 //! | `bad_blocks` | the blocks that a replica cannot read |
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
@@ -39,6 +40,7 @@ pub mod rebuild;
 pub mod report;
 pub mod resync;
 pub mod rollback;
+pub mod standing;
 pub mod state;
 mod states;
 pub mod verification;

@@ -329,11 +329,22 @@ async fn an_awaited_user_keeps_the_disk_and_is_named() {
 }
 
 #[tokio::test]
-async fn a_file_system_that_is_damaged_or_another_one_is_not_mounted() {
+async fn r58_an_empty_area_does_not_become_the_source_of_data_that_is_to_be_kept() {
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
     let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
-    assert!(error.contains("TSK-1812"), "nothing is there to be checked: {error}");
+    assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "a promotion begins the first resync");
+    assert!(error.contains("TSK-1812") && error.contains("has no file system"), "{error}");
+}
+
+#[tokio::test]
+async fn a_file_system_that_is_damaged_or_another_one_is_not_mounted() {
+    let Some(bench) = bench() else { return };
+    let area = fs::File::options().write(true).open(&bench.config.data).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&area, b"XFSB", 0).unwrap();
+    let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
+    assert!(error.contains("TSK-1812"), "it is not ext4: {error}");
     let config = MirrorDiskConfig { check: false, ..config };
     let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
     assert!(error.contains("TSK-1813"), "{error}");

@@ -13,6 +13,9 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         "TSK-1807" => {
             "replace the disk or repair it, then run `tasuki mirror rebuild NAME --server SERVER`, which compares everything and copies the differences"
         }
+        "TSK-1811" => {
+            "check the path; if its content is not needed, remove it with `wipefs --all`; `docs/errors/TSK-1811.md` explains how to keep it"
+        }
         "TSK-1820" => {
             "check the disk, or correct the path with `tasuki resource modify`; it is retried automatically"
         }
@@ -58,7 +61,7 @@ mod tests {
     #[test]
     fn the_report_of_a_changed_device_is_recognised() {
         let mut report = tasuki_core::mirror::report::ReplicaReport::default();
-        report.is_on_changed_device = true;
+        (report.is_on_changed_device, report.bad_blocks) = (true, vec![4096]);
         assert!(report.problem().is_some_and(|problem| is_unverified_copy(&problem)));
         assert!(!is_unverified_copy("TSK-1831: /dev/sdb is not the data area that the metadata describes"));
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
-use tasuki_core::mirror::geometry::Geometry;
+use tasuki_core::mirror::{geometry::Geometry, standing::Standing};
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management, Owner};
 
 use super::trust;
@@ -24,11 +24,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) fn reopen(
     spec: &VolumeSpec,
     data_dir: &Path,
-    is_newcomer: bool,
+    standing: Standing,
 ) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
-        match open(spec, data_dir, is_newcomer) {
+        match open(spec, data_dir, standing) {
             Err(VolumeError::InUse(_)) if began.elapsed() < RELEASE_TIMEOUT => thread::sleep(RETRY_INTERVAL),
             opened => return opened,
         }
@@ -39,7 +39,7 @@ pub(super) fn reopen(
 pub(super) fn open(
     spec: &VolumeSpec,
     data_dir: &Path,
-    is_newcomer: bool,
+    standing: Standing,
 ) -> Result<(FileArea, Management), VolumeError> {
     let areas = spec.config.areas(&spec.server);
     let larger = |found: u64| spec.config.size.is_some_and(|size| found > size);
@@ -79,7 +79,7 @@ pub(super) fn open(
         return Err(area_error(AreaError::Size { path: areas.data, found, expected: what }));
     }
     let checkpoint = data_dir.join("replicas").join(format!("{}.checkpoint", spec.volume));
-    trust::check(spec, &data, &management, &checkpoint, is_newcomer)?;
+    trust::check(spec, &data, &management, &checkpoint, standing)?;
     management.set_checkpoint_file(checkpoint);
     Ok((data, management))
 }

@@ -24,7 +24,9 @@ use tasuki_actors::ports::{
     Volumes,
     volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumePath, VolumeSpec},
 };
-use tasuki_core::{config::MirrorDiskConfig, ids::VolumeName, registry::State, timing::Timing};
+use tasuki_core::{
+    config::MirrorDiskConfig, ids::VolumeName, mirror::standing::Standing, registry::State, timing::Timing,
+};
 use tasuki_identity::{Identity, RevocationCheck};
 use tasuki_net::{
     listen::ServeError,
@@ -149,28 +151,36 @@ impl SystemVolumes {
 #[async_trait]
 impl Volumes for SystemVolumes {
     async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        let (path, events) = self.open_path(spec).await?;
-        Ok(OpenedVolume { copy: path.copy(), path, events })
+        self.open_with_standing(spec, Standing::Member).await
     }
 
     async fn open_as_newcomer(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        let (path, events) = self.open_with(spec, true).await?;
+        self.open_with_standing(spec, Standing::Newcomer).await
+    }
+
+    async fn open_with_standing(
+        &self,
+        spec: VolumeSpec,
+        standing: Standing,
+    ) -> Result<OpenedVolume, VolumeError> {
+        let (path, events) = self.open_with(spec, standing).await?;
         Ok(OpenedVolume { copy: path.copy(), path, events })
     }
 }
 
 impl SystemVolumes {
+    #[cfg(test)]
     async fn open_path(
         &self,
         spec: VolumeSpec,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
-        self.open_with(spec, false).await
+        self.open_with(spec, Standing::Member).await
     }
 
     async fn open_with(
         &self,
         spec: VolumeSpec,
-        is_newcomer: bool,
+        standing: Standing,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
         self.listener.listen(&spec.at).map_err(listen_error)?;
         let name = spec.volume.clone();
@@ -190,7 +200,7 @@ impl SystemVolumes {
         let data_dir = self.data_dir.clone();
         let opened = spawn_blocking(move || {
             let open = if was_open { areas::reopen } else { areas::open };
-            let (data, management) = open(&spec, &data_dir, is_newcomer)?;
+            let (data, management) = open(&spec, &data_dir, standing)?;
             Volume::open(Arc::new(data), management, &spec.peers, options, dialer)
                 .map_err(path::to_volume_error)
         });

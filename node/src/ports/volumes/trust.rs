@@ -6,6 +6,7 @@ use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
 use tasuki_core::mirror::{
     DiskState,
     evidence::{Examination, Unproven},
+    standing::Standing,
 };
 use tasuki_storage::volume::{
     Area, Management, Superblock,
@@ -20,13 +21,38 @@ pub(super) fn check(
     data: &dyn Area,
     management: &Management,
     checkpoint: &Path,
-    is_newcomer: bool,
+    standing: Standing,
 ) -> Result<(), VolumeError> {
+    let is_newcomer = standing == Standing::Newcomer;
+    refuse_foreign_content(spec, data, management, standing)?;
     check_checkpoint(spec, management, checkpoint)?;
     if spec.start_over && !spec.is_forced() {
         accept_rebuild(spec, management, is_newcomer)?;
     }
     check_binding(spec, data, management, is_newcomer)
+}
+
+/// Keeps a new replica closed while the first resync would destroy what its data area holds (R58). It is not marked as
+/// failed, so it can still become the first primary.
+fn refuse_foreign_content(
+    spec: &VolumeSpec,
+    data: &dyn Area,
+    management: &Management,
+    standing: Standing,
+) -> Result<(), VolumeError> {
+    let superblock = management.superblock();
+    let was_refused = superblock.binding().is_some_and(|binding| binding.is_displaced);
+    if !is_unused(&superblock) || !spec.may_be_new || !standing.protects_content(&spec.config, was_refused) {
+        return Ok(());
+    }
+    let Some(content) = describe_content(data).map_err(|error| unreadable(data, error))? else {
+        return Ok(());
+    };
+    if !was_refused {
+        management.store(|superblock| superblock.bind().is_displaced = true).map_err(area_error)?;
+    }
+    let path = data.place().display();
+    Err(VolumeError::Area(format!("TSK-1811: {path} holds {content}, which the new mirror would overwrite")))
 }
 
 /// A member of three replicas can count as a newcomer too. Its history stays, so that a split brain is still found.

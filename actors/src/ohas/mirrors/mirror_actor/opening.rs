@@ -7,6 +7,7 @@ use tasuki_core::{
     mirror::{
         Role,
         group::backs_diskless_primary,
+        standing::Standing,
         state::{Action, Mirror},
     },
     registry::State as Registry,
@@ -105,7 +106,7 @@ impl State {
             let facts = registry.volumes.get(&volume);
             let may_be_new = facts.is_none_or(|item| !item.value.good.contains(context.me()));
             let start_over = repairing && may_be_new || is_just_forced(&registry, &volume, context.me());
-            let is_newcomer = registry.is_newcomer(&group, &volume, context.me());
+            let standing = Standing::of(&registry, &group, &volume, context.me());
             let spec = VolumeSpec {
                 volume,
                 config: disk,
@@ -116,9 +117,7 @@ impl State {
                 may_be_new,
                 start_over,
             };
-            let volumes = &context.ports.volumes;
-            let opened =
-                if is_newcomer { volumes.open_as_newcomer(spec).await } else { volumes.open(spec).await };
+            let opened = context.ports.volumes.open_with_standing(spec, standing).await;
             let _gone = me.cast(MirrorMsg::Opened(opened));
         }));
     }

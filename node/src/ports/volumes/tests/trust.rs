@@ -1,8 +1,11 @@
 //! Replicas that were restored, changed or replaced (R50).
 
-use tasuki_core::mirror::{
-    handshake::{LocalCopy, Welcome},
-    history::HistoryRelation,
+use tasuki_core::{
+    config::InitialCopy,
+    mirror::{
+        handshake::{LocalCopy, Welcome},
+        history::HistoryRelation,
+    },
 };
 
 use super::*;
@@ -323,4 +326,42 @@ async fn r50_two_copied_replicas_are_verified_and_neither_is_overwritten() {
     let VolumeEvent::Verified(report) = next(&mut second.events).await else { panic!("no verification") };
     assert_eq!((report.compared, report.different), (SIZE, vec![(3001 * 4096, 4096)]));
     assert!(fs::read(kiki.data()).unwrap() != fs::read(lala.data()).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r58_a_new_replica_with_a_file_system_stays_closed_until_that_is_wiped_or_given_up() {
+    use InitialCopy::{Copy, Mkfs, MkfsAnyway};
+    use Standing::{AwaitsFirstResync, Member, Unregistered};
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let blank = vec![0; SIZE as usize];
+    let xfs = [b"XFSB", &blank[4..]].concat();
+    let opens = async |initial, standing| {
+        let mut spec = kiki.spec(&lala.name, true);
+        (spec.config.initial, spec.config.mount) = (initial, Some("/srv".into()));
+        match kiki.volumes.open_with_standing(spec, standing).await {
+            Ok(opened) => {
+                opened.path.close().await;
+                assert_eq!(opened.copy.disk, DiskState::Consistent, "it can become the first primary");
+                true
+            }
+            Err(error) => {
+                assert!(error.to_string().starts_with("TSK-1811"), "{error}");
+                false
+            }
+        }
+    };
+
+    fs::write(kiki.data(), &xfs).unwrap();
+    assert!(opens(Mkfs, Member).await, "its former replica, with a zeroed metadata area");
+    assert!(!opens(Mkfs, Unregistered).await);
+    assert!(opens(Copy, Unregistered).await);
+
+    assert!(!opens(Mkfs, AwaitsFirstResync).await);
+    assert!(!opens(Copy, AwaitsFirstResync).await && !opens(Copy, Member).await);
+    assert!(opens(MkfsAnyway, AwaitsFirstResync).await);
+
+    assert!(!opens(Mkfs, AwaitsFirstResync).await);
+    fs::write(kiki.data(), &blank).unwrap();
+    assert!(opens(Mkfs, AwaitsFirstResync).await);
 }
