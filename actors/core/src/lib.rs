@@ -43,6 +43,8 @@ pub mod format;
 pub mod group;
 pub mod ids;
 pub mod incidents;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod leaving;
 pub mod login_throttle;
 pub mod measure;

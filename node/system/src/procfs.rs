@@ -6,6 +6,8 @@ use std::{
     path::Path,
 };
 
+use tasuki_core::internal::mount_table::{self, MountEntry};
+
 /// Enough for a process's `stat` in one read.
 const USUAL_BYTES: usize = 1024;
 
@@ -18,24 +20,7 @@ pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Whether `mountinfo` has a mount at `path`.
-pub(crate) fn lists_mount(mountinfo: &str, path: &str) -> bool {
-    let escaped =
-        path.replace('\\', r"\134").replace(' ', r"\040").replace('\t', r"\011").replace('\n', r"\012");
-    mountinfo.lines().any(|mount| mount.split(' ').nth(4) == Some(&escaped))
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn a_mount_with_a_space_is_found_beside_one_in_latin_1() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, b"36 1 8:1 / /media/caf\xe9 rw\n37 1 8:2 / /srv/my\\040data rw\n").unwrap();
-        let found = ["/srv/my data", "/srv/my", r"/srv/my\040data"]
-            .map(|path| lists_mount(&read(&file).unwrap(), path));
-        assert_eq!(found, [true, false, false]);
-    }
+/// The mount table of this process; empty if it cannot be read. This asks nothing of the file systems, which may hang.
+pub(crate) fn mounts() -> Vec<MountEntry> {
+    mount_table::parse(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).collect()
 }

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_core::types::block_device;
+use tasuki_core::{internal::mount_table, types::block_device};
 
 /// Why a device or file is not free.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +53,8 @@ impl Occupant {
 #[must_use]
 pub fn occupants(path: &Path) -> Vec<Occupant> {
     let Ok(found) = fs::metadata(path) else { return Vec::new() };
-    let (mounts, swaps) = (read_or_empty("/proc/self/mountinfo"), read_or_empty("/proc/swaps"));
-    let fstab = read_or_empty("/etc/fstab");
+    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let (swaps, fstab) = (read_or_empty("/proc/swaps"), read_or_empty("/etc/fstab"));
     if !found.file_type().is_block_device() {
         let file = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let file = PathBuf::from(&*file.to_string_lossy()); // as the lists are read
@@ -109,11 +109,6 @@ impl Device {
         found.file_type().is_block_device().then(|| Self(found.rdev()))
     }
 
-    fn from_major_minor(text: &str) -> Option<Self> {
-        let (major, minor) = text.split_once(':')?;
-        Some(Self(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?)))
-    }
-
     /// Its directory in sysfs.
     fn sysfs_directory(self) -> Option<PathBuf> {
         let (major, minor) = (rustix::fs::major(self.0), rustix::fs::minor(self.0));
@@ -154,18 +149,11 @@ fn disks_below(dir: &Path, depth: u8) -> Vec<PathBuf> {
 
 /// The mount points of matching devices. btrfs and others use their own device numbers, so the source path is
 /// checked too.
-fn mount_points(mounts: &str, which: impl Fn(Device) -> bool) -> impl Iterator<Item = PathBuf> {
-    let lines = mounts.lines().filter_map(move |line| {
-        let mut fields = line.split(' ');
-        let (number, at) = (fields.nth(2)?, fields.nth(1)?);
-        let source = line.split(" - ").nth(1).and_then(|rest| rest.split(' ').nth(1));
-        let devices = [
-            Device::from_major_minor(number),
-            source.and_then(|source| Device::from_path(Path::new(&unescaped(source)))),
-        ];
-        devices.into_iter().flatten().any(&which).then(|| PathBuf::from(unescaped(at)))
+fn mount_points(table: &[u8], which: impl Fn(Device) -> bool) -> impl Iterator<Item = PathBuf> {
+    let matching = mount_table::parse(table).filter(move |mount| {
+        which(Device(mount.number)) || Device::from_path(&mount.source).is_some_and(&which)
     });
-    lines.collect::<Vec<_>>().into_iter()
+    matching.map(|mount| mount.point)
 }
 
 fn in_swaps(swaps: &str, which: impl Fn(&str) -> bool) -> Option<Occupant> {
@@ -193,24 +181,8 @@ fn loop_device_of(file: &Path) -> Option<PathBuf> {
     })
 }
 
-/// The kernel writes spaces and the like as `\040`.
 fn unescaped(text: &str) -> String {
-    let mut parts = text.split('\\');
-    let mut out = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let code = part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match code {
-            Some(code) => {
-                out.push(char::from(code));
-                out.push_str(part.get(3..).unwrap_or_default());
-            }
-            None => {
-                out.push('\\');
-                out.push_str(part);
-            }
-        }
-    }
-    out
+    mount_table::unescape(text.as_bytes()).to_string_lossy().into_owned()
 }
 
 /// A path that is not UTF-8 must not hide the other lines.
@@ -227,9 +199,9 @@ mod tests {
     fn a_mount_is_found_by_its_number_and_names_with_spaces_are_read() {
         let mounts = "36 35 98:3 /mnt1 /mnt\\0402 rw,noatime master:1 - ext3 /dev/root rw\n\
                       37 35 0:31 / / rw - tmpfs tmpfs rw\n";
-        let wanted = Device::from_major_minor("98:3").unwrap();
+        let wanted = Device(rustix::fs::makedev(98, 3));
         assert_eq!(
-            mount_points(mounts, |device| device == wanted).collect::<Vec<_>>(),
+            mount_points(mounts.as_bytes(), |device| device == wanted).collect::<Vec<_>>(),
             [Path::new("/mnt 2")]
         );
     }

@@ -168,7 +168,7 @@ mod tests {
     use rustix::fs::makedev;
 
     use super::*;
-    use crate::mounted::table::parse_line;
+    use tasuki_core::internal::mount_table;
 
     #[test]
     fn nested_and_bind_mounts_come_before_the_disk_and_a_root_stays() {
@@ -181,7 +181,7 @@ mod tests {
             "3 1 7:3 /files /export rw - ext4 /dev/md rw",
             "4 1 8:2 / /srv/db2 rw - ext4 /dev/md rw",
         ];
-        let table: Vec<_> = table.into_iter().filter_map(|line| parse_line(line.as_bytes())).collect();
+        let table: Vec<_> = table.into_iter().flat_map(|line| mount_table::parse(line.as_bytes())).collect();
         let order = |number| unmount_order(&table, number).iter().map(|entry| entry.id).collect::<Vec<_>>();
         assert_eq!(order(makedev(7, 3)), [6, 5, 3, 2]);
         assert_eq!(order(makedev(8, 1)), [0_u32; 0]);

@@ -12,7 +12,7 @@ use nix::{
     unistd::{AccessFlags, access},
 };
 use rustix::process::Signal;
-use tasuki_core::{config::ProgramLimits, time::Timestamp};
+use tasuki_core::{config::ProgramLimits, internal::mount_table::MountEntry, time::Timestamp};
 
 use super::millis_left;
 use crate::{
@@ -156,15 +156,11 @@ fn remove_empty(path: &Path) {
 
 /// The mount point of the cgroup v2 hierarchy, if any.
 pub(super) fn mounted() -> Option<PathBuf> {
-    mount_point(&procfs::read("/proc/self/mountinfo").ok()?)
+    mount_point(procfs::mounts())
 }
 
-fn mount_point(mountinfo: &str) -> Option<PathBuf> {
-    mountinfo.lines().find_map(|line| {
-        let (mount, filesystem) = line.split_once(" - ")?;
-        let is_v2 = filesystem.split(' ').next() == Some("cgroup2");
-        is_v2.then(|| mount.split(' ').nth(4).map(PathBuf::from)).flatten()
-    })
+fn mount_point(mounts: impl IntoIterator<Item = MountEntry>) -> Option<PathBuf> {
+    mounts.into_iter().find(|mount| mount.kind == "cgroup2").map(|mount| mount.point)
 }
 
 fn own_group(groups: &str) -> Option<String> {
@@ -234,15 +230,14 @@ pub(super) fn can_freeze(path: &Path) -> bool {
 /// The same before this server has a cgroup. Checks any cgroup but the root, which cannot be frozen.
 pub(super) fn machine_can_freeze() -> bool {
     let groups = mounted().and_then(|mount| fs::read_dir(mount).ok()).into_iter().flatten().flatten();
-    let own = procfs::read("/proc/self/mountinfo").ok().zip(procfs::read("/proc/self/cgroup").ok());
-    let own = own.and_then(|(mounts, groups)| Some(mount_point(&mounts)?.join(own_group(&groups)?)));
+    let own =
+        procfs::read("/proc/self/cgroup").ok().and_then(|groups| Some(mounted()?.join(own_group(&groups)?)));
     own.into_iter().chain(groups.map(|entry| entry.path())).any(|path| can_freeze(&path))
 }
 
 /// Those of `controllers` that this machine's hierarchy lacks.
 pub(super) fn missing_controllers(controllers: &[&'static str]) -> Vec<&'static str> {
-    let mount = procfs::read("/proc/self/mountinfo").ok().and_then(|text| mount_point(&text));
-    let has = mount.and_then(|mount| fs::read_to_string(mount.join("cgroup.controllers")).ok());
+    let has = mounted().and_then(|mount| fs::read_to_string(mount.join("cgroup.controllers")).ok());
     let has = has.unwrap_or_default();
     controllers.iter().copied().filter(|one| !has.split_whitespace().any(|known| known == *one)).collect()
 }
@@ -358,6 +353,8 @@ mod tests {
 
     #[test]
     fn version_2_is_found_beside_version_1_and_alone() {
+        let mount_point =
+            |table: &str| mount_point(tasuki_core::internal::mount_table::parse(table.as_bytes()));
         let hybrid = "24 1 0:6 / /dev rw - devtmpfs udev rw\n\
                       31 25 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n\
                       32 25 0:28 / /sys/fs/cgroup/unified rw,nosuid shared:9 - cgroup2 cgroup2 rw\n";

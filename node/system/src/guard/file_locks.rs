@@ -3,6 +3,9 @@
 
 use std::{collections::BTreeSet, fs};
 
+use rustix::fs::{major, minor};
+use tasuki_core::internal::mount_table::MountEntry;
+
 use crate::{process::ProcessId, procfs};
 
 /// The file systems whose locks other machines see, besides `fuse.*`.
@@ -15,23 +18,20 @@ const SHARED: [&str; 13] = [
 pub(super) type LockedFile = String;
 
 pub(super) fn on_shared_storage() -> BTreeSet<LockedFile> {
-    let read = |path| procfs::read(path).unwrap_or_default();
-    let locks = read("/proc/locks");
-    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &read("/proc/self/mountinfo")) }
+    let locks = procfs::read("/proc/locks").unwrap_or_default();
+    if locks.is_empty() { BTreeSet::new() } else { select(&locks, &procfs::mounts()) }
 }
 
-fn select(locks: &str, mountinfo: &str) -> BTreeSet<LockedFile> {
-    let shared: Vec<String> = mountinfo.lines().filter_map(shared_device).collect();
+fn select(locks: &str, mounts: &[MountEntry]) -> BTreeSet<LockedFile> {
+    let shared: Vec<String> = mounts.iter().filter_map(shared_device).collect();
     let files = locks.lines().filter_map(file_of);
     files.filter(|file| shared.iter().any(|device| file.starts_with(device))).map(str::to_owned).collect()
 }
 
 /// The beginning of a [`LockedFile`] on this mount, if it is shared.
-fn shared_device(mount: &str) -> Option<String> {
-    let kind = mount.split_once(" - ")?.1.split(' ').next()?;
-    let (major, minor) = mount.split(' ').nth(2)?.split_once(':')?;
-    let (major, minor) = (major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?);
-    (SHARED.contains(&kind) || kind.starts_with("fuse.")).then(|| format!("{major:02x}:{minor:02x}:"))
+fn shared_device(mount: &MountEntry) -> Option<String> {
+    let is_shared = SHARED.contains(&mount.kind.as_str()) || mount.kind.starts_with("fuse.");
+    is_shared.then(|| format!("{:02x}:{:02x}:", major(mount.number), minor(mount.number)))
 }
 
 fn file_of(lock: &str) -> Option<&str> {
@@ -60,6 +60,7 @@ mod tests {
                      2: FLOCK  ADVISORY  WRITE 701 fe:00:12 0 EOF\n\
                      2: -> FLOCK  ADVISORY  WRITE 702 fe:00:12 0 EOF\n\
                      3: OFDLCK ADVISORY  READ -1 00:35:13 0 EOF\n";
-        assert_eq!(select(locks, mounts), ["00:35:13".to_owned()].into());
+        let mounts: Vec<_> = tasuki_core::internal::mount_table::parse(mounts.as_bytes()).collect();
+        assert_eq!(select(locks, &mounts), ["00:35:13".to_owned()].into());
     }
 }

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tasuki_core::config::DeviceBackend;
+use tasuki_core::{config::DeviceBackend, internal::mount_table};
 
 use super::{fuse::open_dev_fuse, record::backend_name, ublk};
 
@@ -79,7 +79,7 @@ fn check_host_for_ublk() -> Result<(), String> {
     if version(&release).is_none_or(|version| version < (6, 5)) {
         return Err(format!("it needs Linux 6.5 or later, and this is {}", release.trim()));
     }
-    if fs::read("/proc/self/mounts").is_ok_and(|mounts| !has_devtmpfs(&String::from_utf8_lossy(&mounts))) {
+    if fs::read("/proc/self/mountinfo").is_ok_and(|table| !has_devtmpfs(&table)) {
         return Err("its devices would not appear in this /dev, which is no devtmpfs".to_owned());
     }
     ublk::check_io_uring().map_err(|error| {
@@ -90,9 +90,9 @@ fn check_host_for_ublk() -> Result<(), String> {
 }
 
 /// A container usually has a copy of the nodes that existed at its start.
-fn has_devtmpfs(mounts: &str) -> bool {
-    let topmost = mounts.lines().rfind(|line| line.split(' ').nth(1) == Some("/dev"));
-    topmost.is_some_and(|line| line.split(' ').nth(2) == Some("devtmpfs"))
+fn has_devtmpfs(table: &[u8]) -> bool {
+    let topmost = mount_table::parse(table).rfind(|mount| mount.point == Path::new("/dev"));
+    topmost.is_some_and(|mount| mount.kind == "devtmpfs")
 }
 
 /// The first two numbers of a kernel's release.
@@ -145,9 +145,9 @@ mod tests {
 
     #[test]
     fn only_the_topmost_mount_on_dev_counts() {
-        let host = "udev /dev devtmpfs rw 0 0\ntmpfs /dev/shm tmpfs rw 0 0\n";
-        assert!(has_devtmpfs(host));
-        assert!(!has_devtmpfs(&format!("{host}tmpfs /dev tmpfs rw 0 0\n")));
+        let host = "24 1 0:6 / /dev rw - devtmpfs udev rw\n25 24 0:7 / /dev/pts rw - devpts devpts rw\n";
+        assert!(has_devtmpfs(host.as_bytes()));
+        assert!(!has_devtmpfs(format!("{host}26 24 0:8 / /dev rw - tmpfs tmpfs rw\n").as_bytes()));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use nix::libc;
+use tasuki_core::internal::mount_table;
 
 /// One user of a block device.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,7 +67,7 @@ pub(super) fn find_users(node: &Path) -> io::Result<Vec<DeviceUser>> {
             continue;
         }
         // A process may exit during the scan.
-        for mount in mounts(&process.path(), major, minor, node) {
+        for mount in mounts(&process.path(), meta.rdev(), node) {
             let user = DeviceUser::Mount(mount);
             if !users.contains(&user) {
                 users.push(user);
@@ -96,18 +97,11 @@ fn read_or_empty(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
-fn mounts(process: &Path, major: u32, minor: u32, node: &Path) -> Vec<String> {
-    let number = format!("{major}:{minor}");
-    let source = node.to_string_lossy();
-    let table = read_or_empty(process.join("mountinfo"));
-    let here = |line: &str| {
-        let fields: Vec<&str> = line.split(' ').collect();
-        // Some file systems have their own device number, so also compare the source, after the dash.
-        let dash = fields.iter().position(|field| *field == "-")?;
-        let ours = fields.get(2) == Some(&number.as_str()) || fields.get(dash + 2) == Some(&&*source);
-        ours.then(|| fields.get(4).copied().unwrap_or_default().replace("\\040", " "))
-    };
-    table.lines().filter_map(here).collect()
+/// Some file systems have their own device number, so the source is compared too.
+fn mounts(process: &Path, number: u64, node: &Path) -> Vec<String> {
+    let table = fs::read(process.join("mountinfo")).unwrap_or_default();
+    let ours = mount_table::parse(&table).filter(|mount| mount.number == number || mount.source == node);
+    ours.map(|mount| mount.point.display().to_string()).collect()
 }
 
 /// Only stats files under `/dev`: others may be on unresponsive servers.

@@ -347,5 +347,5 @@ fn named<T: serde::Serialize + serde::de::DeserializeOwned>(
 
 /// Reads only `/proc`, so a file server that does not answer cannot block it.
 fn is_mounted(path: &str) -> bool {
-    procfs::lists_mount(&procfs::read("/proc/self/mountinfo").unwrap_or_default(), path)
+    procfs::mounts().iter().any(|mount| mount.point.as_os_str() == path)
 }
