@@ -78,9 +78,11 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             assert!(wrong.is_empty(), "{} must not depend on {wrong:?}", package.name);
         };
         match package.name.as_str() {
-            "tasuki-core" | "tasuki-proto" => assert!(inside.is_empty(), "{}: {inside:?}", package.name),
+            "tasuki-core" | "tasuki-files" | "tasuki-proto" => {
+                assert!(inside.is_empty(), "{}: {inside:?}", package.name)
+            }
             "tasuki-storage" | "tasuki-system" => {
-                assert_eq!(inside, BTreeSet::from(["tasuki-core"]), "{}", package.name);
+                assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-files"]), "{}", package.name);
             }
             "tasuki-probes" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-system"])),
             // Each kind of monitor is described in the crate that implements it.
@@ -99,7 +101,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             "tasuki" => assert!(!inside.contains("tasuki-tests")),
             "tasuki-volume" => {
                 // It depends on itself to enable mutations in its tests.
-                let may = BTreeSet::from(["tasuki-core", "tasuki-storage", "tasuki-volume"]);
+                let may = BTreeSet::from(["tasuki-core", "tasuki-files", "tasuki-storage", "tasuki-volume"]);
                 assert!(inside.is_subset(&may), "{}: {inside:?}", package.name);
             }
             "tasuki-sim" => {

@@ -6,8 +6,8 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File, Metadata},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown},
+    io::{self, Read as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -18,6 +18,7 @@ use tasuki_core::{
     group::end_points::{EndPointsFile, check, fill},
     ids::ResourceName,
 };
+use tasuki_files::internal::{AtomicFile, Durability};
 use tasuki_system::{
     exec::{CheckProgram, run_check},
     layout::Layout,
@@ -160,18 +161,10 @@ fn write_atomically(path: &Path, text: &str, like: &Metadata) -> io::Result<()> 
     let dir = path.parent().ok_or_else(|| io::Error::other("not a file path"))?;
     // A directory under /run does not survive a reboot.
     fs::create_dir_all(dir)?;
-    let temp_path = dir.join(format!(".{}.tasuki", name.to_string_lossy()));
-    match fs::remove_file(&temp_path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
-    file.write_all(text.as_bytes())?;
-    let own = file.metadata()?;
-    if (own.uid(), own.gid()) != (like.uid(), like.gid()) {
-        chown(&temp_path, Some(like.uid()), Some(like.gid()))?;
-    }
-    file.set_permissions(fs::Permissions::from_mode(like.mode() & 0o777))?;
-    file.sync_all()?;
-    fs::rename(&temp_path, path)
+    AtomicFile::new(path)
+        .via(dir.join(format!(".{}.tasuki", name.to_string_lossy())))
+        .durability(Durability::OldOrNew)
+        .owner(like.uid(), like.gid())
+        .mode(like.mode() & 0o777)
+        .write(text.as_bytes())
 }

@@ -2,10 +2,8 @@
 //! the node reads them at its first start.
 
 use std::{
-    fs,
-    io::{self, Write as _},
+    fs, io,
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -15,6 +13,7 @@ use tasuki_core::{
     format::{Mark, Marked},
     ids::{RaftId, ServerName},
 };
+use tasuki_files::internal::AtomicFile;
 
 /// How a node starts for the first time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,17 +94,9 @@ impl Bootstrap {
     /// When the directory cannot be written.
     pub fn save(&self, data: &Path) -> io::Result<()> {
         let path = Self::path(data);
-        let temporary = path.with_extension("json.new");
-        // The file contains passwords, and one left by a crash may have looser permissions.
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(&serde_json::to_vec_pretty(&Marked::new(self))?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        fs::File::open(data)?.sync_all()
+        // The file contains passwords.
+        let file = AtomicFile::new(&path).via(path.with_extension("json.new")).private();
+        file.write(&serde_json::to_vec_pretty(&Marked::new(self))?)
     }
 }
 

@@ -3,9 +3,8 @@
 //! `identity.json` is written last: a directory without it holds no identity, whatever else is there.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    fs, io,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -16,6 +15,7 @@ use tasuki_core::{
     ids::{Incarnation, ServerName},
     registry::keys::{MemberKeySets, Stage},
 };
+use tasuki_files::internal::AtomicFile;
 use tasuki_system::layout::make_private;
 
 use super::{
@@ -335,20 +335,8 @@ impl IdentityDirectory {
     /// Replaces a file atomically and durably.
     pub fn write(&self, name: &str, content: &[u8]) -> Result<(), IdentityError> {
         let path = self.path.join(name);
-        let draft = self.path.join(format!(".{name}.new"));
-        let write = || {
-            // A temporary file left by a crash may have other permissions.
-            match fs::remove_file(&draft) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-                _ => {}
-            }
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
-            file.write_all(content)?;
-            file.sync_all()?;
-            fs::rename(&draft, &path)?;
-            File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|source| IdentityError::Files { place: path.clone(), source })
+        let file = AtomicFile::new(&path).via(self.path.join(format!(".{name}.new"))).private();
+        file.write(content).map_err(|source| IdentityError::Files { place: path.clone(), source })
     }
 
     fn damaged(&self, name: &str, why: String) -> IdentityError {

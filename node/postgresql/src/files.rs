@@ -2,9 +2,12 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
+
+use tasuki_files::internal::AtomicFile;
 
 /// Marks an unfinished file or directory, which may be deleted. An operator may use `.new`.
 pub(crate) const UNFINISHED: &str = ".tasuki-new";
@@ -32,20 +35,12 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<bool> {
     if read(path)?.as_deref() == Some(text) {
         return Ok(false);
     }
-    let temporary = with_suffix(path, UNFINISHED);
-    let replace = || {
-        // One that an interruption has left may be read-only.
-        remove(&temporary)?;
-        let mut file = File::create(&temporary)?;
-        file.write_all(&text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect::<Vec<_>>())?;
-        if let Ok(old) = fs::metadata(path) {
-            file.set_permissions(old.permissions())?;
-        }
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    replace().map_err(at(path))?;
-    sync_parent(path).map(|()| true)
+    let mut file = AtomicFile::new(path).via(with_suffix(path, UNFINISHED));
+    if let Ok(old) = fs::metadata(path) {
+        file = file.mode(old.mode());
+    }
+    let bytes: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
+    file.write(&bytes).map(|()| true).map_err(at(path))
 }
 
 /// Does nothing, and in particular writes nothing, if the file is missing.

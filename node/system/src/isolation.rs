@@ -25,6 +25,7 @@ use tasuki_core::{
     ids::{BootId, GroupName, ResourceName},
     time::Timestamp,
 };
+use tasuki_files::internal::{AtomicFile, Durability};
 
 pub use self::deadline::ThawedDeadline;
 pub(crate) use self::deadline::set_isolated;
@@ -125,9 +126,8 @@ impl IsolationFiles {
     }
 
     fn write(&self, path: &Path, content: &impl Serialize) -> io::Result<()> {
-        let unfinished = path.with_extension("new");
-        fs::write(&unfinished, serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content })?)?;
-        fs::rename(unfinished, path)
+        let json = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content })?;
+        AtomicFile::new(path).durability(Durability::None).write(&json)
     }
 }
 

@@ -17,6 +17,7 @@ use tasuki_core::{
     format::Format,
     ids::{BootId, Epoch, GroupName, ResourceName},
 };
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use crate::process::ProcessId;
 
@@ -108,9 +109,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
             content,
         };
         let path = self.path(group, resource);
-        let unfinished = path.with_extension("new");
-        fs::write(&unfinished, serde_json::to_vec(&record)?)?;
-        fs::rename(unfinished, path)
+        AtomicFile::new(&path).durability(Durability::None).write(&serde_json::to_vec(&record)?)
     }
 
     /// The record of one resource, if it is of this boot.

@@ -1,12 +1,9 @@
 //! Persists a server's record of its leases, in one small file that is replaced atomically.
 
-use std::{
-    fs::{self, File},
-    io::{self, Write as _},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use tasuki_core::incidents::local::LeaseLog;
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use crate::StoreError;
 
@@ -17,13 +14,10 @@ const FILE: &str = "leases.json";
 /// # Errors
 /// [`StoreError::Io`] or [`StoreError::DiskFull`]; the previous record is then intact.
 pub fn save_lease_log(dir: &Path, log: &LeaseLog) -> Result<(), StoreError> {
-    let (path, new) = (dir.join(FILE), dir.join("leases.new"));
+    let path = dir.join(FILE);
     let write = || -> io::Result<()> {
         fs::create_dir_all(dir)?;
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(log)?)?;
-        file.sync_data()?;
-        fs::rename(&new, &path)
+        AtomicFile::new(&path).durability(Durability::OldOrNew).write(&serde_json::to_vec(log)?)
     };
     write().map_err(|error| StoreError::io("write", &path, error))
 }

@@ -3,6 +3,7 @@
 use std::{fs, io, path::Path};
 
 use serde::{Serialize, de::DeserializeOwned};
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use crate::StoreError;
 
@@ -13,11 +14,10 @@ const FILE: &str = "alerts.waiting";
 /// # Errors
 /// [`StoreError::Io`] or [`StoreError::DiskFull`]; the previous queue is then intact.
 pub fn keep_waiting<T: Serialize>(dir: &Path, waiting: &[T]) -> Result<(), StoreError> {
-    let (path, new) = (dir.join(FILE), dir.join("alerts.new"));
+    let path = dir.join(FILE);
     let write = || -> io::Result<()> {
         fs::create_dir_all(dir)?;
-        fs::write(&new, serde_json::to_vec(waiting)?)?;
-        fs::rename(&new, &path)
+        AtomicFile::new(&path).durability(Durability::None).write(&serde_json::to_vec(waiting)?)
     };
     write().map_err(|error| StoreError::io("write", &path, error))
 }

@@ -188,6 +188,6 @@ fn parent(dir: &Path) -> &Path {
 }
 
 /// Syncs a file or a directory.
-pub(crate) fn sync_path(path: &Path) -> io::Result<()> {
+fn sync_path(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -10,13 +10,13 @@
 //! `LogStore::purge`).
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
 
-use super::engine::sync_path;
+use tasuki_files::internal::AtomicFile;
+
 use crate::{StoreError, raft_types::SnapshotMeta};
 
 const MAGIC: &[u8; 8] = b"TSKSNAP1";
@@ -129,19 +129,9 @@ impl SnapshotStore {
 fn write(dir: &Path, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
     // Twenty digits hold any u64, so names sort as numbers do.
     let path = dir.join(format!("{:020}.{FILE_EXTENSION}", snapshot.covered_entries()));
-    let unfinished = path.with_extension("new");
-    let written = encode(snapshot).and_then(|bytes| {
-        let mut file = File::create(&unfinished)?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, &path)?;
-        sync_path(dir)
-    });
-    written.map_err(|e| {
-        // Frees its space; if this fails, the next opening removes the file.
-        drop(fs::remove_file(&unfinished));
-        StoreError::io("write", &path, e)
-    })
+    encode(snapshot)
+        .and_then(|bytes| AtomicFile::new(&path).write(&bytes))
+        .map_err(|e| StoreError::io("write", &path, e))
 }
 
 fn encode(snapshot: &StoredSnapshot) -> io::Result<Vec<u8>> {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use tasuki_core::types::OWN_UNIT;
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use super::stop_command::StopCommands;
 
@@ -96,10 +97,7 @@ impl DropIns {
                 fs::create_dir_all(dir)?;
                 fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
             }
-            let unfinished = path.with_extension("new");
-            fs::write(&unfinished, text)?;
-            fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644))?;
-            fs::rename(unfinished, path)?;
+            AtomicFile::new(&path).durability(Durability::None).mode(0o644).write(text.as_bytes())?;
         }
         Ok(remove_if_there(&former)? || (differs && there.is_some()))
     }

@@ -2,6 +2,8 @@
 
 use std::{fs, io};
 
+use tasuki_files::internal::{AtomicFile, Durability};
+
 use super::{error::LabError, state::Lab};
 
 /// Cuts a server's link to one network, or to all. Earlier cuts remain.
@@ -13,10 +15,11 @@ pub(super) fn cut(lab: &Lab, server: &str, network: Option<&str>) -> Result<(), 
     }
     let text: String = networks.iter().map(|network| format!("* {network}\n")).collect();
     let path = lab.cuts_path(server);
-    let temporary = path.with_extension("cuts.new");
-    // Replace it atomically: the node must not read a partial file.
-    fs::write(&temporary, text)
-        .and_then(|()| fs::rename(&temporary, &path))
+    // The node must not read a partial file.
+    AtomicFile::new(&path)
+        .via(path.with_extension("cuts.new"))
+        .durability(Durability::None)
+        .write(text.as_bytes())
         .map_err(LabError::io(format!("writing {}", path.display())))
 }
 

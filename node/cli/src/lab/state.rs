@@ -9,6 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::WallTime;
+use tasuki_files::internal::{AtomicFile, Durability};
 use tasuki_system::process::ProcessId;
 
 use super::error::LabError;
@@ -96,11 +97,8 @@ impl Lab {
     /// Replaces `lab.json` atomically: another terminal may be reading it.
     pub(super) fn save(&self) -> Result<(), LabError> {
         let path = self.dir.join("lab.json");
-        let temporary = self.dir.join("lab.json.new");
-        let write = || -> io::Result<()> {
-            fs::write(&temporary, serde_json::to_vec_pretty(&self.state)?)?;
-            fs::rename(&temporary, &path)
-        };
+        let file = AtomicFile::new(&path).via(self.dir.join("lab.json.new")).durability(Durability::None);
+        let write = || file.write(&serde_json::to_vec_pretty(&self.state)?);
         write().map_err(LabError::io(format!("writing {}", path.display())))
     }
 

@@ -4,6 +4,7 @@
 use std::{fs, io, path::PathBuf};
 
 use tasuki_core::{ids::BootId, registry::leftovers::Leftovers};
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use crate::{
     isolation::{BootScoped, parse_boot_scoped},
@@ -41,11 +42,7 @@ impl LeftoverFile {
     /// # Errors
     /// When the run directory cannot be written.
     pub fn write(&self, leftovers: &Leftovers) -> io::Result<()> {
-        let unfinished = self.path.with_extension("new");
-        fs::write(
-            &unfinished,
-            serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: leftovers })?,
-        )?;
-        fs::rename(unfinished, &self.path)
+        let json = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: leftovers })?;
+        AtomicFile::new(&self.path).durability(Durability::None).write(&json)
     }
 }

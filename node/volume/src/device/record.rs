@@ -6,6 +6,7 @@ use std::{
 };
 
 use tasuki_core::config::DeviceBackend;
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use super::links::Links;
 
@@ -41,9 +42,10 @@ impl Record {
             self.links.own.display(),
             configured.display()
         );
-        let new = dir(run).join(format!("{}.new", self.name));
-        fs::write(&new, text)?;
-        fs::rename(new, file(run, &self.name))
+        AtomicFile::new(&file(run, &self.name))
+            .via(dir(run).join(format!("{}.new", self.name)))
+            .durability(Durability::None)
+            .write(text.as_bytes())
     }
 
     /// The record of one volume.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use tasuki_config::form::program;
+use tasuki_files::internal::{AtomicFile, Durability};
 
 use crate::language::msg;
 
@@ -84,18 +85,12 @@ pub fn write(file: &Path, text: &str, mode: u32) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.new", std::process::id()));
-    let new = dir.join(name);
-    let written = (|| {
-        fs::write(&new, text)?;
-        let mode = fs::metadata(file).map_or(mode, |meta| meta.permissions().mode() | mode & 0o111);
-        fs::set_permissions(&new, fs::Permissions::from_mode(mode))?;
-        fs::File::open(&new)?.sync_all()?;
-        fs::rename(&new, file)
-    })();
-    if written.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    written
+    let mode = fs::metadata(file).map_or(mode, |meta| meta.permissions().mode() | mode & 0o111);
+    AtomicFile::new(file)
+        .via(dir.join(name))
+        .durability(Durability::OldOrNew)
+        .mode(mode)
+        .write(text.as_bytes())
 }
 
 #[cfg(test)]

@@ -4,10 +4,11 @@
 //! The file is written after the superblock, so no crash makes it newer.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
+
+use tasuki_files::internal::AtomicFile;
 
 use super::{Management, lock};
 
@@ -42,13 +43,8 @@ impl Management {
         else {
             return Ok(());
         };
-        let (directory, draft) = (path.parent().unwrap_or(Path::new(".")), path.with_extension("new"));
-        fs::create_dir_all(directory)?;
-        let mut file = File::create(&draft)?;
-        writeln!(file, "{}{sequence}", self.checkpoint_prefix())?;
-        file.sync_all()?;
-        fs::rename(draft, &path)?;
-        File::open(directory)?.sync_all()?;
+        fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
+        AtomicFile::new(path).write(format!("{}{sequence}\n", self.checkpoint_prefix()).as_bytes())?;
         *recorded = Some(sequence);
         Ok(())
     }

@@ -14,9 +14,10 @@ use std::{
 
 use serde::Serialize;
 use tasuki_core::time::WallTime;
+use tasuki_files::internal::AtomicFile;
 
 use super::{Backup, BackupError, Origin, read_origin};
-use crate::local::registry::{format_timestamp, write_atomically_via};
+use crate::local::registry::format_timestamp;
 
 const EXTENSION: &str = "registry";
 
@@ -118,5 +119,5 @@ pub fn write_to(destination: &Path, written: &[u8]) -> Result<(), BackupError> {
     let mut draft = OsString::from(".");
     draft.push(path.file_name().ok_or_else(|| failed(io::ErrorKind::IsADirectory.into()))?);
     draft.push(".new");
-    write_atomically_via(&path.with_file_name(draft), &path, written).map_err(failed)
+    AtomicFile::new(&path).via(path.with_file_name(draft)).private().write(written).map_err(failed)
 }

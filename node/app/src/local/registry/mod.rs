@@ -15,15 +15,14 @@ mod error;
 mod stack;
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tasuki_core::{ids::ServerName, time::WallTime};
+use tasuki_files::internal::AtomicFile;
 
 pub(crate) use self::backup::format_timestamp;
 pub use self::{
@@ -203,25 +202,9 @@ fn configured_path(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, 
     }
 }
 
-/// Replaces a file atomically and durably.
+/// Replaces a private file atomically and durably.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    write_atomically_via(&path.with_extension("new"), path, content)
-}
-
-/// Like [`write_atomically`], with a given temporary file.
-pub(crate) fn write_atomically_via(draft: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
-    match fs::remove_file(draft) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(draft)?;
-    let written = file.write_all(content).and_then(|()| file.sync_all());
-    if let Err(error) = written.and_then(|()| fs::rename(draft, path)) {
-        // Free the partial file's space, in case the disk is full.
-        let _left = fs::remove_file(draft);
-        return Err(error);
-    }
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    AtomicFile::new(path).private().write(content)
 }
 
 #[cfg(test)]

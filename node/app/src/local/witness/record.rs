@@ -5,15 +5,15 @@
 //! counts as a missing record (R17).
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use tasuki_actors::ports::Swap;
 use tasuki_core::{ids::Lineage, membership::tie_break::Record};
+use tasuki_files::internal::AtomicFile;
 
 use super::WitnessError;
 
@@ -121,17 +121,7 @@ impl RecordFile {
         let head = format!("{HEADER}\n");
         let json = format!("{}\n", serde_json::to_string(record)?);
         let sum = checksum(&head, &json);
-        let draft = self.path.with_extension("new");
-        // One left by a crash may have any content.
-        match fs::remove_file(&draft) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
-        file.write_all(format!("{head}{json}{sum}\n").as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&draft, &self.path)?;
-        self.sync_directory()
+        AtomicFile::new(&self.path).private().write(format!("{head}{json}{sum}\n").as_bytes())
     }
 
     fn sync_directory(&self) -> io::Result<()> {

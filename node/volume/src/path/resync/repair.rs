@@ -4,7 +4,7 @@
 //! blocks that it replaces go into a sparse image first, at their own offsets.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{DirBuilder, OpenOptions},
     io,
     os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use serde::Serialize;
 use tasuki_core::ids::{ServerName, VolumeName};
+use tasuki_files::internal::AtomicFile;
 use tokio::{sync::oneshot, task::spawn_blocking};
 
 use crate::path::{
@@ -96,17 +97,13 @@ impl Repair {
     fn save(&self, blocks: &[(u64, Bytes)]) -> io::Result<()> {
         let dir = self.image.parent().unwrap_or(Path::new("."));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        let open = |path: &Path, truncate| {
-            OpenOptions::new().write(true).create(true).truncate(truncate).mode(0o600).open(path)
-        };
-        let image = open(&self.image, false)?;
+        let image =
+            OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.image)?;
         blocks.iter().try_for_each(|(offset, bytes)| image.write_all_at(bytes, *offset))?;
         image.sync_all()?;
-        let unfinished = self.image.with_extension("json.new");
-        let description = open(&unfinished, true)?;
-        description.write_all_at(&serde_json::to_vec_pretty(self)?, 0)?;
-        description.sync_all()?;
-        fs::rename(unfinished, self.image.with_extension("json"))?;
-        File::open(dir)?.sync_all()
+        AtomicFile::new(&self.image.with_extension("json"))
+            .via(self.image.with_extension("json.new"))
+            .private()
+            .write(&serde_json::to_vec_pretty(self)?)
     }
 }
