@@ -45,6 +45,7 @@ pub mod ids;
 pub mod incidents;
 #[doc(hidden)] // which also keeps it out of `.ci/rust-api`
 pub mod internal;
+mod invariants;
 pub mod leaving;
 pub mod login_throttle;
 pub mod measure;

@@ -192,3 +192,13 @@ pub fn is(what: Planted) -> bool {
 pub const fn is(_: Planted) -> bool {
     false
 }
+
+#[cfg(feature = "injected-bugs")]
+pub(crate) fn is_any_active() -> bool {
+    SWITCHES.load(std::sync::atomic::Ordering::Relaxed) != 0
+}
+
+#[cfg(not(feature = "injected-bugs"))]
+pub(crate) const fn is_any_active() -> bool {
+    false
+}

@@ -74,3 +74,13 @@ pub(crate) fn is_active(lapse: MirrorMutant) -> bool {
 pub(crate) const fn is_active(_: MirrorMutant) -> bool {
     false
 }
+
+#[cfg(test)]
+pub(crate) fn is_any_active() -> bool {
+    TAKEN_OUT.get().is_some()
+}
+
+#[cfg(not(test))]
+pub(crate) const fn is_any_active() -> bool {
+    false
+}

@@ -30,6 +30,7 @@
 mod adoption;
 mod closing;
 mod disk;
+mod invariants;
 mod messages;
 mod opening;
 mod peers;
@@ -133,6 +134,7 @@ impl Mirror {
         let mut todo = Vec::new();
         self.apply_event(event, &mut todo);
         self.reconcile(&mut todo);
+        self.check_invariants(&todo);
         todo
     }
 

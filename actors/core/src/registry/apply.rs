@@ -28,6 +28,7 @@ mod configuration;
 mod drift;
 mod facts;
 mod fencing;
+mod invariants;
 mod isolation;
 mod joining;
 mod keys;

@@ -3,6 +3,7 @@
 
 mod event;
 mod expiry;
+mod invariants;
 mod lateness;
 
 use std::{
@@ -219,13 +220,16 @@ impl Grantor {
             GrantorEvent::Committed(index) => self.remember_commit(index, now),
             GrantorEvent::Asked { server, request, last_log } => {
                 let clone = self.detect_clone(&server, &request, now);
-                return clone.into_iter().chain(self.on_request(server, &request, last_log, now)).collect();
+                let answer = self.on_request(server, &request, last_log, now);
+                return self.checked(clone.into_iter().chain(answer).collect(), now);
             }
             GrantorEvent::Booted { server, new } => self.on_booted(&server, new, now),
             GrantorEvent::Stopped { server, before } => return self.on_stopped(server, before, now),
             GrantorEvent::Youngest(sent) => self.shorten_inherited_leases(sent, now),
             GrantorEvent::Tick => {
-                return self.take_over_overdue(now).into_iter().chain(self.expire_bounds(now)).collect();
+                let actions =
+                    self.take_over_overdue(now).into_iter().chain(self.expire_bounds(now)).collect();
+                return self.checked(actions, now);
             }
             GrantorEvent::JudgementRefused(server) => self.set_declared_dead(&server, None),
             // It may still be committed, so grants stay withheld.

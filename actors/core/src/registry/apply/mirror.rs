@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Change;
+use super::{Change, invariants};
 use crate::{
     config::{ClusterConfig, GroupConfig, MirrorAreas, ResourceKind},
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
@@ -358,6 +358,9 @@ impl Change<'_> {
     }
 
     pub(super) fn set_volume(&mut self, name: &VolumeName, volume: Volume) {
+        if let Some(before) = self.state.volumes.get(name) {
+            invariants::check_volume(&before.value, &volume);
+        }
         let item = self.updated_item(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
         self.state.volumes.insert(name.clone(), item);
     }
