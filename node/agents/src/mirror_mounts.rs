@@ -5,10 +5,10 @@
 //! mirror process still serves its device (R46). Otherwise the mount is dead, and gets detached.
 
 pub mod files;
+mod first_start;
 mod space;
 
 use std::{
-    fs, io,
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
@@ -30,6 +30,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
+use self::first_start::PendingMkfs;
 use super::{
     mounted::{
         Disk, Mounts, failed, filesystem,
@@ -64,7 +65,8 @@ pub trait Disks: Send + Sync + 'static {
 #[async_trait]
 impl Disks for MirrorsHandle {
     fn is_formed(&self, volume: &VolumeName) -> bool {
-        self.view(volume).is_some_and(|view| view.facts.is_some())
+        // Without a view the promotion fails. If the view appears just before it, nothing may be formatted.
+        self.view(volume).is_none_or(|view| view.facts.is_some())
     }
 
     async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError> {
@@ -98,14 +100,17 @@ struct DiskRecord {
     mount_id: Option<MountId>,
 }
 
+fn asks_for_mkfs(config: &MirrorDiskConfig) -> bool {
+    matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway)
+}
+
 /// The mirrored disks of this server, as resources.
 pub struct MirrorDisks {
     server: OnceLock<ServerName>,
     disks: SetOnce<Box<dyn Disks>>,
     records: Records<DiskRecord>,
     mounts: Mounts,
-    /// The directory with a marker for each file system whose `mkfs` may not have finished.
-    mkfs_marker_dir: PathBuf,
+    pending_mkfs: PendingMkfs,
     /// Serialises changes to mounts.
     mount_lock: Mutex<()>,
 }
@@ -124,7 +129,7 @@ impl MirrorDisks {
             disks: SetOnce::new(),
             records: Records::new(layout.disk_records(), boot),
             mounts: Mounts::new(layout, confinement),
-            mkfs_marker_dir: layout.data_dir().join("unmade"),
+            pending_mkfs: PendingMkfs { directory: layout.data_dir().join("unmade") },
             mount_lock: Mutex::default(),
         }
     }
@@ -175,27 +180,31 @@ impl MirrorDisks {
         }
         // A mount without its device is dead.
         self.detach_dead_mount(&request.group, &request.resource)?;
-        let is_new = !disks.is_formed(&volume) || self.is_mkfs_pending(&volume);
-        let mkfs = is_new && config.mount.is_some();
-        if mkfs && !self.is_mkfs_pending(&volume) {
-            let examined = timeout_at(until, self.examine_first_primary(config)).await;
-            examined.map_err(|_| late("examining the data area"))??;
-        }
-        if let Some(server) = self.server.get().filter(|_| config.mount.is_some()) {
-            let space = timeout_at(until, space::await_space(config.areas(server).data)).await;
+        let server = self.server.get().filter(|_| config.mount.is_some());
+        let data = server.map(|server| config.areas(server).data);
+        if let Some(data) = &data {
+            let space = timeout_at(until, space::await_space(data.clone())).await;
             space
                 .map_err(|_| late("waiting for free space under the data area"))?
                 .map_err(|why| failed("TSK-1828", why))?;
         }
-        let mkfs = mkfs && matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway);
-        if mkfs {
-            self.mark_mkfs_pending(&volume).map_err(record_error)?;
+        let is_new = !disks.is_formed(&volume);
+        if let Some(data) = data.filter(|_| is_new) {
+            let examined = timeout_at(until, first_start::examine(&data, config.initial)).await;
+            examined.map_err(|_| late("examining the data area"))??;
+            if asks_for_mkfs(config) {
+                self.pending_mkfs.insert(&volume).map_err(record_error)?;
+            }
         }
         self.write(request, DiskRecord::default())?;
         let promoted = match timeout_at(until, disks.promote(&volume, request.epoch)).await {
             Ok(Ok(promoted)) => promoted,
             Ok(Err(error)) => {
                 self.undo(request, disks, &volume, until).await;
+                if !disks.is_formed(&volume) {
+                    // Whichever server registers the volume creates its file system.
+                    self.pending_mkfs.remove(&volume).map_err(record_error)?;
+                }
                 return Err(failed("TSK-1819", error.to_string()));
             }
             Err(_) => {
@@ -207,7 +216,7 @@ impl MirrorDisks {
             DiskRecord { device: Some(promoted.device.clone()), mount: config.mount.clone(), mount_id: None };
         self.write(request, record.clone())?;
         let Some(mount) = &config.mount else { return Ok(promoted.ended) };
-        let mounting = self.bring_up(&volume, config, mount, &promoted.device, mkfs);
+        let mounting = self.bring_up(&volume, config, mount, &promoted.device, is_new);
         let up = timeout_at(until, mounting).await.unwrap_or_else(|_| Err(late("the check or mount")));
         if let Err(error) = up {
             self.undo(request, disks, &volume, until).await;
@@ -233,12 +242,15 @@ impl MirrorDisks {
         config: &MirrorDiskConfig,
         mount: &Path,
         device: &Path,
-        mkfs: bool,
+        is_new: bool,
     ) -> Result<(), AgentError> {
+        let is_pending = asks_for_mkfs(config) && self.pending_mkfs.contains(volume);
+        let mkfs = is_pending && (is_new || first_start::content_of(device).await?.is_none());
         if mkfs {
             filesystem::make(&config.filesystem, device).await.map_err(|why| failed("TSK-1813", why))?;
-            self.clear_mkfs_pending(volume).map_err(record_error)?;
-        } else if config.check {
+        }
+        self.pending_mkfs.remove(volume).map_err(record_error)?;
+        if !mkfs && config.check {
             filesystem::check(&config.filesystem, device).await.map_err(|why| failed("TSK-1812", why))?;
         }
         let (disk, mut options) = (ResourceName::new(volume.as_str()), config.mount_options.clone());
@@ -443,58 +455,6 @@ impl MirrorDisks {
                 .map_err(|error| failed("TSK-1814", error.to_string()))?;
         }
         Ok(())
-    }
-
-    /// Refuses to format existing content, and to copy an empty area over the data that the other replica may have
-    /// (R58). Runs before the promotion, so that a refusal leaves no state.
-    async fn examine_first_primary(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
-        let Some(server) = self.server.get() else { return Ok(()) };
-        if !matches!(config.initial, InitialCopy::Mkfs | InitialCopy::Copy) {
-            return Ok(());
-        }
-        let data = config.areas(server).data;
-        let path = data.clone();
-        let found = tokio::task::spawn_blocking(move || filesystem::found(&path))
-            .await
-            .unwrap_or_else(|error| Err(io::Error::other(error)))
-            .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", data.display())))?;
-        let data = data.display();
-        match (config.initial, found) {
-            (InitialCopy::Mkfs, Some(content)) => Err(failed(
-                "TSK-1811",
-                format!(
-                    "{data} holds {content}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it"
-                ),
-            )),
-            (InitialCopy::Copy, None) => Err(failed(
-                "TSK-1812",
-                format!(
-                    "{data} has no file system, but initial_mkfs is false; start the group on the server that has the data"
-                ),
-            )),
-            _ => Ok(()),
-        }
-    }
-
-    fn mkfs_marker(&self, volume: &VolumeName) -> PathBuf {
-        self.mkfs_marker_dir.join(volume.as_str())
-    }
-
-    fn is_mkfs_pending(&self, volume: &VolumeName) -> bool {
-        self.mkfs_marker(volume).exists()
-    }
-
-    fn mark_mkfs_pending(&self, volume: &VolumeName) -> io::Result<()> {
-        fs::create_dir_all(&self.mkfs_marker_dir)?;
-        fs::File::create(self.mkfs_marker(volume))?.sync_all()?;
-        fs::File::open(&self.mkfs_marker_dir)?.sync_all()
-    }
-
-    fn clear_mkfs_pending(&self, volume: &VolumeName) -> io::Result<()> {
-        match fs::remove_file(self.mkfs_marker(volume)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
     }
 
     fn write(&self, request: &ResourceRequest, held: DiskRecord) -> Result<(), AgentError> {

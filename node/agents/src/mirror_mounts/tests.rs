@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::{
+    fs, io,
     os::unix::process::{CommandExt, ExitStatusExt},
     process::{Child, Command, Stdio},
     sync::{Arc, Mutex},
@@ -20,7 +21,15 @@ struct Inner {
     formed: Mutex<bool>,
     up: Mutex<Option<(Epoch, PathBuf)>>,
     promoted: Mutex<u32>,
+    /// Makes the next promotion fail, after it has registered the volume or before.
+    failure: Mutex<Option<Failure>>,
     users: Mutex<Vec<oneshot::Sender<String>>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Failure {
+    BeforeRegistration,
+    AfterRegistration,
 }
 
 impl Loop {
@@ -30,6 +39,7 @@ impl Loop {
             formed: Mutex::new(false),
             up: Mutex::new(None),
             promoted: Mutex::new(0),
+            failure: Mutex::default(),
             users: Mutex::default(),
         }))
     }
@@ -55,7 +65,11 @@ impl Disks for Loop {
     }
 
     async fn promote(&self, _: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError> {
-        *self.0.formed.lock().unwrap() = true;
+        let failure = self.0.failure.lock().unwrap().take();
+        *self.0.formed.lock().unwrap() |= failure != Some(Failure::BeforeRegistration);
+        if failure.is_some() {
+            return Err(MirrorError::Closed);
+        }
         *self.0.promoted.lock().unwrap() += 1;
         let ended = self.watcher();
         let mut up = self.0.up.lock().unwrap();
@@ -182,6 +196,63 @@ async fn the_first_start_makes_a_file_system_and_later_ones_keep_it() {
     let _ended = bench.disks.start(&request, config).await.unwrap();
     assert_eq!(fs::read_to_string(mount.join("kept")).unwrap(), "data");
     bench.disks.stop(&request, config).await.1.unwrap();
+}
+
+async fn fail_first_start(bench: &Bench, config: &MirrorDiskConfig, failure: Failure) {
+    *bench.mirror.0.failure.lock().unwrap() = Some(failure);
+    bench.disks.start(&make_request(config), config).await.unwrap_err();
+}
+
+/// Puts a file system with the file `kept` into the data area, as another server's start and its resync do.
+fn format_elsewhere(bench: &Bench) {
+    let files = bench.dir.path().join("files");
+    fs::create_dir(&files).and_then(|()| fs::write(files.join("kept"), "data")).unwrap();
+    let (files, area) = (files.to_str().unwrap(), bench.config.data.to_str().unwrap());
+    run("mkfs.ext4", &["-q", "-F", "-b", "4096", "-d", files, area]);
+}
+
+#[tokio::test]
+async fn r58_a_server_whose_first_start_failed_does_not_format_what_another_has_created() {
+    for failure in [Failure::BeforeRegistration, Failure::AfterRegistration] {
+        for initial in [InitialCopy::Mkfs, InitialCopy::MkfsAnyway] {
+            let Some(bench) = bench() else { return };
+            let config = MirrorDiskConfig { initial, ..bench.config.clone() };
+            fail_first_start(&bench, &config, failure).await;
+            *bench.mirror.0.formed.lock().unwrap() = true;
+            format_elsewhere(&bench);
+            let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
+            assert!(config.mount.as_ref().unwrap().join("kept").exists(), "{initial:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn r58_a_failed_first_start_does_not_excuse_a_later_new_disk_from_the_examination() {
+    let Some(bench) = bench() else { return };
+    fail_first_start(&bench, &bench.config, Failure::AfterRegistration).await;
+    *bench.mirror.0.formed.lock().unwrap() = false; // it was removed from the configuration, and added again
+    format_elsewhere(&bench);
+    let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
+    assert!(error.to_string().contains("TSK-1811"), "{error}");
+}
+
+#[tokio::test]
+async fn r58_a_lost_signature_is_not_formatted_by_a_server_that_never_registered_the_volume() {
+    let Some(bench) = bench() else { return };
+    fail_first_start(&bench, &bench.config, Failure::BeforeRegistration).await;
+    *bench.mirror.0.formed.lock().unwrap() = true;
+    let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
+    assert!(error.to_string().contains("TSK-1812"), "{error}");
+}
+
+#[tokio::test]
+async fn the_file_system_is_created_when_an_interrupted_first_start_is_repeated() {
+    for failure in [Failure::BeforeRegistration, Failure::AfterRegistration] {
+        let Some(bench) = bench() else { return };
+        fail_first_start(&bench, &bench.config, failure).await;
+        let _ended = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap();
+        assert!(bench.config.mount.as_ref().unwrap().join("lost+found").exists());
+    }
 }
 
 #[tokio::test]
@@ -329,12 +400,16 @@ async fn an_awaited_user_keeps_the_disk_and_is_named() {
 }
 
 #[tokio::test]
-async fn r58_an_empty_area_does_not_become_the_source_of_data_that_is_to_be_kept() {
+async fn r58_an_area_without_a_file_system_does_not_become_the_source_of_data_that_is_to_be_kept() {
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
-    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
-    assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "a promotion begins the first resync");
-    assert!(error.contains("TSK-1812") && error.contains("has no file system"), "{error}");
+    let area = fs::File::options().write(true).open(&config.data).unwrap();
+    for signature in [&[0; 10], b"SWAPSPACE2"] {
+        std::os::unix::fs::FileExt::write_all_at(&area, signature, 4086).unwrap();
+        let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
+        assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "a promotion begins the first resync");
+        assert!(error.contains("TSK-1812") && error.contains("has no file system"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -26,6 +26,11 @@ pub fn found(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
+/// Whether content that was [`found`] is a file system.
+pub(crate) fn is_file_system(content: &str) -> bool {
+    content.starts_with("a file system")
+}
+
 /// A read-only area.
 #[derive(Debug)]
 struct Reading {
