@@ -26,8 +26,9 @@ use crate::{mounted::failed, record_error};
 
 /// The wait after SIGKILL, which only processes blocked on I/O survive.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a stop waits for a start that is in progress.
-const START_GRACE: Duration = Duration::from_secs(10);
+/// How long a stop waits for a start that is in progress, which may include a database's crash recovery. A start that
+/// has timed out is undone without this wait.
+const START_GRACE: Duration = Duration::from_secs(60);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a pending stop checks whether Tasuki itself is being stopped.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);

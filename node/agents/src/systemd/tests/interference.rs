@@ -273,7 +273,7 @@ async fn a_stop_lets_a_start_finish_unless_it_takes_long_or_is_only_queued() {
     };
 
     begin("activating").await;
-    assert!(!stops_within(1, 60).await);
+    assert!(!stops_within(12, 60).await, "a database may need this long for its crash recovery");
     assert_eq!(systemd.jobs(), [""; 0]);
     systemd.change(UNIT, "active", 0).await;
     assert!(stops_within(8, 60).await);
