@@ -7,7 +7,7 @@ use openraft::{
     Config, RaftNetworkFactory, RaftNetworkV2, ServerState,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use tasuki_core::registry::Key;
 use tasuki_storage::{
@@ -39,7 +39,7 @@ impl RaftNetworkV2<Registry> for Alone {
         &mut self,
         _: AppendEntriesRequest<Registry>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Registry>, RPCError<Registry>> {
+    ) -> Result<AppendResult<Registry>, RPCError<Registry>> {
         Err(RPCError::Unreachable(no_peer_error()))
     }
 

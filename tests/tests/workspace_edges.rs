@@ -113,7 +113,6 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             // It knows Tasuki only through its commands and gRPC.
             "tasuki-chaos" => assert_eq!(inside, BTreeSet::from(["tasuki-proto", "tasuki-tests"])),
             "tasuki-models" => assert!(inside.is_empty(), "a model is written afresh: {inside:?}"),
-            "base2histogram" => assert!(names(package, &every).is_empty(), "it does nothing"),
             other => panic!("{other} has no place in this list"),
         }
         if !WITH_GRPC.contains(&package.name.as_str()) {

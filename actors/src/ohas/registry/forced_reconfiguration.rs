@@ -11,10 +11,7 @@ use std::{
 };
 
 use openraft::{
-    Membership, ServerState,
-    async_runtime::WatchReceiver,
-    entry::RaftEntry,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    Membership, ServerState, async_runtime::WatchReceiver, entry::RaftEntry, raft::AppendEntriesRequest,
     vote::RaftLeaderId,
 };
 use tasuki_core::{
@@ -73,7 +70,7 @@ impl RaftNode {
         let (mut metrics, mut holds) = (self.raft.metrics(), self.gate.subscribe_hold());
         loop {
             let held = self.gate.on_hold();
-            self.raft.runtime_config().elect(!held && !self.manual_elections);
+            self.allow_elections(!held);
             if held {
                 self.step_down().await;
             }
@@ -82,6 +79,15 @@ impl RaftNode {
                 changed = holds.changed() => if changed.is_err() { return },
                 changed = metrics.changed() => if changed.is_err() { return },
             }
+        }
+    }
+
+    /// Switches Raft's own election timer, on a server that uses it. Only a change is passed on, because each call
+    /// wakes Raft.
+    fn allow_elections(&self, allowed: bool) {
+        let (config, wanted) = (self.raft.runtime_config(), allowed && !self.manual_elections);
+        if config.is_elect_enabled() != wanted {
+            config.elect(wanted);
         }
     }
 
@@ -134,7 +140,7 @@ impl RaftNode {
         self.gate.observe_term(Term(vote.leader_id().term));
         let request = AppendEntriesRequest { vote, prev_log_id: after, entries, leader_commit: None };
         let answer = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
-        Ok(matches!(answer, AppendEntriesResponse::Success))
+        Ok(answer.is_ok())
     }
 
     /// Appends a membership with this server as the only voter, and starts an election. The caller holds the
@@ -179,7 +185,7 @@ impl RaftNode {
             let id = LogId::new(vote.leader_id().to_committed(), index);
             if self.append(vote, last, vec![Entry::new_membership(id, alone)]).await? {
                 self.gate.lift_hold();
-                self.raft.runtime_config().elect(!self.manual_elections);
+                self.allow_elections(true);
                 self.raft.trigger().elect(false).await.map_err(|error| error.to_string())?;
                 return Ok(number);
             }

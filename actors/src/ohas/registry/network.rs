@@ -9,8 +9,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption, RPCTypes},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -21,7 +21,10 @@ use tasuki_core::{
 };
 use tasuki_storage::raft_types::{Member, Registry, Snapshot, SnapshotMeta, Vote};
 
-use super::raft_gate::{Answer, Envelope, RaftGate};
+use super::{
+    raft_gate::{Answer, Envelope, RaftGate},
+    wire::{AppendReply, VoteCall},
+};
 use crate::ports::{Clock, PeerAddress, PeerError, PeerMethod, PeerTransport};
 
 /// Returns the timing currently in effect.
@@ -94,7 +97,7 @@ impl RaftNetworkFactory<Registry> for Network {
     }
 }
 
-/// Slightly below openraft's own timeout, so that the transport learns which path did not answer.
+/// Slightly below the election timeout, so that the transport learns which path did not answer before the next round.
 fn vote_timeout(option: &RPCOption) -> Duration {
     option.hard_ttl() * 19 / 20
 }
@@ -144,13 +147,15 @@ impl RaftNetworkV2<Registry> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<Registry>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Registry>, RPCError<Registry>> {
+    ) -> Result<AppendResult<Registry>, RPCError<Registry>> {
         let ttl = option.soft_ttl().max(append_timeout(&(self.timing)(), !rpc.entries.is_empty()));
-        let answer = self.call(PeerMethod::Append, RPCTypes::AppendEntries, &rpc, ttl).await?;
-        if matches!(answer, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+        let reply: AppendReply = self.call(PeerMethod::Append, RPCTypes::AppendEntries, &rpc, ttl).await?;
+        if reply == AppendReply::Success {
             self.gate.record_exchange(RaftId(self.target), self.gate.log_position().number);
         }
-        Ok(answer)
+        reply.into_result(rpc.prev_log_id, rpc.last_log_id()).ok_or_else(|| {
+            RPCError::Network(NetworkError::from_string("the peer reports a conflict before the first entry"))
+        })
     }
 
     async fn vote(
@@ -159,7 +164,7 @@ impl RaftNetworkV2<Registry> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
         self.gate.observe_term(Term(rpc.vote.leader_id().term));
-        self.call(PeerMethod::Vote, RPCTypes::Vote, &rpc, vote_timeout(&option)).await
+        self.call(PeerMethod::Vote, RPCTypes::Vote, &VoteCall::from(rpc), vote_timeout(&option)).await
     }
 
     async fn pre_vote(
@@ -167,7 +172,7 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: VoteRequest<Registry>,
         option: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
-        self.call(PeerMethod::PreVote, RPCTypes::Vote, &rpc, vote_timeout(&option)).await
+        self.call(PeerMethod::PreVote, RPCTypes::PreVote, &VoteCall::from(rpc), vote_timeout(&option)).await
     }
 
     async fn transfer_leader(

@@ -86,7 +86,7 @@ impl RaftNode {
             ..Config::default()
         };
         let config = config.validate().map_err(|error| error.to_string())?;
-        // openraft times a heartbeat out after one interval, which would be less than the round trip to a
+        // openraft counts a heartbeat as failed after one interval, which would be less than the round trip to a
         // remote site.
         let beat = append_timeout(&(outside.times)(), false);
         let interval = if outside.sends_rounds { beat * 2 } else { beat };
@@ -202,7 +202,11 @@ impl RaftNode {
     /// Enables or disables the leader's heartbeats. A leader that hears too few voters goes quiet: over a
     /// one-way link, its heartbeats would prevent an election until their leases expire.
     pub fn speak(&self, enabled: bool) {
-        self.raft.runtime_config().heartbeat(enabled);
+        let config = self.raft.runtime_config();
+        // Each call wakes Raft.
+        if config.is_heartbeat_enabled() != enabled {
+            config.heartbeat(enabled);
+        }
     }
 
     /// R2a: the time since this server may last have acknowledged a leader of an earlier term. `None` unless

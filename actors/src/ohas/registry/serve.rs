@@ -3,7 +3,7 @@
 use std::{fmt::Display, future::Future, sync::Once, time::Duration};
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
@@ -15,6 +15,7 @@ use super::{
     network::decode_snapshot,
     raft_gate::{Answer, Envelope},
     raft_node::RaftNode,
+    wire::{AppendReply, VoteCall},
 };
 use crate::ports::{PeerError, PeerMethod};
 
@@ -61,14 +62,14 @@ impl RaftNode {
                 self.admit(RaftCallKind::Append, from, raft.install_full_snapshot(vote, snapshot)).await
             }
             PeerMethod::Vote => {
-                let (from, body): (MembershipPosition, VoteRequest<Registry>) =
-                    self.check_recipient(decode(body)?)?;
+                let (from, body): (MembershipPosition, VoteCall) = self.check_recipient(decode(body)?)?;
                 let answer = async {
                     if self.gate.has_recent_leader() && !body.leadership_transfer {
                         return self.deny_vote().await;
                     }
                     self.gate.observe_term(Term(body.vote.leader_id().term));
-                    let answer = raft.vote(body).await.map_err(|error| error.to_string())?;
+                    let answer =
+                        raft.vote(self.vote_request(body).await?).await.map_err(|error| error.to_string())?;
                     if answer.vote_granted {
                         self.gate.on_vote_granted();
                     }
@@ -82,7 +83,7 @@ impl RaftNode {
                     if self.gate.has_recent_leader() {
                         return self.deny_vote().await;
                     }
-                    raft.pre_vote(body).await.map_err(|error| error.to_string())
+                    raft.pre_vote(self.vote_request(body).await?).await.map_err(|error| error.to_string())
                 };
                 self.admit(RaftCallKind::Vote, from, answer).await
             }
@@ -93,6 +94,11 @@ impl RaftNode {
             }
             PeerMethod::Propose => encode(&self.serve(decode(body)?, PROPOSAL_TIMEOUT).await),
         }
+    }
+
+    async fn vote_request(&self, call: VoteCall) -> Result<VoteRequest<Registry>, String> {
+        let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+        Ok(call.into_request(own.map_err(|error| error.to_string())?))
     }
 
     /// Denies a vote because a leader was heard recently. Raft's own timeout for that is fixed at start-up.
@@ -123,10 +129,10 @@ impl RaftNode {
         self.gate.on_leader_call(&body.vote); // before the call has any effect (R2a)
         let answer = async {
             let caller = body.vote;
-            let answer = self.raft.append_entries(body).await;
+            let answer = self.raft.append_entries(body).await.map(AppendReply::from);
             match &answer {
-                Ok(AppendEntriesResponse::Success) => self.gate.record_exchange(from.me, from.number),
-                Ok(AppendEntriesResponse::HigherVote(mine)) => self.break_term_tie(&caller, mine).await,
+                Ok(AppendReply::Success) => self.gate.record_exchange(from.me, from.number),
+                Ok(AppendReply::HigherVote(mine)) => self.break_term_tie(&caller, mine).await,
                 _ => {}
             }
             answer
