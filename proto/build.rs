@@ -3,6 +3,13 @@
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
 
 use prost::Message;
+use prost_build::{Config, Service, ServiceGenerator};
+use tonic_prost_build::FileDescriptorSet;
+
+/// The one field that was added to a message whose Rust struct was already public: its file, message and name. Programs
+/// construct that struct, so it lacks the field, and `internal::v1` has the file's complete messages. Add a new message
+/// instead of a second such field.
+const LATE_FIELD: (&str, &str, &str) = ("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks");
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from("proto");
@@ -15,9 +22,45 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     files.sort();
     println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(&files, [&root])?;
+    let mut descriptors = protox::compile(&files, [&root])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("tasuki_descriptor.bin"), descriptors.encode_to_vec())?;
+
+    let (file, message, field) = LATE_FIELD;
+    let file = descriptors.file.iter_mut().find(|it| it.name() == file).ok_or(file)?;
+    let complete = FileDescriptorSet { file: vec![file.clone()] };
+    let message = file.message_type.iter_mut().find(|it| it.name() == message).ok_or(message)?;
+    message.field.retain(|it| it.name() != field);
+    fs::create_dir_all(out.join("internal"))?;
+    fs::write(out.join("internal/calls.rs"), generate_call_impls(&methods_of(&complete))?)?;
+    Config::new().out_dir(out.join("internal")).compile_fds(complete)?;
+
+    fs::write(out.join("calls.rs"), generate_call_impls(&methods_of(&descriptors))?)?;
+    Config::new()
+        .service_generator(Box::new(Services))
+        // The calls between servers carry large bodies: shared, not copied.
+        .bytes(
+            ["PeerRequest", "PeerReply", "SnapshotChunk", "MirrorFrame"].map(|it| format!(".tasuki.v1.{it}")),
+        )
+        .compile_fds(descriptors)?;
+    Ok(())
+}
+
+/// Generates clients and server traits. The methods of a trait answer `UNIMPLEMENTED` by default, so that a service can
+/// gain one without breaking its implementations. Tonic cannot do that for a service that streams responses, because
+/// it would remove the trait's associated types.
+struct Services;
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, service: Service, code: &mut String) {
+        let has_defaults = !service.methods.iter().any(|method| method.server_streaming);
+        let tonic = tonic_prost_build::configure().codec_path("crate::codec::RoomyCodec");
+        tonic.generate_default_stubs(has_defaults).service_generator().generate(service, code);
+    }
+}
+
+/// The methods that take a single request.
+fn methods_of(descriptors: &FileDescriptorSet) -> Vec<Method> {
     let mut methods = Vec::new();
     for file in &descriptors.file {
         for service in &file.service {
@@ -31,18 +74,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
     }
-    fs::write(out.join("calls.rs"), generate_call_impls(&methods)?)?;
-    tonic_prost_build::configure()
-        .build_client(true)
-        .build_server(true)
-        .codec_path("crate::codec::RoomyCodec")
-        // The calls between servers carry large bodies: shared, not copied.
-        .bytes(".tasuki.v1.PeerRequest")
-        .bytes(".tasuki.v1.PeerReply")
-        .bytes(".tasuki.v1.SnapshotChunk")
-        .bytes(".tasuki.v1.MirrorFrame")
-        .compile_fds(descriptors)?;
-    Ok(())
+    methods
 }
 
 struct Method {

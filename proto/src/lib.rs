@@ -4,6 +4,8 @@
 
 mod call;
 pub mod codec;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 
 pub use self::call::{Call, Watch};
 

@@ -55,8 +55,8 @@ macro_rules! calls {
     )*) => {
         /// Registers the handlers.
         pub(super) fn serve(served: &mut $crate::server::calls::HandlerTable) {
-            $(served.answer(stringify!($name), |$app, $by, request: tasuki_proto::v1::$request| async move {
-                let tasuki_proto::v1::$request { $($field),* } = request;
+            $(served.answer(stringify!($name), |$app, $by, request: $crate::wire::$request| async move {
+                let $crate::wire::$request { $($field),* } = request;
                 $(let $field: $type = $crate::server::calls::asked($field)?;)*
                 let answer: Result<$answer, tasuki_app::AppError> = $act;
                 answer
@@ -69,7 +69,7 @@ macro_rules! calls {
             /// # Errors
             /// If the node returns an error or is unreachable.
             pub async fn $name(&self, $($field: $type),*) -> Result<$answer, tasuki_app::AppError> {
-                self.ask(tasuki_proto::v1::$request {
+                self.ask($crate::wire::$request {
                     $($field: $crate::server::convert::OnWire::into_wire($field)),*
                 }).await
             }

@@ -37,8 +37,7 @@ pub trait OnWire<M>: Sized {
 /// Maps structs to messages: `Ours = Theirs { same, names; ours = theirs }`.
 macro_rules! messages {
     ($($ours:ty = $wire:ident { $($same:ident),* $(; $($field:ident = $theirs:ident),*)? })*) => {$(const _: () = {
-        use tasuki_proto::v1 as wire;
-
+        use $crate::wire;
         use $crate::server::convert::{Malformed, OnWire};
 
         impl OnWire<wire::$wire> for $ours {
@@ -75,8 +74,7 @@ macro_rules! messages {
 /// Like [`messages!`], for structs that are not exhaustive.
 macro_rules! open_messages {
     ($($ours:ty = $wire:ident { $($same:ident),* $(; $($field:ident = $theirs:ident),*)? })*) => {$(const _: () = {
-        use tasuki_proto::v1 as wire;
-
+        use $crate::wire;
         use $crate::server::convert::{Malformed, OnWire};
 
         impl OnWire<wire::$wire> for $ours {
@@ -101,8 +99,7 @@ macro_rules! open_messages {
 /// Maps a single value or a tuple to a message.
 macro_rules! wrapped {
     ($($ours:ty = $wire:ident { $($field:ident),* })*) => {$(const _: () = {
-        use tasuki_proto::v1 as wire;
-
+        use $crate::wire;
         use $crate::server::convert::{Malformed, OnWire};
 
         #[allow(unused_parens)]
@@ -124,8 +121,7 @@ macro_rules! wrapped {
 /// Maps enums to protobuf enums with the same variant names.
 macro_rules! words {
     ($($ours:ident = $wire:ident { $($word:ident),* })*) => {$(const _: () = {
-        use tasuki_proto::v1 as wire;
-
+        use $crate::wire;
         use $crate::server::convert::{Malformed, OnWire};
 
         impl OnWire<i32> for $ours {

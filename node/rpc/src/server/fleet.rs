@@ -22,12 +22,15 @@ use tasuki_app::{
 };
 use tasuki_core::ids::{Revision, ServerName, VolumeName};
 use tasuki_identity::Identity;
-use tasuki_proto::{Call, v1 as wire};
+use tasuki_proto::Call;
 use tokio::time::timeout;
 use tonic::{Request, transport::Channel};
 
 use super::{convert::OnWire, mirror_admin::request_to_wire};
-use crate::client::{Client, ResponseStream};
+use crate::{
+    client::{Client, ResponseStream},
+    wire,
+};
 
 /// The connection timeout for each address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

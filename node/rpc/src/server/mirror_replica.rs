@@ -31,8 +31,10 @@ open_messages! {
     ReplicaIo = MirrorReplicaIo {
         server, disk_backend, device_backend, disk_latency_us, peer_latency_us, repaired_blocks
     }
+    ReplicaIo = PublicMirrorReplicaIo { server, disk_backend, device_backend, disk_latency_us, peer_latency_us }
 }
 wrapped! {
     Vec<SnapshotPart> = MirrorSnapshotsResponse { snapshots }
     Vec<ReplicaIo> = MirrorIoResponse { replicas }
+    Vec<ReplicaIo> = PublicMirrorIoResponse { replicas }
 }

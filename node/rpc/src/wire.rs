@@ -1,0 +1,6 @@
+//! The messages that this crate sends and receives: those of [`tasuki_proto::v1`], with every field of the protocol.
+
+pub(crate) use tasuki_proto::{
+    internal::v1::{MirrorIoRequest, MirrorIoResponse, MirrorReplicaIo},
+    v1::{MirrorIoResponse as PublicMirrorIoResponse, MirrorReplicaIo as PublicMirrorReplicaIo, *},
+};
