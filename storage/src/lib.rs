@@ -19,6 +19,8 @@
 
 pub mod any_log;
 pub mod error;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod journal;
 pub mod json;
 pub mod memory;

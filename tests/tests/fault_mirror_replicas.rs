@@ -148,7 +148,7 @@ fn r58_a_new_mirror_overwrites_no_file_system_on_its_second_server() {
     cluster.await_whole().unwrap();
     let run = |command: &mut Command| succeeded(&command.output().unwrap()).unwrap();
     let files = areas.path().join("files");
-    fs::create_dir(&files).and_then(|()| fs::write(files.join("needed"), "by somebody")).unwrap();
+    fs::create_dir(&files).and_then(|()| fs::write(files.join("needed"), "do not overwrite")).unwrap();
     let with_data_on_second_server = |name: &'static str| {
         let disk = RawDisk::new(&cluster, name, areas.path());
         (0..2).for_each(|server| File::create(disk.data_area(server)).unwrap().set_len(16 << 20).unwrap());
@@ -165,7 +165,7 @@ fn r58_a_new_mirror_overwrites_no_file_system_on_its_second_server() {
     new.push(&mount("mount-of-new")).unwrap();
     let is_refused = |status: &Value| status["owner"] == NAMES[0] && status.to_string().contains("TSK-1811");
     new.await_status("a refused secondary", is_refused).unwrap();
-    assert_eq!(needed(&new.data_area(1)), "by somebody");
+    assert_eq!(needed(&new.data_area(1)), "do not overwrite");
     run(Command::new("wipefs").arg("--all").arg(new.data_area(1)));
     assert_eq!(new.await_in_sync().unwrap(), 0);
 
@@ -174,7 +174,17 @@ fn r58_a_new_mirror_overwrites_no_file_system_on_its_second_server() {
         + &kept.section(&(mount("mount-of-kept") + "\ninitial_mkfs = false"));
     cluster.push(0, &(cluster.config() + &sections)).unwrap();
     assert_eq!(kept.await_in_sync().unwrap(), 1);
-    assert_eq!(needed(&kept.data_area(0)), "by somebody");
+    assert_eq!(needed(&kept.data_area(0)), "do not overwrite");
+
+    // The first server's path names a drive that cannot be a copy of the data.
+    let mistyped = with_data_on_second_server("mistyped");
+    run(Command::new("mkswap").arg(mistyped.data_area(0)));
+    let swap = fs::read(mistyped.data_area(0)).unwrap();
+    let section = mistyped.section(&(mount("mount-of-mistyped") + "\ninitial_mkfs = false"));
+    cluster.push(0, &(cluster.config() + &sections + &section)).unwrap();
+    let is_refused = |status: &Value| status["owner"] == NAMES[1] && status.to_string().contains("TSK-1811");
+    mistyped.await_status("a refused replica", is_refused).unwrap();
+    assert!(fs::read(mistyped.data_area(0)).unwrap() == swap);
 }
 
 #[test]

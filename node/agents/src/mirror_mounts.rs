@@ -23,6 +23,7 @@ use tasuki_actors::{
 use tasuki_core::{
     config::{InitialCopy, MirrorDiskConfig, MountUsers},
     ids::{BootId, Epoch, GroupName, ResourceName, ServerName, VolumeName},
+    internal::first_start::{LastOpening, formats_unused_volume},
 };
 use tasuki_system::{confinement::Confinement, layout::Layout, records::Records, shared_disk::FileSystem};
 use tokio::{
@@ -50,6 +51,11 @@ const MIN_DEMOTE_TIMEOUT: Duration = Duration::from_secs(10);
 pub trait Disks: Send + Sync + 'static {
     /// Whether the registry knows the volume already.
     fn is_formed(&self, volume: &VolumeName) -> bool;
+    /// `None` if it is unknown. An interrupted first start then does not create the file system when it is repeated.
+    #[doc(hidden)]
+    fn last_opening(&self, _volume: &VolumeName) -> Option<LastOpening> {
+        None
+    }
     /// Makes this server the primary and attaches the device.
     async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError>;
     /// Detaches the device and demotes the volume cleanly.
@@ -67,6 +73,10 @@ impl Disks for MirrorsHandle {
     fn is_formed(&self, volume: &VolumeName) -> bool {
         // Without a view the promotion fails. If the view appears just before it, nothing may be formatted.
         self.view(volume).is_none_or(|view| view.facts.is_some())
+    }
+
+    fn last_opening(&self, volume: &VolumeName) -> Option<LastOpening> {
+        Self::last_opening(self, volume)
     }
 
     async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError> {
@@ -100,8 +110,14 @@ struct DiskRecord {
     mount_id: Option<MountId>,
 }
 
-fn asks_for_mkfs(config: &MirrorDiskConfig) -> bool {
-    matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway)
+/// Whether a start creates the file system.
+#[derive(Clone, Copy)]
+enum Mkfs {
+    /// The volume is new, and its data area has been examined.
+    Now,
+    /// This server's first start was interrupted, and nobody has used the volume since.
+    Again,
+    Never,
 }
 
 /// The mirrored disks of this server, as resources.
@@ -190,21 +206,15 @@ impl MirrorDisks {
         }
         let is_new = !disks.is_formed(&volume);
         if let Some(data) = data.filter(|_| is_new) {
-            let examined = timeout_at(until, first_start::examine(&data, config.initial)).await;
+            let examined = timeout_at(until, first_start::examine(&data, config)).await;
             examined.map_err(|_| late("examining the data area"))??;
-            if asks_for_mkfs(config) {
-                self.pending_mkfs.insert(&volume).map_err(record_error)?;
-            }
         }
+        let mkfs = self.prepare_mkfs(disks, &volume, config, is_new).map_err(record_error)?;
         self.write(request, DiskRecord::default())?;
         let promoted = match timeout_at(until, disks.promote(&volume, request.epoch)).await {
             Ok(Ok(promoted)) => promoted,
             Ok(Err(error)) => {
                 self.undo(request, disks, &volume, until).await;
-                if !disks.is_formed(&volume) {
-                    // Whichever server registers the volume creates its file system.
-                    self.pending_mkfs.remove(&volume).map_err(record_error)?;
-                }
                 return Err(failed("TSK-1819", error.to_string()));
             }
             Err(_) => {
@@ -216,7 +226,7 @@ impl MirrorDisks {
             DiskRecord { device: Some(promoted.device.clone()), mount: config.mount.clone(), mount_id: None };
         self.write(request, record.clone())?;
         let Some(mount) = &config.mount else { return Ok(promoted.ended) };
-        let mounting = self.bring_up(&volume, config, mount, &promoted.device, is_new);
+        let mounting = self.bring_up(&volume, config, mount, &promoted.device, mkfs);
         let up = timeout_at(until, mounting).await.unwrap_or_else(|_| Err(late("the check or mount")));
         if let Err(error) = up {
             self.undo(request, disks, &volume, until).await;
@@ -224,6 +234,31 @@ impl MirrorDisks {
         }
         self.write(request, DiskRecord { mount_id: MountId::at(mount), ..record })?;
         Ok(watch_mount(promoted.ended, &promoted.device, config))
+    }
+
+    /// Finds out whether this start may create the file system, and leaves a marker for the next start only if so. Runs
+    /// before the promotion, which hides who has opened the volume last.
+    fn prepare_mkfs(
+        &self,
+        disks: &dyn Disks,
+        volume: &VolumeName,
+        config: &MirrorDiskConfig,
+        is_new: bool,
+    ) -> std::io::Result<Mkfs> {
+        let last = disks.last_opening(volume);
+        let is_unused =
+            || Some(last.as_ref()?.is_unused_since(self.pending_mkfs.epoch_of(volume)?, self.server.get()?));
+        let mkfs = match config.initial {
+            _ if config.mount.is_none() => Mkfs::Never,
+            InitialCopy::Mkfs | InitialCopy::MkfsAnyway if is_new => Mkfs::Now,
+            InitialCopy::Mkfs | InitialCopy::MkfsAnyway if is_unused() == Some(true) => Mkfs::Again,
+            _ => Mkfs::Never,
+        };
+        match (mkfs, last) {
+            (Mkfs::Now | Mkfs::Again, Some(last)) => self.pending_mkfs.insert(volume, last.epoch)?,
+            _ => self.pending_mkfs.remove(volume)?,
+        }
+        Ok(mkfs)
     }
 
     /// Whether the device is attached, but its file system is unusable.
@@ -242,10 +277,15 @@ impl MirrorDisks {
         config: &MirrorDiskConfig,
         mount: &Path,
         device: &Path,
-        is_new: bool,
+        mkfs: Mkfs,
     ) -> Result<(), AgentError> {
-        let is_pending = asks_for_mkfs(config) && self.pending_mkfs.contains(volume);
-        let mkfs = is_pending && (is_new || first_start::content_of(device).await?.is_none());
+        let mkfs = match mkfs {
+            Mkfs::Now => true,
+            Mkfs::Again => {
+                formats_unused_volume(config.initial, first_start::signature_of(device).await?.as_ref())
+            }
+            Mkfs::Never => false,
+        };
         if mkfs {
             filesystem::make(&config.filesystem, device).await.map_err(|why| failed("TSK-1813", why))?;
         }

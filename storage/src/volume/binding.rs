@@ -42,7 +42,8 @@ pub struct Binding {
     /// The area is on a [changed device](tasuki_core::mirror::changed_device), and has not been compared in full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
-    /// The replica counts as failed only because its path led to another drive, so it is examined again.
+    /// The last opening has refused the data area, because it seemed to be another drive than this replica's (R50, R52,
+    /// R58). Each opening examines the area again, also if that refusal has marked the replica as failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
     /// The numbers of the [lost blocks](tasuki_core::mirror::bad_blocks).

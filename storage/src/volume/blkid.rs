@@ -6,6 +6,8 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use tasuki_core::internal::first_start::Signature;
+
 use super::{Area, Content};
 
 /// The second is for a `PATH` without the administrator's directories.
@@ -20,8 +22,17 @@ const AMBIVALENT: i32 = 8;
 /// # Errors
 /// If the area cannot be read, or `blkid` is installed and fails.
 pub fn describe_content(area: &dyn Area) -> io::Result<Option<String>> {
+    Ok(signature_of(area)?.map(|signature| signature.description))
+}
+
+/// As [`describe_content`], and with the type of a file system.
+///
+/// # Errors
+/// As [`describe_content`].
+pub fn signature_of(area: &dyn Area) -> io::Result<Option<Signature>> {
     if let Some(content) = Content::of(area)? {
-        return Ok(Some(content.to_string()));
+        let file_system = content.file_system().map(str::to_owned);
+        return Ok(Some(Signature { file_system, description: content.to_string() }));
     }
     let Some(output) = probe(area.place())? else { return Ok(None) };
     let complaint = String::from_utf8_lossy(&output.stderr);
@@ -48,16 +59,19 @@ fn probe(path: &Path) -> io::Result<Option<Output>> {
 }
 
 /// `blkid` succeeds for a blank partition too, with the `PART_ENTRY_` keys that describe its place.
-fn describe(exit_code: Option<i32>, output: &str) -> Option<String> {
+fn describe(exit_code: Option<i32>, output: &str) -> Option<Signature> {
     let value = |key: &str| output.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-    match (value("TYPE"), value("PTTYPE")) {
-        (Some(kind), _) if value("USAGE") == Some("filesystem") => Some(format!("a file system ({kind})")),
-        (Some(kind), _) => Some(format!("data of the type {kind}")),
-        (None, Some(kind)) => Some(format!("a partition table ({kind})")),
-        (None, None) => {
-            (exit_code == Some(AMBIVALENT)).then(|| "several signatures, which `wipefs` lists".to_owned())
+    let file_system = value("TYPE").filter(|_| value("USAGE") == Some("filesystem"));
+    let description = match (value("TYPE"), value("PTTYPE")) {
+        (Some(kind), _) if file_system.is_some() => format!("a file system ({kind})"),
+        (Some(kind), _) => format!("data of the type {kind}"),
+        (None, Some(kind)) => format!("a partition table ({kind})"),
+        (None, None) if exit_code == Some(AMBIVALENT) => {
+            "several signatures, which `wipefs` lists".to_owned()
         }
-    }
+        (None, None) => return None,
+    };
+    Some(Signature { file_system: file_system.map(str::to_owned), description })
 }
 
 #[cfg(test)]
@@ -83,7 +97,9 @@ mod tests {
             (0, "DEVNAME=/dev/sdb1\nPART_ENTRY_SCHEME=dos\nPART_ENTRY_TYPE=0x83\n", None),
             (2, "", None),
         ] {
-            assert_eq!(describe(Some(exit_code), output).as_deref(), expected, "{output}");
+            let found = describe(Some(exit_code), output);
+            assert_eq!(found.as_ref().map(|found| found.description.as_str()), expected, "{output}");
+            assert_eq!(found.and_then(|found| found.file_system).is_some(), output.contains("f2fs"));
         }
     }
 }

@@ -21,7 +21,7 @@
 
 pub mod area;
 pub mod binding;
-mod blkid;
+pub(crate) mod blkid;
 mod block;
 pub mod content;
 pub mod direct;

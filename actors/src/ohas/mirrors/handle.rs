@@ -9,6 +9,7 @@ use std::{
 
 use tasuki_core::{
     ids::{Epoch, GroupName, ServerName, VolumeName},
+    internal::first_start::LastOpening,
     mirror::{
         DiskState, LinkState, Role,
         report::{ReplicaReport, SnapshotCall},
@@ -228,6 +229,13 @@ impl MirrorsHandle {
         let context = self.context.upgrade()?;
         let volume_slot = self.volume_slot(volume).ok()?;
         Some(view(&context, volume, &volume_slot))
+    }
+
+    /// From the locally applied registry; `None` when the node is stopping. Not offered to other programs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_opening(&self, volume: &VolumeName) -> Option<LastOpening> {
+        Some(LastOpening::of(&self.context.upgrade()?.state(), volume))
     }
 
     /// All volumes with a local replica.

@@ -1,4 +1,4 @@
-//! Decides whether a start may create the file system, and whether a new mirror may begin on this server (R58).
+//! Carries out the [rules for the first start](tasuki_core::internal::first_start) of a mirrored disk (R58).
 
 use std::{
     fs, io,
@@ -6,60 +6,73 @@ use std::{
 };
 
 use tasuki_actors::ports::AgentError;
-use tasuki_core::{config::InitialCopy, ids::VolumeName};
+use tasuki_core::{
+    config::{InitialCopy, MirrorDiskConfig},
+    ids::{Epoch, VolumeName},
+    internal::first_start::{Objection, Signature, objection_to_source},
+};
+use tasuki_files::internal::AtomicFile;
 use tokio::task::spawn_blocking;
 
 use crate::mounted::{failed, filesystem};
 
-/// Refuses to format existing content, and to copy an area without a file system over the data that the other replica
-/// may have. Runs before the promotion, so that a refusal leaves no state.
-pub(super) async fn examine(data: &Path, initial: InitialCopy) -> Result<(), AgentError> {
-    if !matches!(initial, InitialCopy::Mkfs | InitialCopy::Copy) {
+/// Refuses to format existing content, and to copy an area without the expected file system over the data that the
+/// other replica may have. Runs before the promotion, so that a refusal leaves no state.
+pub(super) async fn examine(data: &Path, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+    if !matches!(config.initial, InitialCopy::Mkfs | InitialCopy::Copy) {
         return Ok(());
     }
-    let (found, data) = (content_of(data).await?, data.display());
-    match (initial, found) {
-        (InitialCopy::Mkfs, Some(content)) => Err(failed(
+    let (found, data) = (signature_of(data).await?, data.display());
+    let (code, why) = match objection_to_source(config, found.as_ref()) {
+        None => return Ok(()),
+        Some(Objection::WouldDestroy(Signature { description, .. })) => (
             "TSK-1811",
             format!(
-                "{data} holds {content}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it"
+                "{data} holds {description}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it"
             ),
-        )),
-        (InitialCopy::Copy, found) if !found.as_deref().is_some_and(filesystem::is_file_system) => {
-            Err(failed(
-                "TSK-1812",
-                format!(
-                    "{data} has no file system, but initial_mkfs is false; start the group on the server that has the data"
-                ),
-            ))
-        }
-        _ => Ok(()),
-    }
+        ),
+        Some(Objection::OtherContent(Signature { description, .. })) => (
+            "TSK-1812",
+            format!(
+                "{data} holds {description}, but the disk's filesystem is {}; correct that key or the path",
+                config.filesystem
+            ),
+        ),
+        Some(Objection::NoData) => (
+            "TSK-1812",
+            format!(
+                "{data} has no file system, but initial_mkfs is false; start the group on the server that has the data"
+            ),
+        ),
+    };
+    Err(failed(code, why))
 }
 
-pub(super) async fn content_of(path: &Path) -> Result<Option<String>, AgentError> {
+pub(super) async fn signature_of(path: &Path) -> Result<Option<Signature>, AgentError> {
     let owned = path.to_owned();
-    spawn_blocking(move || filesystem::found(&owned))
+    spawn_blocking(move || filesystem::signature_of(&owned))
         .await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
         .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", path.display())))
 }
 
-/// A durable marker for each volume whose file system this server set out to create, and may not have created. A marker
-/// alone never permits `mkfs`, because another server may have created the file system since.
+/// A durable marker for each volume whose file system this server set out to create, and has not mounted yet. It holds
+/// the volume's epoch at that time, which later shows whether another server has opened the volume since.
 pub(super) struct PendingMkfs {
     pub directory: PathBuf,
 }
 
 impl PendingMkfs {
-    pub fn contains(&self, volume: &VolumeName) -> bool {
-        self.directory.join(volume.as_str()).exists()
+    /// `None` also for the empty marker of version 0.2.0, which proves nothing.
+    pub fn epoch_of(&self, volume: &VolumeName) -> Option<Epoch> {
+        fs::read_to_string(self.directory.join(volume.as_str())).ok()?.parse().ok().map(Epoch)
     }
 
-    pub fn insert(&self, volume: &VolumeName) -> io::Result<()> {
+    pub fn insert(&self, volume: &VolumeName, epoch: Epoch) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
-        fs::File::create(self.directory.join(volume.as_str()))?.sync_all()?;
-        fs::File::open(&self.directory)?.sync_all()
+        let (path, temporary) =
+            (self.directory.join(volume.as_str()), self.directory.join(format!(".{volume}")));
+        AtomicFile::new(&path).via(temporary).write(epoch.0.to_string().as_bytes())
     }
 
     pub fn remove(&self, volume: &VolumeName) -> io::Result<()> {

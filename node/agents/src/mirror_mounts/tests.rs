@@ -19,6 +19,7 @@ struct Loop(Arc<Inner>);
 struct Inner {
     data: PathBuf,
     formed: Mutex<bool>,
+    last_opening: Mutex<LastOpening>,
     up: Mutex<Option<(Epoch, PathBuf)>>,
     promoted: Mutex<u32>,
     /// Makes the next promotion fail, after it has registered the volume or before.
@@ -37,6 +38,7 @@ impl Loop {
         Self(Arc::new(Inner {
             data: data.to_owned(),
             formed: Mutex::new(false),
+            last_opening: Mutex::new(LastOpening { epoch: Epoch(3), by: None }),
             up: Mutex::new(None),
             promoted: Mutex::new(0),
             failure: Mutex::default(),
@@ -48,6 +50,13 @@ impl Loop {
         let (tx, rx) = oneshot::channel();
         self.0.users.lock().unwrap().push(tx);
         rx
+    }
+
+    /// Registers the volume if it is new, and records that a server has opened it.
+    fn opened_by(&self, server: &str) {
+        *self.0.formed.lock().unwrap() = true;
+        let mut last = self.0.last_opening.lock().unwrap();
+        *last = LastOpening { epoch: last.epoch.next(), by: Some(server.into()) };
     }
 
     /// Simulates the node's exit: the device disappears even if it is mounted.
@@ -64,9 +73,15 @@ impl Disks for Loop {
         *self.0.formed.lock().unwrap()
     }
 
+    fn last_opening(&self, _: &VolumeName) -> Option<LastOpening> {
+        Some(self.0.last_opening.lock().unwrap().clone())
+    }
+
     async fn promote(&self, _: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError> {
         let failure = self.0.failure.lock().unwrap().take();
-        *self.0.formed.lock().unwrap() |= failure != Some(Failure::BeforeRegistration);
+        if failure != Some(Failure::BeforeRegistration) {
+            self.opened_by("kiki");
+        }
         if failure.is_some() {
             return Err(MirrorError::Closed);
         }
@@ -218,7 +233,7 @@ async fn r58_a_server_whose_first_start_failed_does_not_format_what_another_has_
             let Some(bench) = bench() else { return };
             let config = MirrorDiskConfig { initial, ..bench.config.clone() };
             fail_first_start(&bench, &config, failure).await;
-            *bench.mirror.0.formed.lock().unwrap() = true;
+            bench.mirror.opened_by("lala");
             format_elsewhere(&bench);
             let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
             assert!(config.mount.as_ref().unwrap().join("kept").exists(), "{initial:?}");
@@ -237,10 +252,25 @@ async fn r58_a_failed_first_start_does_not_excuse_a_later_new_disk_from_the_exam
 }
 
 #[tokio::test]
-async fn r58_a_lost_signature_is_not_formatted_by_a_server_that_never_registered_the_volume() {
+async fn r58_a_file_system_that_another_server_has_used_is_not_formatted_when_it_has_lost_its_signature() {
+    for failure in [Failure::BeforeRegistration, Failure::AfterRegistration] {
+        let Some(bench) = bench() else { return };
+        fail_first_start(&bench, &bench.config, failure).await;
+        bench.mirror.opened_by("lala");
+        // After the first of these starts, this server is again the last one that has opened the volume.
+        for _ in 0..2 {
+            let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
+            assert!(error.to_string().contains("TSK-1812"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn r58_the_empty_marker_of_the_previous_release_permits_no_mkfs() {
     let Some(bench) = bench() else { return };
-    fail_first_start(&bench, &bench.config, Failure::BeforeRegistration).await;
-    *bench.mirror.0.formed.lock().unwrap() = true;
+    let markers = &bench.disks.pending_mkfs.directory;
+    fs::create_dir(markers).and_then(|()| fs::write(markers.join("md"), "")).unwrap();
+    bench.mirror.opened_by("kiki");
     let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
     assert!(error.to_string().contains("TSK-1812"), "{error}");
 }
@@ -249,9 +279,23 @@ async fn r58_a_lost_signature_is_not_formatted_by_a_server_that_never_registered
 async fn the_file_system_is_created_when_an_interrupted_first_start_is_repeated() {
     for failure in [Failure::BeforeRegistration, Failure::AfterRegistration] {
         let Some(bench) = bench() else { return };
-        fail_first_start(&bench, &bench.config, failure).await;
+        for _ in 0..3 {
+            fail_first_start(&bench, &bench.config, failure).await;
+        }
         let _ended = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap();
         assert!(bench.config.mount.as_ref().unwrap().join("lost+found").exists());
+    }
+}
+
+#[tokio::test]
+async fn r58_a_repeated_first_start_replaces_a_file_system_only_with_force() {
+    for (initial, is_kept) in [(InitialCopy::Mkfs, true), (InitialCopy::MkfsAnyway, false)] {
+        let Some(bench) = bench() else { return };
+        let config = MirrorDiskConfig { initial, ..bench.config.clone() };
+        fail_first_start(&bench, &config, Failure::AfterRegistration).await;
+        format_elsewhere(&bench);
+        let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
+        assert_eq!(config.mount.as_ref().unwrap().join("kept").exists(), is_kept, "{initial:?}");
     }
 }
 
@@ -287,8 +331,8 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     };
     let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
     bench.disks.stop(&make_request(&config), &config).await.1.unwrap();
-    let found = filesystem::found(&config.data).unwrap().unwrap();
-    assert_eq!(found, "a file system (ext2)");
+    let found = filesystem::signature_of(&config.data).unwrap().unwrap();
+    assert_eq!(found.description, "a file system (ext2)");
 }
 
 /// A shell in the mount that ignores SIGTERM.
@@ -404,11 +448,15 @@ async fn r58_an_area_without_a_file_system_does_not_become_the_source_of_data_th
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
     let area = fs::File::options().write(true).open(&config.data).unwrap();
-    for signature in [&[0; 10], b"SWAPSPACE2"] {
-        std::os::unix::fs::FileExt::write_all_at(&area, signature, 4086).unwrap();
+    for (signature, offset, expected) in [
+        (&b""[..], 0, "has no file system"),
+        (b"SWAPSPACE2", 4086, "holds swap space"),
+        (b"XFSB", 0, "holds a file system (xfs), but the disk's filesystem is ext4"),
+    ] {
+        std::os::unix::fs::FileExt::write_all_at(&area, signature, offset).unwrap();
         let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
         assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "a promotion begins the first resync");
-        assert!(error.contains("TSK-1812") && error.contains("has no file system"), "{error}");
+        assert!(error.contains("TSK-1812") && error.contains(expected), "{error}");
     }
 }
 
@@ -417,6 +465,7 @@ async fn a_file_system_that_is_damaged_or_another_one_is_not_mounted() {
     let Some(bench) = bench() else { return };
     let area = fs::File::options().write(true).open(&bench.config.data).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&area, b"XFSB", 0).unwrap();
+    bench.mirror.opened_by("lala");
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
     let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
     assert!(error.contains("TSK-1812"), "it is not ext4: {error}");

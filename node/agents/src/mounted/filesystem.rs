@@ -10,7 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_storage::volume::{Area, describe_content};
+use tasuki_core::internal::first_start::Signature;
+use tasuki_storage::volume::Area;
 use tokio::process::Command;
 
 /// Maximum characters of a program's output that are shown.
@@ -18,17 +19,12 @@ const MAX_OUTPUT_CHARS: usize = 600;
 
 /// The recognised content of a device or file; `None` also for a missing file. It only reads, even if another
 /// process has the device open.
-pub fn found(path: &Path) -> io::Result<Option<String>> {
+pub fn signature_of(path: &Path) -> io::Result<Option<Signature>> {
     match File::open(path) {
-        Ok(file) => describe_content(&Reading::new(file, path)?),
+        Ok(file) => tasuki_storage::internal::signature_of(&Reading::new(file, path)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Whether content that was [`found`] is a file system.
-pub(crate) fn is_file_system(content: &str) -> bool {
-    content.starts_with("a file system")
 }
 
 /// A read-only area.

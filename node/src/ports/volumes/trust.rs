@@ -3,11 +3,13 @@
 use std::{fs, io, os::unix::ffi::OsStrExt as _, path::Path};
 
 use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
+use tasuki_core::internal::first_start::{Objection, must_examine_replica, objection_to_replica};
 use tasuki_core::mirror::{
     DiskState,
     evidence::{Examination, Unproven},
     standing::Standing,
 };
+use tasuki_storage::internal::signature_of;
 use tasuki_storage::volume::{
     Area, Management, Superblock,
     binding::{checksum, identity_of, is_blank},
@@ -42,17 +44,24 @@ fn refuse_foreign_content(
 ) -> Result<(), VolumeError> {
     let superblock = management.superblock();
     let was_refused = superblock.binding().is_some_and(|binding| binding.is_displaced);
-    if !is_unused(&superblock) || !spec.may_be_new || !standing.protects_content(&spec.config, was_refused) {
+    if !is_unused(&superblock)
+        || !spec.may_be_new
+        || !must_examine_replica(&spec.config, standing, was_refused)
+    {
         return Ok(());
     }
-    let Some(content) = describe_content(data).map_err(|error| unreadable(data, error))? else {
-        return Ok(());
+    let Some(found) = signature_of(data).map_err(|error| unreadable(data, error))? else { return Ok(()) };
+    let why = match objection_to_replica(&spec.config, standing, was_refused, &found) {
+        None => return Ok(()),
+        Some(Objection::OtherContent(_)) => {
+            format!("but the disk's filesystem is {}", spec.config.filesystem)
+        }
+        Some(_) => "which the new mirror would overwrite".to_owned(),
     };
     if !was_refused {
         management.store(|superblock| superblock.bind().is_displaced = true).map_err(area_error)?;
     }
-    let path = data.place().display();
-    Err(VolumeError::Area(format!("TSK-1811: {path} holds {content}, which the new mirror would overwrite")))
+    Err(VolumeError::Area(format!("TSK-1811: {} holds {}, {why}", data.place().display(), found.description)))
 }
 
 /// A member of three replicas can count as a newcomer too. Its history stays, so that a split brain is still found.

@@ -339,6 +339,7 @@ async fn r58_a_new_replica_with_a_file_system_stays_closed_until_that_is_wiped_o
     let opens = async |initial, standing| {
         let mut spec = kiki.spec(&lala.name, true);
         (spec.config.initial, spec.config.mount) = (initial, Some("/srv".into()));
+        spec.config.filesystem = "xfs".to_owned();
         match kiki.volumes.open_with_standing(spec, standing).await {
             Ok(opened) => {
                 opened.path.close().await;
@@ -364,4 +365,9 @@ async fn r58_a_new_replica_with_a_file_system_stays_closed_until_that_is_wiped_o
     assert!(!opens(Mkfs, AwaitsFirstResync).await);
     fs::write(kiki.data(), &blank).unwrap();
     assert!(opens(Mkfs, AwaitsFirstResync).await);
+
+    fs::write(kiki.data(), &xfs).unwrap();
+    assert!(opens(Copy, AwaitsFirstResync).await, "it may be an older copy of the data that is kept");
+    fs::write(kiki.data(), [b"LABELONE", &blank[8..]].concat()).unwrap();
+    assert!(!opens(Copy, AwaitsFirstResync).await, "a physical volume of LVM is not");
 }
