@@ -131,36 +131,36 @@ impl Mirror {
     }
 
     pub fn on(&mut self, event: Event) -> Vec<Action> {
-        let mut todo = Vec::new();
-        self.apply_event(event, &mut todo);
-        self.reconcile(&mut todo);
-        self.check_invariants(&todo);
-        todo
+        let mut actions = Vec::new();
+        self.apply_event(event, &mut actions);
+        self.reconcile(&mut actions);
+        self.check_invariants(&actions);
+        actions
     }
 
-    fn reconcile(&mut self, todo: &mut Vec<Action>) {
+    fn reconcile(&mut self, actions: &mut Vec<Action>) {
         self.settle();
         if self.tenure.is_some() {
-            self.check_ownership(todo);
-            self.open(todo);
+            self.check_ownership(actions);
+            self.open(actions);
             if self.is_serving() {
-                self.sync_peers_with_config(todo);
-                self.store_generation(todo);
-                self.handle_failed_disk(todo);
+                self.sync_peers_with_config(actions);
+                self.store_generation(actions);
+                self.handle_failed_disk(actions);
                 for peer in self.peers.keys().cloned().collect::<Vec<_>>() {
-                    self.reconcile_peer(&peer, todo);
+                    self.reconcile_peer(&peer, actions);
                 }
-                self.propose_outdated(todo);
-                self.propose_up_to_date(todo);
-                self.propose_resize(todo);
-                self.attach(todo);
+                self.propose_outdated(actions);
+                self.propose_up_to_date(actions);
+                self.propose_resize(actions);
+                self.attach(actions);
             }
-            self.close(todo);
+            self.close(actions);
         }
     }
 
     /// Applies an event, before reconciliation.
-    fn apply_event(&mut self, event: Event, todo: &mut Vec<Action>) {
+    fn apply_event(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Registry { volume, owner } => {
                 // Ignore a delayed event with an older revision.
@@ -171,23 +171,23 @@ impl Mirror {
                 }
                 self.owner = owner;
             }
-            Event::Promote { group_epoch } => self.promote(group_epoch, todo),
-            Event::Demote => self.demote(todo),
-            Event::EpochStored => self.on_epoch_stored(todo),
+            Event::Promote { group_epoch } => self.promote(group_epoch, actions),
+            Event::Demote => self.demote(actions),
+            Event::EpochStored => self.on_epoch_stored(actions),
             Event::PeerMet { welcome, differing } => self.on_peer_connected(welcome, differing),
-            Event::PeerRefused { peer, why } => self.on_peer_refused(&peer, why, todo),
-            Event::PeerLost { peer, .. } => self.on_peer_lost(&peer, todo),
-            Event::Outcome { command, outcome } => self.on_outcome(&command, outcome, todo),
+            Event::PeerRefused { peer, why } => self.on_peer_refused(&peer, why, actions),
+            Event::PeerLost { peer, .. } => self.on_peer_lost(&peer, actions),
+            Event::Outcome { command, outcome } => self.on_outcome(&command, outcome, actions),
             Event::PeerSet { peer, mode } => self.on_peer_mode_set(&peer, mode),
             Event::CopyStored => self.on_copy_stored(),
             Event::Synced { peer } => self.on_peer_synced(&peer),
-            Event::DiskFailed { why } => self.on_disk_failed(why, todo),
+            Event::DiskFailed { why } => self.on_disk_failed(why, actions),
             Event::PeerDiskFailed { peer, why } => {
-                todo.push(Action::Tell(Note::PeerDiskFailed(peer.clone(), why)));
-                self.on_peer_drive_fault(&peer, todo);
+                actions.push(Action::Tell(Note::PeerDiskFailed(peer.clone(), why)));
+                self.on_peer_drive_fault(&peer, actions);
             }
-            Event::PeerSlow { peer } => self.on_peer_slow(&peer, todo),
-            Event::Attached => self.on_attached(todo),
+            Event::PeerSlow { peer } => self.on_peer_slow(&peer, actions),
+            Event::Attached => self.on_attached(actions),
             Event::AttachFailed { why } => self.on_attach_failed(why),
             Event::Detached => self.on_detached(),
             Event::Resized { size } => {
@@ -195,12 +195,12 @@ impl Mirror {
                     own.geometry = Geometry::of(size);
                 }
             }
-            Event::Wish(request) => self.on_operator_request(request, todo),
-            Event::Woken(wake) => self.on_timer(wake, todo),
+            Event::Wish(request) => self.on_operator_request(request, actions),
+            Event::Woken(wake) => self.on_timer(wake, actions),
         }
     }
 
-    fn on_timer(&mut self, wake: Wake, todo: &mut Vec<Action>) {
+    fn on_timer(&mut self, wake: Wake, actions: &mut Vec<Action>) {
         match wake {
             Wake::Meet => {
                 if let Some(tenure) = &mut self.tenure {
@@ -214,7 +214,7 @@ impl Mirror {
                 let again = |asked: &mut PendingProposal| asked.answer != Answer::None;
                 let _over = self.pending.take_if(again);
             }
-            Wake::Patience => self.reconnect_slow_peers(todo),
+            Wake::Patience => self.reconnect_slow_peers(actions),
         }
     }
 
@@ -243,7 +243,7 @@ impl Mirror {
     }
 
     /// Stores a new generation on the local replica. Everything that follows from its commit waits for that.
-    fn store_generation(&mut self, todo: &mut Vec<Action>) {
+    fn store_generation(&mut self, actions: &mut Vec<Action>) {
         let Some((facts, _)) = &self.volume else { return };
         if self.storing.is_some() || self.generation() >= facts.generation {
             return;
@@ -254,7 +254,7 @@ impl Mirror {
         };
         let generation = facts.generation;
         self.storing = Some(generation);
-        todo.push(Action::StoreStep { generation, by });
+        actions.push(Action::StoreStep { generation, by });
     }
 
     fn on_copy_stored(&mut self) {

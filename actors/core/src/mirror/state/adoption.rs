@@ -66,8 +66,8 @@ impl Mirror {
             ..Tenure::of(*group_epoch)
         });
         self.peers = peers;
-        let mut todo = Vec::new();
-        self.reconcile(&mut todo);
-        (Adoption::Resume, todo)
+        let mut actions = Vec::new();
+        self.reconcile(&mut actions);
+        (Adoption::Resume, actions)
     }
 }

@@ -21,9 +21,9 @@ pub(super) struct CloseProgress {
 }
 
 impl Mirror {
-    pub(super) fn demote(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn demote(&mut self, actions: &mut Vec<Action>) {
         match &mut self.tenure {
-            None => todo.push(Action::Demoted),
+            None => actions.push(Action::Demoted),
             Some(tenure) => tenure.ends.get_or_insert_with(CloseProgress::default).demoted = true,
         }
     }
@@ -35,20 +35,20 @@ impl Mirror {
     }
 
     /// Takes the next step of closing. Until the device is removed, writes may still be waiting for a commit.
-    pub(super) fn close(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn close(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         let Some(ends) = &mut tenure.ends else { return };
         match tenure.device {
             Device::Asked | Device::Leaving => return,
             Device::There => {
                 tenure.device = Device::Leaving;
-                todo.push(Action::Detach);
+                actions.push(Action::Detach);
                 return;
             }
             // Writes may be in flight, so this must not count as a clean close.
             Device::None if tenure.inherits_device && !tenure.failing => {
                 tenure.failing = true;
-                todo.push(Action::FailIo);
+                actions.push(Action::FailIo);
             }
             Device::None => {}
         }
@@ -59,31 +59,31 @@ impl Mirror {
             }
             self.pending = None;
             ends.closing = true;
-            todo.extend(self.peers.keys().map(|peer| Action::Disconnect { peer: peer.clone() }));
+            actions.extend(self.peers.keys().map(|peer| Action::Disconnect { peer: peer.clone() }));
             let (open, failing) = (tenure.epoch, tenure.failing);
             match (open, &self.volume) {
                 (Some(epoch), Some(_)) if !failing => {
                     let server = self.rules.me.clone();
-                    self.propose(VolumeCommand::Close { server, epoch }, todo);
+                    self.propose(VolumeCommand::Close { server, epoch }, actions);
                     return;
                 }
                 _ => ends.closed = true,
             }
         }
-        self.finish_close(todo);
+        self.finish_close(actions);
     }
 
-    fn finish_close(&mut self, todo: &mut Vec<Action>) {
+    fn finish_close(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = &self.tenure else { return };
         let Some(ends) = &tenure.ends else { return };
         if !ends.closed && self.pending.is_some() {
             return;
         }
         if !tenure.promoted {
-            todo.push(Action::Promoted(Err(ends.why.clone().unwrap_or(PromoteError::Stopped))));
+            actions.push(Action::Promoted(Err(ends.why.clone().unwrap_or(PromoteError::Stopped))));
         }
         if ends.demoted {
-            todo.push(Action::Demoted);
+            actions.push(Action::Demoted);
         }
         self.tenure = None;
         self.pending = None;

@@ -27,7 +27,7 @@ impl OwnDisk {
 }
 
 impl Mirror {
-    pub(super) fn on_disk_failed(&mut self, why: String, todo: &mut Vec<Action>) {
+    pub(super) fn on_disk_failed(&mut self, why: String, actions: &mut Vec<Action>) {
         if self.disk.is_failed() {
             return;
         }
@@ -35,7 +35,7 @@ impl Mirror {
             own.disk = DiskState::Failed;
         }
         self.disk = OwnDisk::Failed { why: why.clone() };
-        todo.push(Action::Tell(Note::DiskFailed(why.clone())));
+        actions.push(Action::Tell(Note::DiskFailed(why.clone())));
         let volume = self.rules.volume.clone();
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
             tenure.end(PromoteError::NoDisk(volume, why));
@@ -55,7 +55,7 @@ impl Mirror {
     }
 
     /// Once the loss of the local disk is committed, continues diskless through a peer, or fails I/O.
-    pub(super) fn handle_failed_disk(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn handle_failed_disk(&mut self, actions: &mut Vec<Action>) {
         if !self.disk.is_failed() || self.pending.is_some() || !self.has_latest_generation() {
             return;
         }
@@ -79,12 +79,12 @@ impl Mirror {
         match self.diskless_peer() {
             Some(peer) if self.rules.diskless && !ends => {
                 if has_generation(&peer) {
-                    todo.push(Action::GoDiskless { through: peer.clone() });
+                    actions.push(Action::GoDiskless { through: peer.clone() });
                     self.disk = OwnDisk::Through(peer);
                 }
             }
             _ if self.rules.diskless && self.is_receiving_generation() => {}
-            _ => self.fail_io(todo),
+            _ => self.fail_io(actions),
         }
     }
 
@@ -97,11 +97,11 @@ impl Mirror {
     }
 
     /// Fails all I/O, because no replica is usable. The group then fails over (R34).
-    pub(super) fn fail_io(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn fail_io(&mut self, actions: &mut Vec<Action>) {
         let volume = self.rules.volume.clone();
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.failing) {
             tenure.failing = true;
-            todo.push(Action::FailIo);
+            actions.push(Action::FailIo);
             if !tenure.promoted {
                 tenure.end(PromoteError::NoDisk(
                     volume,

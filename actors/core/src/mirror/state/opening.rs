@@ -76,23 +76,23 @@ impl Tenure {
 }
 
 impl Mirror {
-    pub(super) fn promote(&mut self, group_epoch: Epoch, todo: &mut Vec<Action>) {
+    pub(super) fn promote(&mut self, group_epoch: Epoch, actions: &mut Vec<Action>) {
         let Some(tenure) = &self.tenure else {
             (self.disk, self.storing) = (OwnDisk::Works, None);
             self.tenure = Some(Tenure::of(group_epoch));
             return;
         };
         if tenure.ends.is_some() || tenure.failing {
-            todo.push(Action::Promoted(Err(PromoteError::Stopped)));
+            actions.push(Action::Promoted(Err(PromoteError::Stopped)));
         } else if tenure.group_epoch != group_epoch {
-            todo.push(Action::Promoted(Err(PromoteError::NotOwner(self.rules.group.clone()))));
+            actions.push(Action::Promoted(Err(PromoteError::NotOwner(self.rules.group.clone()))));
         } else if tenure.promoted {
-            todo.push(Action::Promoted(Ok(())));
+            actions.push(Action::Promoted(Ok(())));
         }
     }
 
     /// Fails I/O if the group's ownership or the volume's epoch has passed to another server.
-    pub(super) fn check_ownership(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn check_ownership(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         let me = &self.rules.me;
         let owned = match &self.owner {
@@ -120,7 +120,7 @@ impl Mirror {
         }
         tenure.failing = true;
         if tenure.device != Device::None || tenure.inherits_device {
-            todo.push(Action::FailIo);
+            actions.push(Action::FailIo);
         }
         if !tenure.promoted {
             tenure.end(PromoteError::NotOwner(self.rules.group.clone()));
@@ -128,7 +128,7 @@ impl Mirror {
     }
 
     /// Takes the next step until the epoch is committed and stored.
-    pub(super) fn open(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn open(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         if tenure.epoch.is_none()
             && let Some((facts, _)) = &self.volume
@@ -143,7 +143,7 @@ impl Mirror {
         if let Some(epoch) = tenure.epoch {
             if tenure.stored == EpochStorage::No {
                 tenure.stored = EpochStorage::Asked;
-                todo.push(Action::StoreEpoch(epoch));
+                actions.push(Action::StoreEpoch(epoch));
             }
             return;
         }
@@ -151,12 +151,12 @@ impl Mirror {
             return;
         }
         match self.next_open_command() {
-            Ok(None) => self.store_generation(todo),
+            Ok(None) => self.store_generation(actions),
             Ok(Some(command)) => {
                 if let (VolumeCommand::Open { epoch, .. }, Some(tenure)) = (&command, &mut self.tenure) {
                     tenure.wants = Some(*epoch);
                 }
-                self.propose(command, todo);
+                self.propose(command, actions);
             }
             Err(why) => {
                 if let Some(tenure) = &mut self.tenure {
@@ -240,7 +240,7 @@ impl Mirror {
     }
 
     /// The epoch is durable, so older ones are refused here (R31). Connects to the peers.
-    pub(super) fn on_epoch_stored(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn on_epoch_stored(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.stored == EpochStorage::Asked) else {
             return;
         };
@@ -253,8 +253,8 @@ impl Mirror {
         if tenure.ends.is_some() {
             return;
         }
-        self.sync_peers_with_config(todo);
-        todo.push(Action::Wake(Wake::Meet));
+        self.sync_peers_with_config(actions);
+        actions.push(Action::Wake(Wake::Meet));
     }
 
     /// Whether the epoch is stored, and the device is up or may come up.
@@ -267,7 +267,7 @@ impl Mirror {
 
     /// Brings the device up once every replica that may be good is in sync, or is committed as outdated
     /// (R28).
-    pub(super) fn attach(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn attach(&mut self, actions: &mut Vec<Action>) {
         let ready = self.pending.is_none() && self.has_latest_generation() && self.disk == OwnDisk::Works;
         let known: BTreeSet<&ServerName> = self.peers.keys().collect();
         let Some((facts, _)) = self.volume.as_ref().filter(|_| ready) else { return };
@@ -286,18 +286,18 @@ impl Mirror {
         let Some(tenure) = &mut self.tenure else { return };
         if tenure.device == Device::None && tenure.ends.is_none() {
             tenure.device = Device::Asked;
-            todo.push(Action::Attach);
+            actions.push(Action::Attach);
         }
     }
 
-    pub(super) fn on_attached(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn on_attached(&mut self, actions: &mut Vec<Action>) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };
         (tenure.device, tenure.inherits_device) = (Device::There, false);
         if tenure.ends.is_none() {
             tenure.promoted = true;
-            todo.push(Action::Promoted(Ok(())));
+            actions.push(Action::Promoted(Ok(())));
         }
     }
 

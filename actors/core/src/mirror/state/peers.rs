@@ -126,12 +126,18 @@ impl Peer {
         stream.to_owned()
     }
 
-    fn request_mode(&mut self, name: &ServerName, mode: PeerMode, own: Generation, todo: &mut Vec<Action>) {
+    fn request_mode(
+        &mut self,
+        name: &ServerName,
+        mode: PeerMode,
+        own: Generation,
+        actions: &mut Vec<Action>,
+    ) {
         self.setting = Some(mode);
         if mode == PeerMode::Required {
             self.generation = own; // it counts once the setting is confirmed
         }
-        todo.push(Action::SetPeer { peer: name.clone(), mode });
+        actions.push(Action::SetPeer { peer: name.clone(), mode });
     }
 
     /// Resets the state of a lost stream.
@@ -144,9 +150,9 @@ impl Peer {
 }
 
 /// Tells the data path to go on without a peer that has left the group.
-fn release(peer: &ServerName, todo: &mut Vec<Action>) {
-    todo.push(Action::SetPeer { peer: peer.clone(), mode: PeerMode::Absent });
-    todo.push(Action::Disconnect { peer: peer.clone() });
+fn release(peer: &ServerName, actions: &mut Vec<Action>) {
+    actions.push(Action::SetPeer { peer: peer.clone(), mode: PeerMode::Absent });
+    actions.push(Action::Disconnect { peer: peer.clone() });
 }
 
 impl Mirror {
@@ -165,17 +171,17 @@ impl Mirror {
         &mut self,
         name: &ServerName,
         why: HandshakeRefusal,
-        todo: &mut Vec<Action>,
+        actions: &mut Vec<Action>,
     ) {
         let Some(peer) = self.peers.get_mut(name) else { return };
         peer.has_faulty_drive |= matches!(why, HandshakeRefusal::NoDisk(_));
         if peer.last_refusal.as_ref() != Some(&why) {
             peer.last_refusal = Some(why.clone());
-            todo.push(Action::Tell(Note::Refused(name.clone(), why)));
+            actions.push(Action::Tell(Note::Refused(name.clone(), why)));
         }
     }
 
-    pub(super) fn on_peer_lost(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+    pub(super) fn on_peer_lost(&mut self, name: &ServerName, actions: &mut Vec<Action>) {
         let let_go = |tenure: &Tenure| tenure.ends.as_ref().is_some_and(|ends| ends.closing);
         let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted && !let_go(tenure));
         let Some(peer) = self.peers.get_mut(name).filter(|peer| !peer.is_lost()) else { return };
@@ -183,12 +189,12 @@ impl Mirror {
         peer.reset_stream();
         peer.stream = Stream::Calling;
         if held && promoted {
-            todo.push(Action::Tell(Note::Frozen(name.clone())));
+            actions.push(Action::Tell(Note::Frozen(name.clone())));
         }
     }
 
-    pub(super) fn on_peer_drive_fault(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
-        self.on_peer_lost(name, todo);
+    pub(super) fn on_peer_drive_fault(&mut self, name: &ServerName, actions: &mut Vec<Action>) {
+        self.on_peer_lost(name, actions);
         if let Some(peer) = self.peers.get_mut(name) {
             peer.has_faulty_drive = true;
         }
@@ -213,58 +219,58 @@ impl Mirror {
     }
 
     /// Disconnects a peer that has exceeded `peer_timeout`, and reconnects later.
-    pub(super) fn on_peer_slow(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
-        self.on_peer_drive_fault(name, todo);
+    pub(super) fn on_peer_slow(&mut self, name: &ServerName, actions: &mut Vec<Action>) {
+        self.on_peer_drive_fault(name, actions);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| matches!(peer.stream, Stream::Calling))
         else {
             return;
         };
         peer.stream = Stream::Resting;
-        todo.push(Action::Tell(Note::TooSlow(name.clone())));
-        todo.push(Action::Disconnect { peer: name.clone() });
-        todo.push(Action::Wake(Wake::Patience));
+        actions.push(Action::Tell(Note::TooSlow(name.clone())));
+        actions.push(Action::Disconnect { peer: name.clone() });
+        actions.push(Action::Wake(Wake::Patience));
     }
 
-    pub(super) fn reconnect_slow_peers(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn reconnect_slow_peers(&mut self, actions: &mut Vec<Action>) {
         let Some(epoch) = self.epoch().filter(|_| self.is_serving()) else { return };
         for (name, peer) in &mut self.peers {
             if matches!(peer.stream, Stream::Resting) {
                 peer.stream = Stream::Calling;
-                todo.push(Action::Connect { peer: name.clone(), epoch });
+                actions.push(Action::Connect { peer: name.clone(), epoch });
             }
         }
     }
 
     /// Adds and removes peers to match the configuration.
-    pub(super) fn sync_peers_with_config(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn sync_peers_with_config(&mut self, actions: &mut Vec<Action>) {
         let Some(epoch) = self.epoch() else { return };
-        self.release_inherited_peers(todo);
+        self.release_inherited_peers(actions);
         let rules = &self.rules;
         self.peers.retain(|name, _| {
             let keep = rules.peers.contains(name);
             if !keep {
-                release(name, todo);
+                release(name, actions);
             }
             keep
         });
         for name in &rules.peers {
             if !self.peers.contains_key(name) {
                 self.peers.insert(name.clone(), Peer::default());
-                todo.push(Action::Connect { peer: name.clone(), epoch });
+                actions.push(Action::Connect { peer: name.clone(), epoch });
             }
         }
     }
 
     /// Releases the inherited peers that the configuration no longer has. A new node's configuration may be older than
     /// its data path's, so each peer must be outdated first, like one that is lost (R52).
-    fn release_inherited_peers(&mut self, todo: &mut Vec<Action>) {
+    fn release_inherited_peers(&mut self, actions: &mut Vec<Action>) {
         for name in std::mem::take(&mut self.inherited_peers) {
             if self.rules.peers.contains(&name) {
                 continue;
             }
             let is_outdated = !self.may_be_good(&name) && self.generation_is_stored(&name);
             if is_outdated || mutant::is_active(MirrorMutant::ReleasesGoodPeer) {
-                release(&name, todo);
+                release(&name, actions);
             } else {
                 self.inherited_peers.insert(name);
             }
@@ -282,11 +288,11 @@ impl Mirror {
     }
 
     /// Takes the next step with one peer.
-    pub(super) fn reconcile_peer(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+    pub(super) fn reconcile_peer(&mut self, name: &ServerName, actions: &mut Vec<Action>) {
         let Some(mut peer) = self.peers.remove(name) else { return };
-        self.evaluate_handshake(name, &mut peer, todo);
+        self.evaluate_handshake(name, &mut peer, actions);
         if peer.setting.is_none() {
-            self.advance_peer(name, &mut peer, todo);
+            self.advance_peer(name, &mut peer, actions);
         }
         peer.has_faulty_drive &= !peer.is_in_step();
         if peer.is_in_step() || !self.is_good(name) {
@@ -297,7 +303,7 @@ impl Mirror {
 
     /// Evaluates a handshake. Waits until no proposal is in flight and the local replica has the latest
     /// generation, because both can change the result.
-    fn evaluate_handshake(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+    fn evaluate_handshake(&mut self, name: &ServerName, peer: &mut Peer, actions: &mut Vec<Action>) {
         let Stream::Met(welcome, differing) = &peer.stream else { return };
         let ready =
             self.pending.is_none() && self.has_latest_generation() && !self.claimed.contains_key(name);
@@ -309,7 +315,7 @@ impl Mirror {
         let changed =
             ChangedDevice::of(self.is_starting_on_changed_device(), self.changed_devices.contains(name));
         if good && changed == ChangedDevice::Primary {
-            return self.give_way_to(name, peer, todo);
+            return self.give_way_to(name, peer, actions);
         }
         let compare = facts.compare.contains(name) && !mutant::is_active(MirrorMutant::NotCompared);
         let decision = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
@@ -326,9 +332,9 @@ impl Mirror {
                     let (volume, peer) = (self.rules.volume.clone(), name.clone());
                     tenure.end(PromoteError::PeerIsNewer { volume, peer });
                 } else {
-                    todo.push(Action::Tell(Note::Diverged(name.clone())));
+                    actions.push(Action::Tell(Note::Diverged(name.clone())));
                 }
-                todo.push(Action::Disconnect { peer: name.clone() });
+                actions.push(Action::Disconnect { peer: name.clone() });
                 peer.reset_stream();
                 Stream::Apart
             }
@@ -336,18 +342,18 @@ impl Mirror {
     }
 
     /// Ends a promotion on a changed device, so that the group starts on this peer's unchanged one (R50).
-    fn give_way_to(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+    fn give_way_to(&mut self, name: &ServerName, peer: &mut Peer, actions: &mut Vec<Action>) {
         let why =
             format!("TSK-1831: it is on another device now, so the replica on {name} must be the source");
         if let Some(tenure) = &mut self.tenure {
             tenure.end(PromoteError::NoDisk(self.rules.volume.clone(), why));
         }
-        todo.push(Action::Disconnect { peer: name.clone() });
+        actions.push(Action::Disconnect { peer: name.clone() });
         peer.reset_stream();
         peer.stream = Stream::Apart;
     }
 
-    fn advance_peer(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+    fn advance_peer(&mut self, name: &ServerName, peer: &mut Peer, actions: &mut Vec<Action>) {
         let (own, stepped) = (self.generation(), self.has_latest_generation());
         let left = self.is_left_good(name, peer);
         let out = !self.may_be_good(name) || left;
@@ -356,7 +362,7 @@ impl Mirror {
             Stream::InStep if !out => {
                 let has_generation = peer.generation >= own;
                 if stepped && !(peer.is_set(PeerMode::Required) && has_generation) {
-                    peer.request_mode(name, PeerMode::Required, own, todo);
+                    peer.request_mode(name, PeerMode::Required, own, actions);
                 }
             }
             // A late commit has marked it outdated.
@@ -364,12 +370,12 @@ impl Mirror {
             Stream::Behind { .. } if self.is_good(name) && peer.resync == Resync::Done => {
                 peer.stream = Stream::InStep;
                 (peer.resync, peer.rebuild) = (Resync::No, None);
-                todo.push(Action::Tell(Note::InStep(name.clone())));
+                actions.push(Action::Tell(Note::InStep(name.clone())));
             }
             Stream::Behind { full, save } => {
                 let out = out || mutant::is_active(MirrorMutant::TargetStaysGood);
                 if out && self.generation_is_stored(name) {
-                    self.advance_resync(name, peer, full, save, todo);
+                    self.advance_resync(name, peer, full, save, actions);
                 }
             }
             Stream::Calling | Stream::Resting | Stream::Apart => {
@@ -377,9 +383,9 @@ impl Mirror {
                 if out && self.generation_is_stored(name) && peer.mode != Some(PeerMode::Absent) {
                     let was = peer.mode.replace(PeerMode::Absent);
                     let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted);
-                    peer.request_mode(name, PeerMode::Absent, own, todo);
+                    peer.request_mode(name, PeerMode::Absent, own, actions);
                     if promoted && was != Some(PeerMode::Syncing) {
-                        todo.push(Action::Tell(Note::Alone(name.clone())));
+                        actions.push(Action::Tell(Note::Alone(name.clone())));
                     }
                 }
             }
@@ -403,47 +409,47 @@ impl Mirror {
         peer: &mut Peer,
         full: bool,
         save: bool,
-        todo: &mut Vec<Action>,
+        actions: &mut Vec<Action>,
     ) {
         let (own, ends) =
             (self.generation(), self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_some()));
         let wanted = (self.rules.automatic || peer.rebuild.is_some()) && !peer.cancelled && !ends;
         if !wanted || self.disk != OwnDisk::Works {
             if peer.resync == Resync::Running {
-                todo.push(Action::StopResync { peer: name.clone() });
+                actions.push(Action::StopResync { peer: name.clone() });
             }
             peer.resync = Resync::No;
             if peer.mode != Some(PeerMode::Absent) {
-                peer.request_mode(name, PeerMode::Absent, own, todo);
+                peer.request_mode(name, PeerMode::Absent, own, actions);
             }
             return;
         }
         match peer.resync {
             Resync::No if peer.is_set(PeerMode::Syncing) => {
                 peer.resync = Resync::Running;
-                todo.push(Action::Tell(Note::Resync { peer: name.clone(), full }));
-                todo.push(Action::StartResync { peer: name.clone(), full, save });
+                actions.push(Action::Tell(Note::Resync { peer: name.clone(), full }));
+                actions.push(Action::StartResync { peer: name.clone(), full, save });
                 if self.resync_paused {
-                    todo.push(Action::PauseResync { peer: name.clone(), rest: true });
+                    actions.push(Action::PauseResync { peer: name.clone(), rest: true });
                 }
             }
-            Resync::No => peer.request_mode(name, PeerMode::Syncing, own, todo),
+            Resync::No => peer.request_mode(name, PeerMode::Syncing, own, actions),
             Resync::Running => {}
             Resync::Done => {
                 if !peer.is_set(PeerMode::Required) && !mutant::is_active(MirrorMutant::NotYetRequired) {
-                    peer.request_mode(name, PeerMode::Required, own, todo);
+                    peer.request_mode(name, PeerMode::Required, own, actions);
                 }
             }
         }
     }
 
-    pub(super) fn on_operator_request(&mut self, request: ResyncRequest, todo: &mut Vec<Action>) {
+    pub(super) fn on_operator_request(&mut self, request: ResyncRequest, actions: &mut Vec<Action>) {
         match request {
-            ResyncRequest::Rebuild { peer, full, discard } => self.rebuild(&peer, full, discard, todo),
+            ResyncRequest::Rebuild { peer, full, discard } => self.rebuild(&peer, full, discard, actions),
             ResyncRequest::Pause | ResyncRequest::Resume => {
                 self.resync_paused = request == ResyncRequest::Pause;
                 for (name, _) in self.peers.iter().filter(|(_, peer)| peer.resync == Resync::Running) {
-                    todo.push(Action::PauseResync { peer: name.clone(), rest: self.resync_paused });
+                    actions.push(Action::PauseResync { peer: name.clone(), rest: self.resync_paused });
                 }
             }
             ResyncRequest::Cancel => {
@@ -454,7 +460,7 @@ impl Mirror {
         }
     }
 
-    fn rebuild(&mut self, name: &ServerName, full: bool, discard: bool, todo: &mut Vec<Action>) {
+    fn rebuild(&mut self, name: &ServerName, full: bool, discard: bool, actions: &mut Vec<Action>) {
         let Some(epoch) = self.epoch().filter(|_| self.is_serving()) else { return };
         let Some(peer) = self.peers.get_mut(name) else { return };
         if peer.is_in_step() && !full {
@@ -467,13 +473,13 @@ impl Mirror {
             Stream::Behind { full: known, .. } if full && !*known => {
                 *known = true;
                 if peer.resync == Resync::Running {
-                    todo.push(Action::StopResync { peer: name.clone() });
+                    actions.push(Action::StopResync { peer: name.clone() });
                     peer.resync = Resync::No;
                 }
             }
             Stream::Apart if discard => {
                 peer.stream = Stream::Calling;
-                todo.push(Action::Connect { peer: name.clone(), epoch });
+                actions.push(Action::Connect { peer: name.clone(), epoch });
             }
             _ => {}
         }

@@ -32,18 +32,18 @@ pub(super) enum Answer {
 }
 
 impl Mirror {
-    pub(super) fn propose(&mut self, command: VolumeCommand, todo: &mut Vec<Action>) {
+    pub(super) fn propose(&mut self, command: VolumeCommand, actions: &mut Vec<Action>) {
         let read = self.revision();
         self.pending =
             Some(PendingProposal { command: command.clone(), read_revision: read, answer: Answer::None });
-        todo.push(Action::Propose { command, read: self.volume.as_ref().map(|(_, revision)| *revision) });
+        actions.push(Action::Propose { command, read: self.volume.as_ref().map(|(_, revision)| *revision) });
     }
 
     pub(super) fn on_outcome(
         &mut self,
         command: &VolumeCommand,
         on_outcome: Outcome,
-        todo: &mut Vec<Action>,
+        actions: &mut Vec<Action>,
     ) {
         let Some(asked) = self.pending.as_mut().filter(|asked| asked.command == *command) else { return };
         if matches!(command, VolumeCommand::Close { .. })
@@ -55,7 +55,7 @@ impl Mirror {
         }
         if !matches!(on_outcome, Outcome::Accepted(_)) {
             asked.answer = Answer::Again;
-            todo.push(Action::Wake(Wake::Again));
+            actions.push(Action::Wake(Wake::Again));
         }
     }
 
@@ -71,7 +71,7 @@ impl Mirror {
 
     /// Commits lost, stale and failed replicas as outdated. That precedes any write completed without them,
     /// and the first block of a resync (R26, R27, R28, R30).
-    pub(super) fn propose_outdated(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn propose_outdated(&mut self, actions: &mut Vec<Action>) {
         let ready = self.pending.is_none() && self.has_latest_generation();
         let Some((facts, _)) = self.volume.as_ref().filter(|_| ready) else { return };
         let Some(epoch) = self.epoch() else { return };
@@ -95,11 +95,11 @@ impl Mirror {
         let last = self.group.last_among(&going);
         going.retain(|server| !(last.contains(server) && self.may_take_over(server)));
         if !going.is_empty() {
-            self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
+            self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, actions);
         } else if last.is_subset(&self.diskless_peers) {
-            self.begin_grace(&last, todo);
+            self.begin_grace(&last, actions);
         } else {
-            self.stand_down(todo);
+            self.stand_down(actions);
         }
     }
 
@@ -112,23 +112,23 @@ impl Mirror {
     }
 
     /// Writes stay blocked meanwhile.
-    fn begin_grace(&mut self, servers: &BTreeSet<ServerName>, todo: &mut Vec<Action>) {
+    fn begin_grace(&mut self, servers: &BTreeSet<ServerName>, actions: &mut Vec<Action>) {
         for (name, peer) in &mut self.peers {
             if servers.contains(name) && peer.grace == Grace::NotBegun {
                 peer.grace = Grace::Running;
-                todo.push(Action::Wake(Wake::Meet));
+                actions.push(Action::Wake(Wake::Meet));
             }
         }
     }
 
     /// Leaves the group to its last complete server, without acknowledging a write that this lacks (R51).
-    fn stand_down(&mut self, todo: &mut Vec<Action>) {
+    fn stand_down(&mut self, actions: &mut Vec<Action>) {
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted)
             && let Some((volume, good)) = self.group.lacked_by(&self.rules.me)
         {
             tenure.end(PromoteError::NotGood { volume: volume.clone(), good: good.clone() });
         }
-        self.fail_io(todo);
+        self.fail_io(actions);
     }
 
     /// Whether a peer that may be good must be committed as outdated.
@@ -151,7 +151,7 @@ impl Mirror {
     }
 
     /// Proposes a resynced replica as up to date. It counts as good from this point (R26).
-    pub(super) fn propose_up_to_date(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn propose_up_to_date(&mut self, actions: &mut Vec<Action>) {
         let ends = self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_some());
         if self.pending.is_some() || !self.has_latest_generation() || ends || self.disk.is_failed() {
             return;
@@ -161,11 +161,11 @@ impl Mirror {
         let copy = copy.clone();
         self.claimed.insert(copy.clone(), self.revision());
         let server = self.rules.me.clone();
-        self.propose(VolumeCommand::UpToDate { server, epoch, copy }, todo);
+        self.propose(VolumeCommand::UpToDate { server, epoch, copy }, actions);
     }
 
     /// Commits a larger size after the volume has grown.
-    pub(super) fn propose_resize(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn propose_resize(&mut self, actions: &mut Vec<Action>) {
         let is_there = self.tenure.as_ref().is_some_and(|tenure| tenure.device == Device::There);
         let (Some(own), Some((facts, _)), Some(epoch)) = (&self.own, &self.volume, self.epoch()) else {
             return;
@@ -173,7 +173,7 @@ impl Mirror {
         let size = own.geometry.size;
         if is_there && self.pending.is_none() && self.disk == OwnDisk::Works && size > facts.size {
             let server = self.rules.me.clone();
-            self.propose(VolumeCommand::Resize { server, epoch, size }, todo);
+            self.propose(VolumeCommand::Resize { server, epoch, size }, actions);
         }
     }
 }
