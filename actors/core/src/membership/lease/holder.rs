@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{BEATS_A_ROUND, Grant, Request};
 use crate::{
     ids::Incarnation,
+    invariants,
     planted::{self, Planted},
     time::Timestamp,
     timing::Timing,
@@ -81,6 +82,25 @@ impl Holder {
     }
 
     pub fn on(&mut self, event: HolderEvent, now: Timestamp) -> Vec<HolderAction> {
+        let before = self.expires_at;
+        let actions = self.apply_event(event, now);
+        if invariants::are_checked() {
+            self.check_invariants(before, &actions);
+        }
+        actions
+    }
+
+    /// `before` is the lease's expiry before the event that has caused these actions.
+    fn check_invariants(&self, before: Option<Timestamp>, actions: &[HolderAction]) {
+        let is_silent = self.expires_at.is_none() && actions.is_empty();
+        assert!(!self.released || is_silent, "R7: a lease that was handed back is held or requested");
+        if let Some(end) = self.expires_at.filter(|end| Some(*end) != before) {
+            assert!(Some(end) > before, "R1: a lease was shortened");
+            assert!(actions.contains(&HolderAction::Renew(end)), "R10: the guard is not told of a renewal");
+        }
+    }
+
+    fn apply_event(&mut self, event: HolderEvent, now: Timestamp) -> Vec<HolderAction> {
         match event {
             HolderEvent::Registered(incarnation) => {
                 if self.incarnation != Some(incarnation) {

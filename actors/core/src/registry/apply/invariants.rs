@@ -33,20 +33,3 @@ pub(super) fn check_volume(before: &Volume, after: &Volume) {
         assert!(after.epoch > before.epoch, "R25: a new primary in an old epoch: {after:?}");
     }
 }
-
-#[cfg(all(test, debug_assertions))]
-mod tests {
-    use super::*;
-    use crate::ids::Epoch;
-
-    #[test]
-    #[should_panic(expected = "the owner was replaced")]
-    fn a_handover_without_a_release_is_caught() {
-        let owned_by = |server: &str, epoch| Ownership {
-            owner: Some(server.into()),
-            epoch: Epoch(epoch),
-            ..Ownership::default()
-        };
-        check_ownership(&owned_by("kiki", 1), &owned_by("lala", 2));
-    }
-}

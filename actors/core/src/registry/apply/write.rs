@@ -48,11 +48,13 @@ impl Change<'_> {
     pub(super) fn change_ownership(&mut self, group: &GroupName, change: impl FnOnce(&mut Ownership)) {
         let (revision, at) = (self.state.revision.next(), self.at);
         let Some(entry) = self.state.groups.get_mut(group) else { return };
-        let before = entry.ownership.value.clone();
+        let before = cfg!(debug_assertions).then(|| entry.ownership.value.clone());
         if !update_item(&mut entry.ownership, revision, at, change) {
             return;
         }
-        invariants::check_ownership(&before, &entry.ownership.value);
+        if let Some(before) = before {
+            invariants::check_ownership(&before, &entry.ownership.value);
+        }
         let ownership = &entry.ownership.value;
         let finished = entry.config.is_none() && ownership.owner.is_none() && !ownership.exempt;
         if finished {
