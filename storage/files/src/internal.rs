@@ -32,12 +32,13 @@ pub struct AtomicFile<'a> {
 
 impl<'a> AtomicFile<'a> {
     pub fn new(path: &'a Path) -> Self {
-        let temporary = path.with_extension("new");
+        let is_taken = path.extension().is_some_and(|extension| extension == "new");
+        let temporary = path.with_extension(if is_taken { "new.new" } else { "new" });
         Self { path, temporary, durability: Durability::Full, is_private: false, mode: None, owner: None }
     }
 
-    /// Names the temporary file, whose default is the path with the extension `new`. Whatever has that name is removed,
-    /// so a crash leaves at most one.
+    /// Names the temporary file, whose default is the path with the extension `new`, or `new.new` if it has that already.
+    /// Whatever has that name is removed, so a crash leaves at most one.
     pub fn via(self, temporary: PathBuf) -> Self {
         Self { temporary, ..self }
     }
@@ -119,6 +120,13 @@ mod tests {
         assert_eq!(io::read_to_string(reader).unwrap(), "old");
         assert_eq!((fs::read(&path).unwrap(), mode_of(&path)), (b"new".to_vec(), 0o777));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_file_is_never_its_own_temporary_file() {
+        for name in ["state", "state.json", "state.new"] {
+            assert_ne!(AtomicFile::new(Path::new(name)).temporary, Path::new(name));
+        }
     }
 
     #[test]
