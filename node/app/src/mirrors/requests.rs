@@ -386,26 +386,30 @@ impl App {
 
 /// The phrase that a force needs, given all replicas of the group on the server that is forced.
 pub fn phrase_to_force<'a>(mut replicas: impl Iterator<Item = &'a LocalReplica>) -> &'static str {
-    let is_half_copied =
-        |it: &LocalReplica| it.disk == DiskState::Inconsistent || is_unverified_copy(&it.problem);
-    if replicas.any(is_half_copied) { CONFIRM_INCONSISTENT } else { CONFIRM }
+    if replicas.any(may_be_half_copied) { CONFIRM_INCONSISTENT } else { CONFIRM }
 }
 
-/// The refusal of a force, if the replica's resync did not finish, or it is a copy that was never compared.
+/// Whether the replica's resync did not finish, or it is a copy that was never compared.
+fn may_be_half_copied(replica: &LocalReplica) -> bool {
+    replica.disk == DiskState::Inconsistent || is_unverified_copy(&replica.problem)
+}
+
+/// The refusal of a force, if the replica may be half copied.
 fn refuse_if_half_copied(replica: &LocalReplica, group: &GroupName, server: &ServerName) -> Option<AppError> {
+    if !may_be_half_copied(replica) {
+        return None;
+    }
     let volume = &replica.volume;
     let (what, better) = if replica.disk == DiskState::Inconsistent {
         let revert = format!(
             "if `tasuki mirror snapshot list` shows `{BEFORE_RESYNC}`, go back to it with `tasuki mirror snapshot revert {group}` before any reboot, and force again"
         );
         ("is inconsistent: its resync did not finish, so it mixes old and new blocks", revert)
-    } else if is_unverified_copy(&replica.problem) {
+    } else {
         (
             "is a copy on another device, which may be incomplete",
             "bring the other server back if you can".to_owned(),
         )
-    } else {
-        return None;
     };
     Some(coded(
         "TSK-1816",
