@@ -21,7 +21,7 @@ use tasuki_actors::{
     ports::{AgentError, ResourceRequest},
 };
 use tasuki_core::{
-    config::{InitialCopy, MirrorDiskConfig, MountUsers},
+    config::{MirrorDiskConfig, MountUsers},
     ids::{BootId, Epoch, GroupName, ResourceName, ServerName, VolumeName},
     internal::first_start::{LastOpening, formats_unused_volume},
 };
@@ -51,7 +51,7 @@ const MIN_DEMOTE_TIMEOUT: Duration = Duration::from_secs(10);
 pub trait Disks: Send + Sync + 'static {
     /// Whether the registry knows the volume already.
     fn is_formed(&self, volume: &VolumeName) -> bool;
-    /// `None` if it is unknown. An interrupted first start then does not create the file system when it is repeated.
+    /// `None` if it is unknown. A first start that is repeated then formats only a blank device.
     #[doc(hidden)]
     fn last_opening(&self, _volume: &VolumeName) -> Option<LastOpening> {
         None
@@ -117,6 +117,8 @@ enum Mkfs {
     Now,
     /// This server's first start was interrupted, and nobody has used the volume since.
     Again,
+    /// This server's first start was interrupted, but another server may have used the volume since.
+    IfBlank,
     Never,
 }
 
@@ -248,15 +250,21 @@ impl MirrorDisks {
         let last = disks.last_opening(volume);
         let is_unused =
             || Some(last.as_ref()?.is_unused_since(self.pending_mkfs.epoch_of(volume)?, self.server.get()?));
-        let mkfs = match config.initial {
-            _ if config.mount.is_none() => Mkfs::Never,
-            InitialCopy::Mkfs | InitialCopy::MkfsAnyway if is_new => Mkfs::Now,
-            InitialCopy::Mkfs | InitialCopy::MkfsAnyway if is_unused() == Some(true) => Mkfs::Again,
-            _ => Mkfs::Never,
+        let mkfs = if !first_start::asks_for_mkfs(config) {
+            Mkfs::Never
+        } else if is_new {
+            Mkfs::Now
+        } else if is_unused() == Some(true) {
+            Mkfs::Again
+        } else if self.pending_mkfs.contains(volume) {
+            Mkfs::IfBlank
+        } else {
+            Mkfs::Never
         };
-        match (mkfs, last) {
-            (Mkfs::Now | Mkfs::Again, Some(last)) => self.pending_mkfs.insert(volume, last.epoch)?,
-            _ => self.pending_mkfs.remove(volume)?,
+        match mkfs {
+            Mkfs::Now | Mkfs::Again => self.pending_mkfs.insert(volume, last.map(|last| last.epoch))?,
+            Mkfs::IfBlank => self.pending_mkfs.insert(volume, None)?,
+            Mkfs::Never => self.pending_mkfs.remove(volume)?,
         }
         Ok(mkfs)
     }
@@ -284,6 +292,7 @@ impl MirrorDisks {
             Mkfs::Again => {
                 formats_unused_volume(config.initial, first_start::signature_of(device).await?.as_ref())
             }
+            Mkfs::IfBlank => first_start::is_blank(device).await?,
             Mkfs::Never => false,
         };
         if mkfs {

@@ -22,19 +22,30 @@ const AMBIVALENT: i32 = 8;
 /// # Errors
 /// If the area cannot be read, or `blkid` is installed and fails.
 pub fn describe_content(area: &dyn Area) -> io::Result<Option<String>> {
-    Ok(signature_of(area)?.map(|signature| signature.description))
+    match Content::of(area)? {
+        Some(content) => Ok(Some(content.to_string())),
+        None => Ok(ask_blkid(area.place())?.map(|signature| signature.description)),
+    }
 }
 
-/// As [`describe_content`], and with the type of a file system.
+/// As [`describe_content`], and with the type of a file system. `blkid` has the last word on that, because an external
+/// journal, or a member of a RAID that keeps its metadata at the end, begins like a file system too.
 ///
 /// # Errors
 /// As [`describe_content`].
 pub fn signature_of(area: &dyn Area) -> io::Result<Option<Signature>> {
-    if let Some(content) = Content::of(area)? {
-        let file_system = content.file_system().map(str::to_owned);
-        return Ok(Some(Signature { file_system, description: content.to_string() }));
+    let built_in = Content::of(area)?.map(|content| Signature {
+        file_system: content.file_system().map(str::to_owned),
+        description: content.to_string(),
+    });
+    match built_in {
+        Some(other) if other.file_system.is_none() => Ok(Some(other)),
+        _ => Ok(ask_blkid(area.place())?.or(built_in)),
     }
-    let Some(output) = probe(area.place())? else { return Ok(None) };
+}
+
+fn ask_blkid(path: &Path) -> io::Result<Option<Signature>> {
+    let Some(output) = probe(path)? else { return Ok(None) };
     let complaint = String::from_utf8_lossy(&output.stderr);
     if !has_examined(output.status.code(), &complaint) {
         return Err(io::Error::other(format!("blkid has failed ({}): {}", output.status, complaint.trim())));

@@ -17,13 +17,13 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// Whether `mount -t configured` may mount this content. For other types than the common ones, `mount` and `blkid`
-    /// can use different names, so any file system counts.
+    /// Whether the content is a file system of the configured type. The versions of ext count as one type.
     #[must_use]
     pub fn may_mount_as(&self, configured: &str) -> bool {
-        const FAMILIES: [&[&str]; 3] = [&["ext2", "ext3", "ext4"], &["xfs"], &["btrfs"]];
-        let family = FAMILIES.iter().find(|family| family.contains(&configured));
-        self.file_system.as_deref().is_some_and(|found| family.is_none_or(|family| family.contains(&found)))
+        let is_ext = |name| matches!(name, "ext2" | "ext3" | "ext4");
+        self.file_system
+            .as_deref()
+            .is_some_and(|found| found == configured || is_ext(found) && is_ext(configured))
     }
 }
 
@@ -141,10 +141,11 @@ mod tests {
         for (configured, found, is_source) in [
             ("ext4", file_system("ext4"), true),
             ("ext4", file_system("ext3"), true),
-            ("ntfs3", file_system("ntfs"), true),
+            ("xfs", file_system("xfs"), true),
             ("ext4", file_system("xfs"), false),
             ("xfs", file_system("vfat"), false),
-            ("ntfs3", swap(), false),
+            ("reiserfs", file_system("btrfs"), false),
+            ("ext4", swap(), false),
         ] {
             let objection = objection_to_source(&config(Copy, configured), Some(&found));
             assert_eq!(objection, (!is_source).then_some(Objection::OtherContent(&found)), "{configured}");

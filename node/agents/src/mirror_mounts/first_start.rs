@@ -16,9 +16,17 @@ use tokio::task::spawn_blocking;
 
 use crate::mounted::{failed, filesystem};
 
+pub(super) fn asks_for_mkfs(config: &MirrorDiskConfig) -> bool {
+    config.mount.is_some() && matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway)
+}
+
 /// Refuses to format existing content, and to copy an area without the expected file system over the data that the
-/// other replica may have. Runs before the promotion, so that a refusal leaves no state.
+/// other replica may have. Runs before the promotion, so that a refusal leaves no state, and another server can still
+/// make the first start.
 pub(super) async fn examine(data: &Path, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+    if asks_for_mkfs(config) && !filesystem::can_make(&config.filesystem) {
+        return Err(failed("TSK-1813", format!("mkfs.{} is not installed", config.filesystem)));
+    }
     if !matches!(config.initial, InitialCopy::Mkfs | InitialCopy::Copy) {
         return Ok(());
     }
@@ -49,8 +57,16 @@ pub(super) async fn examine(data: &Path, config: &MirrorDiskConfig) -> Result<()
 }
 
 pub(super) async fn signature_of(path: &Path) -> Result<Option<Signature>, AgentError> {
+    read(path, filesystem::signature_of).await
+}
+
+pub(super) async fn is_blank(device: &Path) -> Result<bool, AgentError> {
+    read(device, filesystem::is_blank).await
+}
+
+async fn read<T: Send + 'static>(path: &Path, reader: fn(&Path) -> io::Result<T>) -> Result<T, AgentError> {
     let owned = path.to_owned();
-    spawn_blocking(move || filesystem::signature_of(&owned))
+    spawn_blocking(move || reader(&owned))
         .await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
         .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", path.display())))
@@ -63,16 +79,21 @@ pub(super) struct PendingMkfs {
 }
 
 impl PendingMkfs {
-    /// `None` also for the empty marker of version 0.2.0, which proves nothing.
+    pub fn contains(&self, volume: &VolumeName) -> bool {
+        self.directory.join(volume.as_str()).exists()
+    }
+
+    /// `None` also for an empty marker, which proves nothing. Version 0.2.0 writes only those.
     pub fn epoch_of(&self, volume: &VolumeName) -> Option<Epoch> {
         fs::read_to_string(self.directory.join(volume.as_str())).ok()?.parse().ok().map(Epoch)
     }
 
-    pub fn insert(&self, volume: &VolumeName, epoch: Epoch) -> io::Result<()> {
+    pub fn insert(&self, volume: &VolumeName, epoch: Option<Epoch>) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
         let (path, temporary) =
             (self.directory.join(volume.as_str()), self.directory.join(format!(".{volume}")));
-        AtomicFile::new(&path).via(temporary).write(epoch.0.to_string().as_bytes())
+        let content = epoch.map(|epoch| epoch.0.to_string()).unwrap_or_default();
+        AtomicFile::new(&path).via(temporary).write(content.as_bytes())
     }
 
     pub fn remove(&self, volume: &VolumeName) -> io::Result<()> {

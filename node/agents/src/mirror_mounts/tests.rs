@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use tasuki_core::config::{AtLeaseEnd, MirrorAreas};
+use tasuki_core::config::{AtLeaseEnd, InitialCopy, MirrorAreas};
 
 use super::*;
 
@@ -226,6 +226,12 @@ fn format_elsewhere(bench: &Bench) {
     run("mkfs.ext4", &["-q", "-F", "-b", "4096", "-d", files, area]);
 }
 
+/// Leaves data in the data area, as a file system does whose superblock was destroyed.
+fn write_without_signature(bench: &Bench) {
+    let area = fs::File::options().write(true).open(&bench.config.data).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&area, b"rows", 20 << 20).unwrap();
+}
+
 #[tokio::test]
 async fn r58_a_server_whose_first_start_failed_does_not_format_what_another_has_created() {
     for failure in [Failure::BeforeRegistration, Failure::AfterRegistration] {
@@ -257,6 +263,7 @@ async fn r58_a_file_system_that_another_server_has_used_is_not_formatted_when_it
         let Some(bench) = bench() else { return };
         fail_first_start(&bench, &bench.config, failure).await;
         bench.mirror.opened_by("lala");
+        write_without_signature(&bench);
         // After the first of these starts, this server is again the last one that has opened the volume.
         for _ in 0..2 {
             let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
@@ -271,6 +278,7 @@ async fn r58_the_empty_marker_of_the_previous_release_permits_no_mkfs() {
     let markers = &bench.disks.pending_mkfs.directory;
     fs::create_dir(markers).and_then(|()| fs::write(markers.join("md"), "")).unwrap();
     bench.mirror.opened_by("kiki");
+    write_without_signature(&bench);
     let error = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err();
     assert!(error.to_string().contains("TSK-1812"), "{error}");
 }
@@ -285,6 +293,35 @@ async fn the_file_system_is_created_when_an_interrupted_first_start_is_repeated(
         let _ended = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap();
         assert!(bench.config.mount.as_ref().unwrap().join("lost+found").exists());
     }
+}
+
+#[tokio::test]
+async fn a_disk_that_another_server_has_opened_but_left_blank_is_formatted() {
+    let Some(bench) = bench() else { return };
+    fail_first_start(&bench, &bench.config, Failure::AfterRegistration).await;
+    bench.mirror.opened_by("lala");
+    fail_first_start(&bench, &bench.config, Failure::AfterRegistration).await;
+    let _ended = bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap();
+    assert!(bench.config.mount.as_ref().unwrap().join("lost+found").exists());
+}
+
+#[tokio::test]
+async fn a_missing_mkfs_is_found_before_the_volume_is_registered() {
+    let Some(bench) = bench() else { return };
+    let config = MirrorDiskConfig { filesystem: "absent".to_owned(), ..bench.config.clone() };
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
+    assert!(error.contains("TSK-1813") && error.contains("mkfs.absent is not installed"), "{error}");
+    assert!(!bench.mirror.is_formed(&"md".into()));
+}
+
+#[tokio::test]
+async fn r58_an_external_journal_does_not_pass_for_the_file_system_that_is_to_be_kept() {
+    let Some(bench) = bench() else { return };
+    let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
+    run("mke2fs", &["-q", "-F", "-b", "4096", "-O", "journal_dev", config.data.to_str().unwrap()]);
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
+    assert!(error.contains("holds data of the type jbd"), "{error}");
+    assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "a promotion begins the first resync");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tasuki_core::internal::first_start::Signature;
-use tasuki_storage::volume::Area;
+use tasuki_storage::volume::{Area, binding};
 use tokio::process::Command;
 
 /// Maximum characters of a program's output that are shown.
@@ -25,6 +25,20 @@ pub fn signature_of(path: &Path) -> io::Result<Option<Signature>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Whether a device holds nothing but zeroes. False for one that is too large to read quickly.
+pub fn is_blank(device: &Path) -> io::Result<bool> {
+    binding::is_blank(&Reading::new(File::open(device)?, device)?)
+}
+
+/// Whether the program is installed that [`make`] needs.
+pub fn can_make(name: &str) -> bool {
+    std::env::split_paths(&search_path()).any(|directory| directory.join(format!("mkfs.{name}")).exists())
+}
+
+fn search_path() -> String {
+    format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
 }
 
 /// A read-only area.
@@ -140,9 +154,8 @@ pub async fn check(name: &str, device: &Path) -> Result<(), String> {
 /// Runs a program on a device, and returns its exit code and the end of its output. Dropping the future kills
 /// it.
 async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, String), String> {
-    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
     let output = crate::tool::output_of(
-        Command::new(program).args(arguments).arg(device).env("PATH", &path).env("LC_ALL", "C"),
+        Command::new(program).args(arguments).arg(device).env("PATH", search_path()).env("LC_ALL", "C"),
     )
     .await
     .map_err(|error| format!("{program} cannot be run: {error}"))?;

@@ -14,7 +14,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
             "replace the disk or repair it, then run `tasuki mirror rebuild NAME --server SERVER`, which compares everything and copies the differences"
         }
         "TSK-1811" => {
-            "check the path; if its content is not needed, remove it with `wipefs --all`; `docs/errors/TSK-1811.md` explains how to keep it"
+            "check the `data` path and the key `filesystem`; `docs/errors/TSK-1811.md` explains how to keep the content, or to erase it"
         }
         "TSK-1820" => {
             "check the disk, or correct the path with `tasuki resource modify`; it is retried automatically"
