@@ -12,7 +12,8 @@ use std::{
 };
 
 /// The sources below `actors/core/src` that define the types of log entries and snapshots.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
+    "internal/added_commands.rs",
     "drill/record.rs",
     "registry",
     "events",
@@ -126,6 +127,29 @@ fn serialized_names(sources: &[String]) -> BTreeSet<String> {
         .collect()
 }
 
+/// The fields that the macro `added_keys!` is given, such as `GroupKeys.delay: Duration`, except those for tests.
+fn added_keys(source: &str) -> Vec<String> {
+    let invocation =
+        source.split("\nadded_keys! {").nth(1).and_then(|rest| rest.split("\n}").next()).unwrap();
+    let (mut found, mut section, mut is_for_tests) = (Vec::new(), "", false);
+    for line in invocation.lines().map(str::trim).filter(|line| !line.starts_with("//")) {
+        if let Some((field, _)) = line.split_once(" => ") {
+            found.extend((!is_for_tests).then(|| format!("{section}.{field}")));
+        } else if let Some((name, _)) = line.split_once(" = ") {
+            section = name;
+            found.push(line.trim_end_matches(" {").to_owned());
+        }
+        is_for_tests = line == "#[cfg(test)]";
+    }
+    found
+}
+
+#[test]
+fn added_keys_are_pinned_with_their_sections() {
+    let source = "|added_keys! {|  A = \"a\" {|  #[cfg(test)]|  x: u8 => L,|  /// b = c|  y: u8 => L,|  }|}";
+    assert_eq!(added_keys(&source.replace('|', "\n")), ["A = \"a\"", "A.y: u8"]);
+}
+
 #[test]
 fn only_a_rename_that_changes_the_format_changes_the_names() {
     let names = |source: &str| serialized_names(&[source.replace('|', "\n")]);
@@ -140,7 +164,8 @@ fn only_a_rename_that_changes_the_format_changes_the_names() {
 fn no_serialized_name_disappears_and_a_new_one_has_a_level() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let sources = SOURCES.iter().flat_map(|path| read_sources(&root.join("../actors/core/src").join(path)));
-    let now = serialized_names(&sources.collect::<Vec<_>>());
+    let mut now = serialized_names(&sources.collect::<Vec<_>>());
+    now.extend(added_keys(&read_sources(&root.join("../actors/core/src/internal/added_keys.rs"))[0]));
     assert!(now.contains("Command.WatchdogArmed"), "the sources were not understood");
 
     let golden = root.join("golden/registry_names.txt");

@@ -5,6 +5,7 @@ use tasuki_config::{MOST_KEPT, form::FormDocument, rewrite, to_toml};
 use tasuki_core::{
     config::{ClusterConfig, RecoveryTarget, web_address},
     ids::GroupName,
+    internal::added_keys::{AddedKeys as _, GroupKeys},
     registry::{Command, Key, Refusal, State},
 };
 
@@ -46,6 +47,7 @@ fn renamed(state: &State, old: &GroupName, new: &GroupName) -> Result<(ClusterCo
         return Err(AppError::Invalid(format!("{old} cannot be renamed: no [[group]] section defines it")));
     };
     config.groups.insert(new.clone(), group);
+    GroupKeys::of(&config, old.as_str()).store(&mut config.types, new.as_str());
     for (name, monitor) in &mut config.monitors {
         // In the file, a target that names both means the group.
         if monitor.recovery.target == RecoveryTarget::Resource(new.as_str().into()) {

@@ -4,7 +4,10 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::{Arg, Command, CommandFactory as _};
 use tasuki_app::AppError;
-use tasuki_core::config::{ClusterConfig, ResourceKind};
+use tasuki_core::{
+    config::{ClusterConfig, ResourceKind},
+    internal::added_keys::user_types,
+};
 use tasuki_storage::json::Json;
 
 use super::{
@@ -93,13 +96,14 @@ fn names_in(config: &ClusterConfig, kind: Kind) -> Vec<String> {
     }
     let servers = || to_strings(config.servers.keys());
     let groups = || to_strings(config.groups.keys());
+    let types = || to_strings(user_types(&config.types).map(|(name, _)| name));
     let inside = || config.groups.values().flat_map(|group| &group.resources);
     let outside = || to_strings(config.resources.keys());
     let mut names = match kind {
         Kind::Server => servers(),
         Kind::Group => groups(),
         Kind::Resource => outside(),
-        Kind::Type => to_strings(config.types.keys()),
+        Kind::Type => types(),
         Kind::Pool => to_strings(config.pools.keys()),
         Kind::Volume => {
             let disk = |kind: &ResourceKind| matches!(kind, ResourceKind::MirrorDisk(_));
@@ -114,7 +118,7 @@ fn names_in(config: &ClusterConfig, kind: Kind) -> Vec<String> {
             to_strings(inside().map(|(name, _)| name)),
             outside(),
             to_strings(config.pools.keys()),
-            to_strings(config.types.keys()),
+            types(),
             to_strings(config.monitors.keys()),
         ]
         .concat(),

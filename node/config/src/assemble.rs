@@ -10,6 +10,7 @@ use tasuki_core::{
         StartDependency, StopDependency, TieBreak, Votes, mirror_monitors,
     },
     ids::{FenceName, GroupName, NetworkName, PoolName, ResourceName, ServerName},
+    internal::added_keys::AddedKeys as _,
     types::of_promoted,
 };
 use toml::Spanned;
@@ -93,8 +94,10 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     };
     let mut groups = BTreeMap::new();
     let mut spans = ScriptSpans::new();
+    let mut types = types::configs(&draft.types);
     for group in draft.groups {
-        let name = group.name.as_ref()?.get_ref().as_str().into();
+        let name = GroupName::from(group.name.as_ref()?.get_ref().as_str());
+        group.added.store(&mut types, name.as_str());
         groups.insert(name, assemble_group(group, &settings.networks, &mut spans)?);
     }
     let mut resources = BTreeMap::new();
@@ -115,7 +118,6 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     }
     monitors.extend(mirror_monitors(&groups, &monitors));
     let pools = draft.pools.into_iter().map(assemble_pool).collect::<Option<_>>()?;
-    let types = types::configs(&draft.types);
     Some((ClusterConfig { settings, servers, groups, types, pools, resources, monitors }, spans))
 }
 

@@ -10,6 +10,7 @@ use tasuki_core::{
         PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
         TypeConfig, TypedConfig, Value, Votes,
     },
+    internal::added_keys::GroupKeys,
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, Rank, ResourceType},
 };
@@ -182,6 +183,7 @@ pub(crate) struct HeartbeatDraft {
 pub(crate) struct GroupDraft {
     /// The values that need no span.
     pub(crate) config: GroupConfig,
+    pub(crate) added: GroupKeys,
     pub(crate) quorum_loss_span: Span,
     pub(crate) name: Option<Name>,
     pub(crate) servers: Vec<Name>,

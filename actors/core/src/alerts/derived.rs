@@ -8,7 +8,7 @@ use crate::{
     events::{ChangeEvent, Event, kinds as event},
     ids::{Revision, ServerName},
     incidents::local::Gap,
-    membership::{fencing::is_guarded, readiness},
+    membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
     postgresql::health::Health,
     reason::Reason,
     registry::{
@@ -200,7 +200,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             };
             emit("fence-failed", server, format!("server/{server}"), event);
         }
-        Key::Note(name) if name == readiness::ATTRIBUTE && state.level() >= Level::VERDICTS => {
+        Key::Note(name) if name == BLOCKED_PORTS.name() && state.level() >= Level::VERDICTS => {
             for server in state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up))
             {
                 let event = state.blocked_ports_event(server).ok_or_else(|| event::ports_are_open(server));

@@ -1,9 +1,12 @@
 //! The feature level of each stored field of a configuration.
 //!
-//! Every struct is listed with all its fields, so a new field does not compile until it has a level here.
+//! Every struct is listed with all its fields, so a new field does not compile until it has a level here. Most of these
+//! structs cannot gain one: their new keys, with their levels, are in [`added_keys`].
 
 use super::{rules::PlacementRules, *};
-use crate::{membership::adaptive_detect, registry::Level, timing::Timing, types::SYSTEMD};
+use crate::{
+    internal::added_keys, membership::adaptive_detect, registry::Level, timing::Timing, types::SYSTEMD,
+};
 
 /// Defines `level` for structs: the fields that are as old as their struct, then each other one with its level.
 macro_rules! levels {
@@ -26,7 +29,8 @@ macro_rules! covered_by_owner {
 
 levels! {
     ClusterConfig {
-        types pools;
+        pools;
+        types => added_keys::level(types),
         settings => settings.level(),
         servers => highest(servers.values(), ServerConfig::level),
         groups => highest(groups.values(), GroupConfig::level),

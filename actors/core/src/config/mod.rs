@@ -79,7 +79,7 @@ pub struct ClusterConfig {
     pub servers: BTreeMap<ServerName, ServerConfig>,
     /// The configured groups, without those generated for instances.
     pub groups: BTreeMap<GroupName, GroupConfig>,
-    /// User-defined resource types.
+    /// User-defined resource types. An entry whose name begins with `@` is no type, and must be kept as it is.
     #[serde(default)]
     pub types: BTreeMap<TypeName, TypeConfig>,
     /// Server pools, without `Free` and `Generic`.

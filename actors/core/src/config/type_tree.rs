@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     ids::TypeName,
+    internal::added_keys::user_types,
     types::{self, ALL_TYPES, AttributeKind, BuiltIn, CLUSTER, LOCAL, ResourceType, STATE_WORDS},
 };
 
@@ -125,7 +126,7 @@ impl TypeTree {
         };
         // A user-defined type shadows a built-in one that was added in a later version.
         let gives_way = |name: &TypeName| types::find(name.as_str()).is_some_and(ResourceType::gives_way);
-        for (name, config) in user {
+        for (name, config) in user_types(user) {
             if tree.types.contains_key(name) && !gives_way(name) {
                 wrong(name, TypeFault::BuiltIn);
                 continue;

@@ -47,7 +47,7 @@ pub struct Incidents {
     /// The health check that must pass to end a group's outage. Needs level 21.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) failed_checks: BTreeMap<GroupName, MonitorName>,
-    /// See [`State::events`](crate::registry::State::events). `State` is public and exhaustive, so it cannot have this field.
+    /// See [`State::events`](crate::registry::State::events). Snapshots have stored it here since level 24.
     #[serde(default, skip_serializing_if = "EventLog::is_empty")]
     pub(crate) events: EventLog,
 }

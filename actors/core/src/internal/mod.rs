@@ -1,5 +1,9 @@
 //! Items that are public only because Tasuki's other crates need them. **They are not offered to other programs**, and
 //! any release may change or remove them.
 
+pub mod added_commands;
+pub mod added_keys;
+pub mod added_state;
 pub mod first_start;
+pub(crate) mod json;
 pub mod mount_table;

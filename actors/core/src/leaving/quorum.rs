@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::is_stop_blocked;
 use crate::{
     ids::{RaftId, Revision, ServerName},
+    internal::added_commands::{AddedCommand, QUORUM_ENDS_WITH},
     membership::{
         fencing::is_withheld,
         view::{PeerView, View},
@@ -20,15 +21,11 @@ use crate::{
     },
 };
 
-/// The cluster attribute that names the member whose shutdown ends the quorum.
-pub(crate) const ATTRIBUTE: &str = "tasuki-quorum-ends-with";
-
 impl State {
     /// The member whose shutdown ends the quorum, while groups are stopped for that reason.
     #[must_use]
     pub fn quorum_ends_with(&self) -> Option<ServerName> {
-        let member = self.notes.get(ATTRIBUTE)?.value.cluster.as_deref()?;
-        (self.level() >= Level::QUORUM_SHUTDOWN).then(|| member.into())
+        QUORUM_ENDS_WITH.get(self, None).filter(|_| self.level() >= Level::QUORUM_SHUTDOWN)
     }
 
     /// The mode that placement follows. The end of the quorum stops the groups as a cluster shutdown does, but no server.
@@ -45,13 +42,12 @@ impl State {
 /// The command that sets [`State::quorum_ends_with`].
 #[must_use]
 pub fn set_quorum_ends_with(member: Option<&ServerName>) -> Command {
-    let value = member.map(ToString::to_string);
-    Command::Note { name: ATTRIBUTE.to_owned(), server: None, value, until_reboot: false }
+    AddedCommand::SetQuorumEndsWith { member: member.cloned() }.into()
 }
 
 /// The key of that record, for the read set of a decision (R12). `None` below its feature level.
 pub(crate) fn record_key(state: &State) -> Option<Key> {
-    (state.level() >= Level::QUORUM_SHUTDOWN).then(|| Key::Note(ATTRIBUTE.to_owned()))
+    (state.level() >= Level::QUORUM_SHUTDOWN).then(|| QUORUM_ENDS_WITH.key())
 }
 
 /// Whether the history shows that the record has been set or deleted after a revision.

@@ -11,11 +11,17 @@ use crate::{
     config::{ClusterSettings, HeartbeatPath, ResourceKind},
     events::{Event, kinds},
     ids::{NetworkName, ServerName, VolumeName},
+    internal::added_state::Entry,
     registry::{Command, Level, State},
 };
 
-/// The attribute in which each server publishes its blocked ports.
-pub(crate) const ATTRIBUTE: &str = "tasuki-blocked-ports";
+/// Each server publishes its blocked ports here.
+pub(crate) const BLOCKED_PORTS: Entry<Vec<BlockedPort>> = Entry::with_encoding(
+    "tasuki-blocked-ports",
+    Level::ROLES,
+    |ports| ports.iter().map(BlockedPort::encode).collect::<Vec<_>>().join(" "),
+    |text| Some(text.split_whitespace().filter_map(BlockedPort::decode).collect()),
+);
 /// The timeout of one connection. It covers one lost SYN.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(20);
@@ -37,7 +43,7 @@ pub struct PeerPort {
 
 /// A port to which a server cannot open a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct BlockedPort {
+pub(crate) struct BlockedPort {
     peer: ServerName,
     port: u16,
     networks: Vec<NetworkName>,
@@ -178,24 +184,16 @@ impl PortProbes {
     /// The command that publishes the results, if the registry has others.
     #[must_use]
     pub fn report(&self, state: &State, me: &ServerName) -> Option<Command> {
-        let blocked: Vec<String> = self.blocked().iter().map(BlockedPort::encode).collect();
-        let value = (!blocked.is_empty()).then(|| blocked.join(" "));
-        (state.level() >= Level::ROLES && value.as_deref() != state.published_ports(me)).then(|| {
-            Command::Note { name: ATTRIBUTE.to_owned(), server: Some(me.clone()), value, until_reboot: true }
-        })
+        let blocked = Some(self.blocked()).filter(|blocked| !blocked.is_empty());
+        BLOCKED_PORTS.update(state, Some(me), blocked.as_ref())
     }
 }
 
 impl State {
-    fn published_ports(&self, server: &ServerName) -> Option<&str> {
-        Some(&self.notes.get(ATTRIBUTE)?.value.servers.get(server)?.value)
-    }
-
     /// Empty for a server that is down.
     fn blocked_ports(&self, server: &ServerName) -> Vec<BlockedPort> {
-        let published =
-            self.published_ports(server).filter(|_| self.presence(server).is_some_and(|it| it.up));
-        published.into_iter().flat_map(str::split_whitespace).filter_map(BlockedPort::decode).collect()
+        let is_up = self.presence(server).is_some_and(|it| it.up);
+        BLOCKED_PORTS.get(self, Some(server)).filter(|_| is_up).unwrap_or_default()
     }
 
     /// Names the ports to which a server cannot connect.

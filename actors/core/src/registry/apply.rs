@@ -15,6 +15,7 @@ use crate::{
     events::{ChangeEvent, Event, kinds},
     ids::RaftId,
     incidents,
+    internal::added_commands::{AddedCommand, QUORUM_ENDS_WITH},
     planted::{self, Planted},
     reason::Reason,
     time::WallTime,
@@ -231,7 +232,10 @@ impl Change<'_> {
             Command::MonitorResume { monitor } => self.monitor_resume(monitor),
             Command::MonitorFail { monitor, server } => self.monitor_fail(monitor, server),
             Command::Note { name, server, value, until_reboot } => {
-                self.set_attribute(name, server.as_ref(), value.as_ref(), *until_reboot)
+                match AddedCommand::of(&proposal.command) {
+                    Some(added) => self.perform_added(added),
+                    None => self.set_attribute(name, server.as_ref(), value.as_ref(), *until_reboot),
+                }
             }
             Command::Alerts { command } => {
                 self.alerts(command, &proposal.author);
@@ -288,6 +292,14 @@ impl Change<'_> {
             }
             // The log's reader replaces `Whole` with the reassembled command, unless parts are missing.
             Command::Part { .. } | Command::Whole { .. } => Err(Refusal::NotWhole),
+        }
+    }
+
+    fn perform_added(&mut self, command: AddedCommand) -> Result<(), Refusal> {
+        match command {
+            AddedCommand::SetQuorumEndsWith { member } => {
+                self.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref())
+            }
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     },
     group::{isolation::units, notifications::heard_name},
     ids::{GroupName, ServerName},
+    internal::json::RESERVED_PREFIX,
 };
 
 /// One attribute of one server.
@@ -82,7 +83,7 @@ impl State {
     #[must_use]
     pub fn attributes_of(&self, server: &ServerName) -> BTreeMap<String, String> {
         let up = self.presence(server).is_some_and(|presence| presence.up);
-        let internal = [heard_name(""), units::ATTRIBUTE_PREFIX.to_owned()];
+        let internal = [heard_name(""), units::OBSTACLES.name().to_owned(), RESERVED_PREFIX.to_string()];
         let set = self.notes.iter().filter_map(|(name, item)| {
             let set = item.value.servers.get(server).filter(|set| up || !set.until_reboot)?;
             let shown = !internal.iter().any(|prefix| name.starts_with(prefix))

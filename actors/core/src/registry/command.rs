@@ -311,7 +311,8 @@ pub enum Command {
     MonitorResume { monitor: MonitorName },
     /// Simulates a failure of a monitor on one server. Needs level 5.
     MonitorFail { monitor: MonitorName, server: ServerName },
-    /// An agent sets or deletes an attribute for other instances. Needs level 6.
+    /// An agent sets or deletes an attribute for other instances. Needs level 6. Names that begin with `@` are reserved
+    /// for state and commands that this enum has no variant for.
     Note {
         name: String,
         /// The server that it belongs to; `None` for a cluster-wide attribute.

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     group::foreign_mounts::scanned_disk,
     ids::{GroupName, ResourceName, Revision, ServerName},
+    internal::added_state::Entry,
     types::{DISK, relies_on_watchdog},
 };
 
@@ -64,16 +65,19 @@ pub(crate) fn is_reported_up(entry: &GroupEntry, resource: &ResourceName) -> boo
     matches!(reported_state(entry, resource), Some(Online | Intermediate | Unknown))
 }
 
-/// The server attribute that lists the daemons which end with one resource, although others may use them.
-const UNDECLARED_DAEMONS: &str = "tasuki-undeclared-daemons";
-/// Keeps that attribute short.
+/// Each server lists here the daemons that end with one resource, although others may use them.
+const UNDECLARED_DAEMONS: Entry<String> =
+    Entry::with_encoding("tasuki-undeclared-daemons", Level::MAINTENANCE, String::clone, |text| {
+        Some(text.into())
+    });
+/// Keeps that list short.
 const MAX_LISTED_DAEMONS: usize = 3;
 
 impl State {
     /// As text for the status.
     #[must_use]
     pub fn undeclared_daemons(&self, server: &ServerName) -> Option<&str> {
-        Some(&self.notes.get(UNDECLARED_DAEMONS)?.value.servers.get(server)?.value)
+        UNDECLARED_DAEMONS.text(self, Some(server))
     }
 
     /// The command that brings [`Self::undeclared_daemons`] up to date, if it needs one.
@@ -86,10 +90,7 @@ impl State {
         let listed = found.iter().take(MAX_LISTED_DAEMONS);
         let listed = listed.map(|((_, resource), daemon)| format!("stopping {resource} kills {daemon:?}"));
         let value = listed.reduce(|all, next| format!("{all}, {next}"));
-        let is_due =
-            value.as_deref() != self.undeclared_daemons(server) && self.level() >= Level::MAINTENANCE;
-        let (name, server) = (UNDECLARED_DAEMONS.to_owned(), Some(server.clone()));
-        is_due.then_some(Command::Note { name, server, value, until_reboot: true })
+        UNDECLARED_DAEMONS.update(self, Some(server), value.as_ref())
     }
 
     /// A watchdog does not count, because a guard lets its machine be reset only for Tasuki's own mounts.

@@ -19,7 +19,7 @@ use super::{Command, Key, Refusal, State, keys::KeysCommand, mirror::VolumeComma
 use crate::{
     config::ClusterConfig,
     ids::{Revision, ServerName},
-    leaving::quorum,
+    internal::added_commands::AddedCommand,
     reason::Reason,
 };
 
@@ -74,8 +74,7 @@ fn of_command(command: &Command) -> Level {
         | Command::MonitorSuspend { .. }
         | Command::MonitorResume { .. }
         | Command::MonitorFail { .. } => Level::SET_ASIDE,
-        Command::Note { name, .. } if name == quorum::ATTRIBUTE => Level::QUORUM_SHUTDOWN,
-        Command::Note { .. } => Level::ROLES,
+        Command::Note { .. } => AddedCommand::level_of(command).unwrap_or(Level::ROLES),
         Command::Alerts { command: super::alerts::AlertCommand::Delivered { .. } } => Level::INCIDENTS,
         Command::Alerts { .. } => Level::SHARED,
         Command::JoinByKey { .. }

@@ -84,7 +84,7 @@ pub struct State {
     pub servers: BTreeMap<ServerName, ServerEntry>,
     /// The groups that operators wrote, and those generated from definitions.
     pub groups: BTreeMap<GroupName, GroupEntry>,
-    /// Resource types that users added.
+    /// As [`ClusterConfig::types`].
     #[serde(default)]
     pub types: BTreeMap<TypeName, Item<TypeConfig>>,
     /// Server pools, without `Free` and `Generic`.

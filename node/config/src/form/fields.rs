@@ -100,7 +100,9 @@ impl FormDocument<'_> {
             SectionKind::Fence => self.table_fields(fence::KEYS.iter(), Some(&fence::defaults())),
             SectionKind::Pool => self.table_fields(pool::KEYS.iter(), Some(&pool::defaults())),
             SectionKind::Group => {
-                without("resource", self.table_fields(group::KEYS.iter(), Some(&group::defaults())))
+                let mut fields = self.table_fields(group::KEYS.iter(), Some(&group::defaults()));
+                fields.extend(self.table_fields(group::ADDED_KEYS.iter(), Some(&Default::default())));
+                without("resource", fields)
             }
             SectionKind::Member | SectionKind::Resource => self.resource_fields(section_ref),
             SectionKind::Monitor => without("recovery", self.monitor_fields(section_ref)),

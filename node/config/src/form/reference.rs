@@ -24,7 +24,10 @@ pub fn reference_fields(module: &str) -> Vec<Field> {
         "exec" => exec_fields(),
         "fence" => rows(&fence::KEYS, Some(fence::defaults())),
         "floating_ip" => rows(&floating_ip::KEYS, Some(floating_ip::defaults())),
-        "group" => rows(&group::KEYS, Some(group::defaults())),
+        "group" => {
+            [rows(&group::KEYS, Some(group::defaults())), rows(&group::ADDED_KEYS, Some(Default::default()))]
+                .concat()
+        }
         "heartbeat" => rows(&heartbeat::KEYS, None),
         "metrics" => rows(&metrics::KEYS, Some(metrics::DEFAULTS)),
         "mirror_disk" => rows(&mirror_disk::KEYS, Some(mirror_disk::defaults())),

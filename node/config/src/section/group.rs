@@ -4,6 +4,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{Automatic, Exclusive, GroupConfig, Placement, QuorumLoss, Startup, rules},
+    internal::added_keys::GroupKeys,
     membership::lease::takeover::MAX_DELAY,
     registry::Level,
 };
@@ -77,6 +78,9 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
         .required("a section [[group.resource]] after this [[group]]"),
 ]);
 
+/// The keys that [`GroupConfig`] has no field for. They follow the others.
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(Vec::new);
+
 const DELAY: Codec<Duration> = Codec { input: Input::Time, read: failover_delay, write: TIME.write };
 
 pub(crate) fn defaults() -> GroupConfig {
@@ -91,8 +95,11 @@ fn dependency_lines(group: &GroupConfig) -> (String, String) {
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
     let mut config = defaults();
     table::read(&section, KEYS.iter(), &mut config);
+    let mut added = GroupKeys::default();
+    table::read(&section, ADDED_KEYS.iter(), &mut added);
     let mut draft = GroupDraft {
         config,
+        added,
         quorum_loss_span: section.value_span("on_quorum_loss"),
         name: section.string("name"),
         servers: servers(&section),

@@ -89,6 +89,7 @@ impl WebDraft {
         GroupDraft {
             // Without load, it does not affect the placement of other groups.
             config: GroupConfig { comment: WEB_COMMENT.to_owned(), load: 0, ..super::group::defaults() },
+            added: Default::default(),
             quorum_loss_span: span.clone(),
             name: Some(named(WEB_GROUP)),
             servers,

@@ -14,6 +14,7 @@ use tasuki_core::{
         type_tree::TypeTree,
     },
     ids::{MonitorName, ResourceName},
+    internal::added_keys::{AddedKeys as _, GroupKeys, user_types},
 };
 
 pub(crate) use toml_section::{Item, TomlSection};
@@ -61,7 +62,8 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     sections
         .extend(metrics.iter().map(|it| unnamed("[metrics]", &metrics::KEYS, it, Some(&metrics::DEFAULTS))));
     sections.extend(traces.iter().map(|it| unnamed("[traces]", &traces::KEYS, it, None)));
-    sections.extend(config.types.iter().map(|(name, config)| resource_type::write(name.as_str(), config)));
+    sections
+        .extend(user_types(&config.types).map(|(name, config)| resource_type::write(name.as_str(), config)));
     sections.extend(
         config
             .pools
@@ -69,7 +71,10 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
             .map(|(name, pool)| named("[[pool]]", name.as_str(), &pool::KEYS, pool, &pool::defaults())),
     );
     for (name, group) in &config.groups {
-        sections.push(named("[[group]]", name.as_str(), &group::KEYS, group, &group::defaults()));
+        let mut section = named("[[group]]", name.as_str(), &group::KEYS, group, &group::defaults());
+        let added = GroupKeys::of(config, name.as_str());
+        table::write(&mut section, group::ADDED_KEYS.iter(), &added, Some(&GroupKeys::default()));
+        sections.push(section);
         let members = group.resources.iter();
         sections.extend(
             members.map(|(name, member)| resource::member(name, member, &config.settings, &type_defaults)),

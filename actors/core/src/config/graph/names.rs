@@ -7,7 +7,8 @@ use std::{
 
 use crate::{
     config::{ClusterConfig, spelling::differ_by_case},
-    ids::{ResourceName, TypeName},
+    ids::ResourceName,
+    internal::added_keys::user_types,
     types::ALL_TYPES,
 };
 
@@ -81,7 +82,10 @@ pub fn name_problems(config: &ClusterConfig) -> Vec<NameProblem> {
     by_case(NameKind::Resource, once.into_iter().collect());
     // A user-defined type may have the name of a built-in type that was added later.
     let built_in = ALL_TYPES.iter().filter(|of| !of.facts.by_table).map(|of| of.name);
-    by_case(NameKind::Type, built_in.chain(config.types.keys().map(TypeName::as_str)).collect());
+    by_case(
+        NameKind::Type,
+        built_in.chain(user_types(&config.types).map(|(name, _)| name.as_str())).collect(),
+    );
     by_case(NameKind::Pool, config.pools.keys().map(|name| name.as_str()).collect());
     by_case(NameKind::Monitor, config.monitors.keys().map(|name| name.as_str()).collect());
     let mut count: BTreeMap<&ResourceName, usize> = BTreeMap::new();

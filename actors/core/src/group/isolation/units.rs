@@ -8,12 +8,18 @@ use std::{collections::BTreeMap, fmt};
 use crate::{
     config::ResourceKind,
     ids::{ResourceName, ServerName},
+    internal::added_state::Entry,
     registry::{Command, Level, State},
     types::{SYSTEMD, unit::Unit},
 };
 
-/// The start of the name of the server attribute that holds a resource's obstacle.
-pub(crate) const ATTRIBUTE_PREFIX: &str = "tasuki-freeze-obstacle-";
+/// Each server records here the obstacle of each resource.
+pub(crate) const OBSTACLES: Entry<FreezeObstacle> = Entry::with_encoding(
+    "tasuki-freeze-obstacle-",
+    Level::MAINTENANCE,
+    |obstacle| obstacle.word().to_owned(),
+    |word| FreezeObstacle::REPORTED.into_iter().find(|obstacle| obstacle.word() == word),
+);
 /// Programs that run a service outside their caller's cgroup.
 const CONTAINER_CLIENTS: [&str; 7] =
     ["ctr", "docker", "docker-compose", "nerdctl", "podman", "podman-compose", "virsh"];
@@ -120,8 +126,8 @@ impl State {
         resource: &ResourceName,
         kind: &ResourceKind,
     ) -> Option<FreezeObstacle> {
-        let word = is_decided_by_properties(kind).then(|| self.recorded_obstacle(server, resource))?;
-        let reported = FreezeObstacle::REPORTED.into_iter().find(|obstacle| Some(obstacle.word()) == word);
+        let reported =
+            is_decided_by_properties(kind).then(|| OBSTACLES.of(resource).get(self, Some(server)))?;
         reported.or((self.level() < Level::QUORUM_SHUTDOWN).then_some(FreezeObstacle::FeatureLevel))
     }
 
@@ -132,20 +138,9 @@ impl State {
         server: &ServerName,
         found: &BTreeMap<ResourceName, Option<FreezeObstacle>>,
     ) -> Option<Command> {
-        let mut words =
-            found.iter().map(|(resource, obstacle)| (resource, obstacle.map(FreezeObstacle::word)));
-        let (resource, word) =
-            words.find(|(resource, word)| self.recorded_obstacle(server, resource) != *word)?;
-        (self.level() >= Level::MAINTENANCE).then(|| Command::Note {
-            name: format!("{ATTRIBUTE_PREFIX}{resource}"),
-            server: Some(server.clone()),
-            value: word.map(str::to_owned),
-            until_reboot: true,
+        found.iter().find_map(|(resource, obstacle)| {
+            OBSTACLES.of(resource).update(self, Some(server), obstacle.as_ref())
         })
-    }
-
-    fn recorded_obstacle(&self, server: &ServerName, resource: &ResourceName) -> Option<&str> {
-        Some(&self.notes.get(&format!("{ATTRIBUTE_PREFIX}{resource}"))?.value.servers.get(server)?.value)
     }
 }
 
@@ -159,7 +154,7 @@ pub(super) fn is_unfit_to_freeze(
 ) -> bool {
     is_decided_by_properties(kind)
         && (state.level() < Level::QUORUM_SHUTDOWN
-            || owner.is_some_and(|owner| state.recorded_obstacle(owner, resource).is_some()))
+            || owner.is_some_and(|owner| OBSTACLES.of(resource).text(state, Some(owner)).is_some()))
 }
 
 fn is_decided_by_properties(kind: &ResourceKind) -> bool {

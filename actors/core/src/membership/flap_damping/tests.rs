@@ -52,9 +52,12 @@ fn a_server_whose_lease_ends_again_and_again_rests_longer_each_time() {
 #[test]
 fn a_server_declared_dead_is_damped_but_one_that_left_or_booted_is_not() {
     assert_eq!(pauses(&["1 up a", "1 lost a", "2 up a", "2 lost a", "3 up a"]), [10]);
-    assert_eq!(pauses(&["1 up a", "1 left a", "2 up a", "2 left a", "3 up a", "3 left a", "4 up a"]), []);
-    assert_eq!(pauses(&["1 up a", "2 up b", "3 up c", "4 up d"]), []);
-    assert_eq!(pauses(&["0 down a", "1 up a", "2 up a"]), [], "joining is no relapse");
+    assert_eq!(
+        pauses(&["1 up a", "1 left a", "2 up a", "2 left a", "3 up a", "3 left a", "4 up a"]),
+        [0_u64; 0]
+    );
+    assert_eq!(pauses(&["1 up a", "2 up b", "3 up c", "4 up d"]), [0_u64; 0]);
+    assert_eq!(pauses(&["0 down a", "1 up a", "2 up a"]), [0_u64; 0], "joining is no relapse");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use super::{Change, write::replace};
 use crate::{
     config::ClusterConfig,
     ids::{Lineage, MonitorName, ServerName},
+    internal::added_keys::{AddedKeys as _, GroupKeys},
     registry::{
         Author, Item, Key, Level, Refusal, level,
         state::{ConfigVersion, MonitorEntry, ServerEntry, VERSIONS_LIMIT, VERSIONS_RESOURCES_LIMIT},
@@ -82,6 +83,7 @@ impl Change<'_> {
         }
         self.withdraw_watchdog_reports(config);
         self.record_version(config, text, author);
+        self.touch_groups_with_changed_keys(config);
         self.set_catalogue(config);
         self.set_monitors(config);
         // A removed server leaves no object with a revision, so it counts as a change of the settings, from
@@ -145,6 +147,20 @@ impl Change<'_> {
                         ServerEntry { config: item, presence: None, fencing: None, standby: None },
                     );
                 }
+            }
+        }
+    }
+
+    /// A group's added keys are stored beside the group, but count as its configuration in a read set (R12).
+    fn touch_groups_with_changed_keys(&mut self, config: &ClusterConfig) {
+        let (next, at) = (self.state.revision.next(), self.at);
+        for name in config.groups.keys() {
+            let stored = GroupKeys::in_registry(&self.state.types, name.as_str());
+            if stored != GroupKeys::of(config, name.as_str())
+                && let Some(item) = self.state.groups.get_mut(name).and_then(|it| it.config.as_deref_mut())
+            {
+                (item.modified, item.at) = (next, at);
+                self.touch(Key::GroupConfig(name.clone()));
             }
         }
     }

@@ -3,6 +3,7 @@
 use super::Change;
 use crate::{
     ids::ServerName,
+    internal::added_state::Entry,
     postgresql::Record,
     registry::{
         Key, Level, Refusal,
@@ -37,6 +38,17 @@ impl Change<'_> {
         self.store_attribute(name, noted);
         self.delete_superseded_records(name);
         Ok(())
+    }
+
+    /// Does what the command of [`Entry::set`] does.
+    pub(super) fn set_entry<T>(
+        &mut self,
+        entry: &Entry<T>,
+        server: Option<&ServerName>,
+        value: Option<&T>,
+    ) -> Result<(), Refusal> {
+        let text = value.map(|value| entry.encode(value));
+        self.set_attribute(entry.name(), server, text.as_ref(), server.is_some())
     }
 
     /// Keeps only the newest record of a database, which is not the one just written if that arrived late.

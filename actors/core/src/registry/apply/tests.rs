@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod access;
+mod added;
 mod alerts;
 mod certified;
 mod claims;

@@ -8,7 +8,7 @@ use crate::{
     drill::record::DrillStep,
     events::{Event, kinds},
     ids::{PoolName, ServerName},
-    leaving::quorum,
+    internal::added_commands::AddedCommand,
     membership::adaptive_detect::DetectSetting,
     registry::{
         access::RevocationScope,
@@ -114,14 +114,12 @@ impl Command {
             }
             Self::MonitorResume { monitor } => kinds::monitor_resumed(monitor),
             Self::MonitorFail { monitor, server } => kinds::monitor_failure_simulated(monitor, server),
-            Self::Note { name, server: None, value, .. } if name == quorum::ATTRIBUTE => {
-                value.as_ref().map_or_else(kinds::quorum_restored, kinds::quorum_ending)
-            }
             Self::Note { name, server, value, .. } => {
                 let owner = server.as_ref().map_or("the cluster", ServerName::as_str);
-                match value {
-                    Some(value) => kinds::attribute_set(name, owner, value),
-                    None => kinds::attribute_deleted(name, owner),
+                match (AddedCommand::of(self), value) {
+                    (Some(added), _) => added.event(),
+                    (None, Some(value)) => kinds::attribute_set(name, owner, value),
+                    (None, None) => kinds::attribute_deleted(name, owner),
                 }
             }
             Self::SetMode { mode } => kinds::cluster_mode_set(ClusterModeLabel(*mode)),
@@ -195,6 +193,15 @@ impl Command {
             Self::Claim { command } => Event::text(command),
             Self::Part { number, .. } => Event::text(format_args!("part {number} of a large change")),
             Self::Whole { .. } => Event::text("a large change"),
+        }
+    }
+}
+
+impl AddedCommand {
+    fn event(&self) -> Event {
+        match self {
+            Self::SetQuorumEndsWith { member: Some(member) } => kinds::quorum_ending(member),
+            Self::SetQuorumEndsWith { member: None } => kinds::quorum_restored(),
         }
     }
 }

@@ -83,6 +83,9 @@ impl Level {
     /// A member whose shutdown ends the quorum has the groups stopped first. A server that has finished its shutdown
     /// does not keep the next boot from starting the cluster.
     pub const QUORUM_SHUTDOWN: Self = Self(30);
+
+    /// What only a newer version can read needs at least this level, so this version refuses it.
+    pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
 }
 
 /// The highest level that this version supports.

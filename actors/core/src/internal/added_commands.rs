@@ -1,0 +1,72 @@
+//! Where the registry's commands grow.
+//!
+//! [`Command`] is public and exhaustive, so it cannot gain a variant. A new command is an [`AddedCommand`], which
+//! travels in a [`Command::Note`] with a reserved name. It needs a new feature level like any other command, because a
+//! member with an older version would store it as an attribute.
+
+use serde::{Deserialize, Serialize};
+
+use super::{added_state::Entry, json::to_json};
+use crate::{
+    ids::ServerName,
+    registry::{Command, Level},
+};
+
+/// The name of the note whose value is an [`AddedCommand`] as JSON.
+const ENVELOPE: &str = "@command";
+
+/// The member whose shutdown ends the quorum.
+pub(crate) const QUORUM_ENDS_WITH: Entry<ServerName> =
+    Entry::with_encoding("tasuki-quorum-ends-with", Level::QUORUM_SHUTDOWN, ServerName::to_string, |name| {
+        Some(name.into())
+    });
+
+/// A change to the registry that [`Command`] has no variant for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum AddedCommand {
+    /// The leader records whose shutdown ends the quorum, or that the quorum is safe again (R56).
+    SetQuorumEndsWith { member: Option<ServerName> },
+}
+
+impl AddedCommand {
+    /// The added command that `command` carries. `None` also if only a newer version can read it.
+    #[must_use]
+    pub fn of(command: &Command) -> Option<Self> {
+        let Command::Note { name, server: None, value, .. } = command else { return None };
+        if name == QUORUM_ENDS_WITH.name() {
+            return Some(Self::SetQuorumEndsWith { member: value.as_deref().map(ServerName::from) });
+        }
+        serde_json::from_str(value.as_ref().filter(|_| name == ENVELOPE)?).ok()
+    }
+
+    /// The feature level that a [`Command::Note`] needs for what it carries. `None` for an ordinary attribute.
+    pub(crate) fn level_of(command: &Command) -> Option<Level> {
+        let Command::Note { name, .. } = command else { return None };
+        match Self::of(command) {
+            Some(Self::SetQuorumEndsWith { .. }) => Some(Level::QUORUM_SHUTDOWN),
+            None if name == QUORUM_ENDS_WITH.name() => Some(Level::QUORUM_SHUTDOWN),
+            None => (name == ENVELOPE).then_some(Level::UNKNOWN),
+        }
+    }
+
+    pub(crate) fn in_envelope(&self) -> Command {
+        Command::Note {
+            name: ENVELOPE.to_owned(),
+            server: None,
+            value: Some(to_json(self)),
+            until_reboot: false,
+        }
+    }
+}
+
+impl From<AddedCommand> for Command {
+    fn from(added: AddedCommand) -> Self {
+        match added {
+            // Members at level 30 know this command only as the attribute that it sets.
+            AddedCommand::SetQuorumEndsWith { member } => QUORUM_ENDS_WITH.set(None, member.as_ref()),
+            #[allow(unreachable_patterns, reason = "every later variant takes this arm")]
+            later => later.in_envelope(),
+        }
+    }
+}
