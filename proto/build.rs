@@ -1,15 +1,23 @@
 //! Compiles the `.proto` files without `protoc`, and keeps their descriptors for reflection.
 
-use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    env,
+    fmt::Write as _,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use prost::Message;
 use prost_build::{Config, Service, ServiceGenerator};
+use protox::prost_reflect::prost_types::FileDescriptorProto;
 use tonic_prost_build::FileDescriptorSet;
 
-/// The one field that was added to a message whose Rust struct was already public: its file, message and name. Programs
-/// construct that struct, so it lacks the field, and `internal::v1` has the file's complete messages. Add a new message
-/// instead of a second such field.
-const LATE_FIELD: (&str, &str, &str) = ("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks");
+/// The fields that were added to a message whose Rust struct was already public: file, message and name. Programs
+/// construct that struct, so it lacks the field, and `internal::v1` has the file's complete messages. No other file may
+/// use such a message. `node/rpc/src/wire.rs` selects the complete ones.
+const LATE_FIELDS: &[(&str, &str, &str)] =
+    &[("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks")];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from("proto");
@@ -26,16 +34,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("tasuki_descriptor.bin"), descriptors.encode_to_vec())?;
 
-    let (file, message, field) = LATE_FIELD;
-    let file = descriptors.file.iter_mut().find(|it| it.name() == file).ok_or(file)?;
-    let complete = FileDescriptorSet { file: vec![file.clone()] };
-    let message = file.message_type.iter_mut().find(|it| it.name() == message).ok_or(message)?;
-    message.field.retain(|it| it.name() != field);
-    fs::create_dir_all(out.join("internal"))?;
-    fs::write(out.join("internal/calls.rs"), generate_call_impls(&methods_of(&complete))?)?;
-    Config::new().out_dir(out.join("internal")).compile_fds(complete)?;
-
-    fs::write(out.join("calls.rs"), generate_call_impls(&methods_of(&descriptors))?)?;
+    generate_complete_messages(&descriptors, &out.join("internal"))?;
+    for &(file, message, field) in LATE_FIELDS {
+        let file = descriptors.file.iter_mut().find(|it| it.name() == file).ok_or(file)?;
+        let message = file.message_type.iter_mut().find(|it| it.name() == message).ok_or(message)?;
+        message.field.retain(|it| it.name() != field);
+    }
+    fs::write(out.join("calls.rs"), generate_call_impls(&methods_of(&descriptors.file))?)?;
     Config::new()
         .service_generator(Box::new(Services))
         // The calls between servers carry large bodies: shared, not copied.
@@ -44,6 +49,26 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         )
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Generates the files that have a late field. They refer to the public messages of all other files.
+fn generate_complete_messages(
+    descriptors: &FileDescriptorSet,
+    out: &Path,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let has_late_field =
+        |file: &&FileDescriptorProto| LATE_FIELDS.iter().any(|(name, ..)| *name == file.name());
+    let (complete, others): (Vec<_>, Vec<_>) = descriptors.file.iter().partition(has_late_field);
+    let mut config = Config::new();
+    for file in others.into_iter().filter(|file| file.package() == "tasuki.v1") {
+        let messages = file.message_type.iter().map(|message| message.name());
+        for name in messages.chain(file.enum_type.iter().map(|it| it.name())) {
+            config.extern_path(format!(".tasuki.v1.{name}"), format!("crate::v1::{name}"));
+        }
+    }
+    fs::create_dir_all(out)?;
+    fs::write(out.join("calls.rs"), generate_call_impls(&methods_of(complete))?)?;
+    Ok(config.out_dir(out).compile_fds(descriptors.clone())?)
 }
 
 /// Generates clients and server traits. The methods of a trait answer `UNIMPLEMENTED` by default, so that a service can
@@ -60,9 +85,9 @@ impl ServiceGenerator for Services {
 }
 
 /// The methods that take a single request.
-fn methods_of(descriptors: &FileDescriptorSet) -> Vec<Method> {
+fn methods_of<'a>(files: impl IntoIterator<Item = &'a FileDescriptorProto>) -> Vec<Method> {
     let mut methods = Vec::new();
-    for file in &descriptors.file {
+    for file in files {
         for service in &file.service {
             for method in service.method.iter().filter(|method| !method.client_streaming()) {
                 methods.push(Method {

@@ -11,8 +11,8 @@ use tasuki_core::{
 
 use super::{
     status::{
-        ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus, ServiceStatus,
-        count_verdicts,
+        ClusterReport, ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus,
+        ServiceStatus, count_verdicts,
     },
     wording::{say, term},
 };
@@ -53,6 +53,12 @@ pub fn health(status: &ClusterStatus) -> Health {
 
 #[must_use]
 pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health {
+    report_health(&ClusterReport::new(status.clone(), services.to_vec()))
+}
+
+#[must_use]
+pub fn report_health(report: &ClusterReport) -> Health {
+    let ClusterReport { status, services } = report;
     let mut found = Vec::new();
     if !status.confirmed {
         found.push((HealthLevel::Critical, status.survival.no_quorum()));

@@ -28,7 +28,7 @@ pub(super) async fn perform(context: &Context, nagios: bool) -> Result<ExitCode,
     };
     let out = context.out;
     let health = match &report {
-        Ok(report) => tasuki_render::health_with(&report.status, &report.services, out.json),
+        Ok(report) => tasuki_render::report_health(report, out.json),
         Err(why) => Health::only(HealthLevel::Critical, why.clone()),
     };
     match report {

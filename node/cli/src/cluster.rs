@@ -127,9 +127,9 @@ pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<Exit
         ClusterVerb::Certificate(arguments) => certificate::perform(context, arguments).await?,
         ClusterVerb::Status => {
             let report = context.connect().await?.cluster_report().await?;
-            context.out.show(&report, |it| {
-                tasuki_render::cluster_with(&it.status, &it.services, wall_now(), context.out.color)
-            })?;
+            context
+                .out
+                .show(&report, |it| tasuki_render::cluster_report(it, wall_now(), context.out.color))?;
         }
         ClusterVerb::Suspend => {
             let accepted = context.connect().await?.cluster_suspend().await?;

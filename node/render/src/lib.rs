@@ -19,8 +19,8 @@ use tasuki_app::{
     health::{Health, HealthLevel, level_of},
     monitors::{MonitorOnServer, MonitorStatus},
     status::{
-        ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus,
-        ServiceStatus, count_verdicts,
+        ClusterReport, ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState,
+        ServerStatus, ServiceStatus, count_verdicts,
     },
     wording::say,
 };
@@ -67,6 +67,13 @@ pub fn cluster_with(
     now: WallTime,
     color: bool,
 ) -> String {
+    cluster_report(&ClusterReport::new(status.clone(), verdicts.to_vec()), now, color)
+}
+
+/// Like [`cluster`], with all that the report adds to the status.
+#[must_use]
+pub fn cluster_report(report: &ClusterReport, now: WallTime, color: bool) -> String {
+    let status = &report.status;
     let (mode, style) = cluster_mode(status);
     let leader = match &status.leader {
         Some(leader) => format!("led by {leader} (term {})", status.term),
@@ -87,7 +94,7 @@ pub fn cluster_with(
     let survival = status.survival.sentence(status.confirmed);
     let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
     text.push_str(&format!("Can the cluster lose one more server? {}\n", style.paint(&survival, color)));
-    text.push_str(&services(verdicts, now, color));
+    text.push_str(&services(&report.services, now, color));
     text.push('\n');
     text.push_str(&servers(&status.servers, &status.seen_from, color));
     for warning in stored_text::warnings(&status.warnings) {
@@ -297,7 +304,14 @@ pub fn health(status: &ClusterStatus, for_json: bool) -> Health {
 /// Like [`health`], with the verdict on each service.
 #[must_use]
 pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus], for_json: bool) -> Health {
-    let mut status = status.clone();
+    report_health(&ClusterReport::new(status.clone(), services.to_vec()), for_json)
+}
+
+/// Like [`health`], with all that the report adds to the status.
+#[must_use]
+pub fn report_health(report: &ClusterReport, for_json: bool) -> Health {
+    let mut report = report.clone();
+    let status = &mut report.status;
     status.warnings = stored_text::warnings(&status.warnings);
     for group in &mut status.groups {
         let Some(reason) = group.reason.as_deref() else { continue };
@@ -308,7 +322,7 @@ pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus], for_json:
         };
         group.reason = Some(reworded);
     }
-    tasuki_app::health::health_with(&status, services)
+    tasuki_app::health::report_health(&report)
 }
 
 /// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.

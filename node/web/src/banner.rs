@@ -18,7 +18,7 @@ const MAX_PROBLEMS: usize = 30;
 
 pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
-    let health = tasuki_render::health_with(status, &seen.services, false);
+    let health = tasuki_render::report_health(&seen.report, false);
     let state = seen.app.applied();
     let (badge, answer) = verdict(status, &seen.services, health.level);
     // The list includes this server's own loss of quorum, which the registry lacks.

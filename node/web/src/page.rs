@@ -1,9 +1,11 @@
 //! The layout and widgets common to all pages. A state is always shown as a shape, a word and a colour.
 
+use std::ops::Deref;
+
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    status::{ClusterStatus, MemberKind, ServerStatus, ServiceStatus},
+    status::{ClusterReport, MemberKind, ServerStatus},
 };
 use tasuki_core::{
     config::instances::resource_of,
@@ -102,14 +104,20 @@ pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
 pub struct PageContext<'a> {
     pub app: &'a App,
     pub by: &'a Caller,
-    pub status: ClusterStatus,
-    pub services: Vec<ServiceStatus>,
+    pub report: ClusterReport,
+}
+
+impl Deref for PageContext<'_> {
+    type Target = ClusterReport;
+
+    fn deref(&self) -> &ClusterReport {
+        &self.report
+    }
 }
 
 impl<'a> PageContext<'a> {
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
-        let report = app.cluster_report(by).await?;
-        Ok(Self { app, by, status: report.status, services: report.services })
+        Ok(Self { app, by, report: app.cluster_report(by).await? })
     }
 
     /// Read these after the changes or alerts that they word, so that the newest have theirs.

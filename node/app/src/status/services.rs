@@ -13,7 +13,7 @@ use tasuki_core::{
 use super::{ClusterStatus, Survival, lacks_quorum};
 use crate::wording::{say, term, worded};
 
-/// The cluster's status, with the verdict on each service.
+/// The cluster's status, with the verdict on each service. [`ClusterStatus`] cannot gain a field, so the status grows here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClusterReport {
