@@ -1,41 +1,30 @@
 //! Idempotent requests. A caller may ask that a request for what is already so succeeds without a proposal.
 //! Every caller is told whether its request changed anything.
 
-use std::cell::Cell;
-
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{config::ClusterConfig, registry::State};
 
-use super::{App, AppError, config::Push};
-
-tokio::task_local! {
-    static REQUEST: RequestContext;
-}
-
-struct RequestContext {
-    idempotent: bool,
-    changed: Cell<Option<bool>>,
-}
+use super::{
+    App, AppError,
+    config::Push,
+    internal::request::{self, Options, Outcome},
+};
 
 /// Runs a request, and returns whether it changed anything; `None` if it only reads. A dry run reports what it
 /// would do.
 pub async fn tracked<T>(idempotent: bool, work: impl Future<Output = T>) -> (T, Option<bool>) {
-    let work = async {
-        let answer = work.await;
-        (answer, REQUEST.with(|request| request.changed.get()))
-    };
-    REQUEST.scope(RequestContext { idempotent, changed: Cell::new(None) }, work).await
+    let (answer, outcome) = request::run(Options { idempotent, ..request::options() }, work).await;
+    (answer, outcome.changed)
 }
 
 /// Whether the current request is idempotent.
 pub(crate) fn is_requested() -> bool {
-    REQUEST.try_with(|request| request.idempotent).unwrap_or(false)
+    request::options().idempotent
 }
 
 /// Records the outcome of one step. A request has changed something if any of its steps has.
 pub(crate) fn record(changed: bool) {
-    // The task-local is set only for gRPC calls.
-    let _ = REQUEST.try_with(|request| request.changed.set(request.changed.get().max(Some(changed))));
+    request::record(Outcome { changed: Some(changed), is_stale: false });
 }
 
 /// The reply to a request that `state` satisfies.

@@ -1,7 +1,8 @@
 //! Refuses a request whose forecast shows an outage or a missed aim, unless it is forced.
 //!
-//! A gRPC caller has to ask for the check, because programs written against earlier versions cannot force every
-//! request. A node's own shutdown does not pass through the service layer, so it is never checked.
+//! The command line asks for the check, unless a command opts out. Any other gRPC caller has to ask for the check, because
+//! programs written against earlier versions cannot force every request. A node's own shutdown does not pass through
+//! the service layer, so it is never checked.
 
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
@@ -15,6 +16,7 @@ use tasuki_core::{
 use super::{
     App, AppError, Caller, Role,
     error::{Exit, Problem},
+    internal::request::{self, Options},
     plan::picture,
     wording::{say, worded},
 };
@@ -27,17 +29,13 @@ pub const MAX_SHOWN: usize = 10;
 const REMEDY: &str =
     "`tasuki plan` and `tasuki explain GROUP` show the details; add --force to proceed anyway";
 
-tokio::task_local! {
-    static IS_CHECKED: bool;
-}
-
 /// Runs a request, which is refused for its hazards if `is_checked`.
 pub async fn checked<T>(is_checked: bool, work: impl Future<Output = T>) -> T {
-    IS_CHECKED.scope(is_checked, work).await
+    request::run(Options { checks_hazards: is_checked, ..request::options() }, work).await.0
 }
 
 fn is_checked() -> bool {
-    IS_CHECKED.try_with(|is_checked| *is_checked).unwrap_or(false)
+    request::options().checks_hazards
 }
 
 /// Passes a request that has no hazards.

@@ -38,6 +38,8 @@ pub mod impact;
 pub mod incidents;
 #[doc(hidden)]
 pub mod input;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod joins;
 pub mod keys;
 pub mod local;

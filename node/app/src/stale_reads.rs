@@ -2,7 +2,7 @@
 //! It corrects the state of its own groups: the guard has stopped or frozen them, but that could not be written
 //! to the registry.
 
-use std::{cell::Cell, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use tasuki_core::{
     config::{AtLeaseEnd, GroupConfig, QuorumLoss},
@@ -17,6 +17,7 @@ use tasuki_core::{
 
 use super::{
     App, AppError,
+    internal::request::{self, Options, Outcome},
     status::{current_report, lacks_quorum},
     wall_now,
 };
@@ -26,25 +27,11 @@ const STOPPED_DETAIL: &str = "stopped here, because the quorum was lost";
 /// The detail of a resource that is isolated.
 const FROZEN_DETAIL: &str = "frozen here, because the quorum was lost";
 
-tokio::task_local! {
-    static READ_CONTEXT: ReadContext;
-}
-
-/// The staleness context of one request.
-struct ReadContext {
-    /// The caller accepts a stale answer if there is no quorum.
-    accepts_stale: bool,
-    served_stale: Cell<bool>,
-}
-
 /// Runs a request, and returns whether its answer may be stale.
 pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, bool) {
-    let question = ReadContext { accepts_stale: takes_old, served_stale: Cell::new(false) };
-    let work = async {
-        let answer = work.await;
-        (answer, READ_CONTEXT.with(|question| question.served_stale.get()))
-    };
-    READ_CONTEXT.scope(question, work).await
+    let (answer, outcome) =
+        request::run(Options { accepts_stale: takes_old, ..request::options() }, work).await;
+    (answer, outcome.is_stale)
 }
 
 impl App {
@@ -54,8 +41,7 @@ impl App {
         if !lacks_quorum(&node) || state.settings.is_none() {
             return state;
         }
-        // The task-local is unset when a test calls this directly.
-        let _ = READ_CONTEXT.try_with(|question| question.served_stale.set(true));
+        request::record(Outcome { changed: None, is_stale: true });
         let since = node.lease_end.map_or(self.started, |end| {
             let ago = u64::try_from(node.now.since(end).as_millis()).unwrap_or_default();
             WallTime(wall_now().0.saturating_sub(ago))
@@ -65,9 +51,8 @@ impl App {
 
     /// A quorum read, for display. Falls back to this server's copy if the caller accepts stale answers.
     pub(super) async fn read(&self) -> Result<Arc<State>, AppError> {
-        let takes_old = READ_CONTEXT.try_with(|question| question.accepts_stale).unwrap_or(false);
         match self.node.read().await.map_err(AppError::from) {
-            Err(AppError::NoQuorum(_)) if takes_old => Ok(self.state_for_display()),
+            Err(AppError::NoQuorum(_)) if request::options().accepts_stale => Ok(self.state_for_display()),
             read => read.map(|state| self.redaction.redact(state)),
         }
     }

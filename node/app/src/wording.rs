@@ -1,15 +1,10 @@
-//! The [`Wording`] that the current request has asked for. It is a task-local, so a spawned task has the stable one.
-//! Whatever is stored, or written for programs, must not be built in it.
-
-use std::cell::Cell;
+//! The [`Wording`] that the current request has asked for. A spawned task has the stable one. Whatever is stored, or
+//! written for programs, must not be built in it.
 
 pub use tasuki_core::wording::{Worded, Wording, sentence};
 
+use crate::internal::request::{self, Options};
 pub use crate::say;
-
-tokio::task_local! {
-    static WORDING: Cell<Wording>;
-}
 
 /// [`sentence!`] in the current wording.
 #[macro_export]
@@ -18,22 +13,24 @@ macro_rules! say {
 }
 
 pub fn scope<F: Future>(wording: Wording, work: F) -> impl Future<Output = F::Output> {
-    WORDING.scope(wording.into(), work)
+    // Boxed, because each async wrapper would double the size of a page's future.
+    let work = Box::pin(work);
+    async move { request::run(Options { wording, ..request::options() }, work).await.0 }
 }
 
 pub fn sync_scope<T>(wording: Wording, work: impl FnOnce() -> T) -> T {
-    WORDING.sync_scope(wording.into(), work)
+    request::run_blocking(Options { wording, ..request::options() }, work)
 }
 
 /// The stable wording outside of a scope.
 #[must_use]
 pub fn current() -> Wording {
-    WORDING.try_with(Cell::get).unwrap_or_default()
+    request::options().wording
 }
 
 /// For a client whose node is older, and has answered in the stable wording.
 pub fn fall_back() {
-    let _ = WORDING.try_with(Cell::take);
+    request::set_options(Options { wording: Wording::Stable, ..request::options() });
 }
 
 #[must_use]

@@ -22,11 +22,9 @@ use futures::{
 use prost::Message as _;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    idempotent::tracked,
-    impact::checked,
-    stale_reads::answered,
+    internal::request::{self, Options, Outcome},
     wall_now,
-    wording::{self, Wording},
+    wording::Wording,
 };
 use tasuki_core::ids::{Fingerprint, Lineage, ServerName};
 use tasuki_identity::key_of;
@@ -284,13 +282,14 @@ pub(crate) fn wording_header(wording: Wording) -> Option<MetadataValue<Ascii>> {
     }
 }
 
-fn wording_of<T>(request: &Request<T>) -> Wording {
-    let is_asked = |wording: &Wording| wording_header(*wording).as_ref() == request.metadata().get(WORDING);
-    [Wording::English, Wording::Check].into_iter().find(is_asked).unwrap_or_default()
-}
-
-fn has_header<T>(request: &Request<T>, header: &str) -> bool {
-    request.metadata().contains_key(header)
+fn options_of(headers: &MetadataMap) -> Options {
+    let is_asked = |wording: &Wording| wording_header(*wording).as_ref() == headers.get(WORDING);
+    Options {
+        accepts_stale: headers.contains_key(TAKES_OLD),
+        idempotent: headers.contains_key(IDEMPOTENT),
+        checks_hazards: headers.contains_key(CHECK_IMPACT),
+        wording: [Wording::English, Wording::Check].into_iter().find(is_asked).unwrap_or_default(),
+    }
 }
 
 /// Whether the caller's certificate is due for renewal.
@@ -366,25 +365,21 @@ impl ApiService {
         let asked = move |request: Request<Bytes>| (by.clone(), peer.clone(), request.into_inner());
         match method {
             Method::One(act) | Method::Open(act) => {
-                let one = service_fn(move |request| {
-                    let takes_old = has_header(&request, TAKES_OLD);
-                    let idempotent = has_header(&request, IDEMPOTENT);
+                let one = service_fn(move |request: Request<Bytes>| {
+                    let options = options_of(request.metadata());
                     let renew = is_renewal_due(&head, &app);
-                    let checks_impact = has_header(&request, CHECK_IMPACT);
-                    let wording = wording_of(&request);
-                    let answer =
-                        wording::scope(wording, checked(checks_impact, act(app.clone(), asked(request))));
+                    let answer = act(app.clone(), asked(request));
                     async move {
-                        let ((answer, changed), old) = answered(takes_old, tracked(idempotent, answer)).await;
+                        let (answer, Outcome { changed, is_stale }) = request::run(options, answer).await;
                         let mut response = Response::new(answer?);
                         if let Some(changed) = changed {
                             let value = MetadataValue::from_static(if changed { "1" } else { "0" });
                             response.metadata_mut().insert(CHANGED, value);
                         }
-                        if let Some(value) = wording_header(wording) {
+                        if let Some(value) = wording_header(options.wording) {
                             response.metadata_mut().insert(WORDING, value);
                         }
-                        if old {
+                        if is_stale {
                             response.metadata_mut().insert(MAY_BE_OLD, MetadataValue::from_static("1"));
                         }
                         if renew {
