@@ -13,7 +13,8 @@ use tasuki::{config_builder, exit_log, mirror_process, wiring, witness};
 use tasuki_agents::{HEALTH_PORT_COMMAND, serve_health_port};
 use tasuki_app::shim;
 use tasuki_cli::{
-    args::{CommandLine, TopCommand},
+    args::{CommandLine, Options},
+    internal::Invocation,
     lab,
 };
 use tasuki_core::{registry::level::KNOWN, types::POSTGRESQL_AGENT};
@@ -59,28 +60,27 @@ fn main() -> ExitCode {
         _ => {}
     }
     let matches = CommandLine::command().version(VERSION.as_str()).get_matches_from(cli_args());
-    if let Some(code) = tasuki_cli::run_unlisted(&matches, config_builder::run) {
-        return code;
-    }
-    let CommandLine { options, word } = CommandLine::from_arg_matches(&matches)
-        .unwrap_or_else(|error| error.format(&mut CommandLine::command()).exit());
-    match word {
-        TopCommand::Noun(noun) => tasuki_cli::run_parsed(options, noun, &matches, config_builder::run),
-        TopCommand::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
-        TopCommand::Node(arguments) => {
+    let parsed =
+        Options::from_arg_matches(&matches).and_then(|options| Ok((options, Invocation::parse(&matches)?)));
+    let (options, invocation) =
+        parsed.unwrap_or_else(|error| error.format(&mut CommandLine::command()).exit());
+    match invocation {
+        Invocation::Admin(command) => command.run(options, config_builder::run),
+        Invocation::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
+        Invocation::Node(arguments) => {
             let _until_all_is_written = log_to_stderr();
             wiring::run(
                 &options.data,
                 &tasuki_cli::guard::runtime_dir(&options.data, arguments.run.as_deref()),
             )
         }
-        TopCommand::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
-        TopCommand::Lab(_) if !cfg!(feature = "lab") => {
+        Invocation::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
+        Invocation::Lab(_) if !cfg!(feature = "lab") => {
             eprintln!("this program was built without the feature `lab`; build it with the default features");
             ExitCode::FAILURE
         }
-        TopCommand::Lab(arguments) => lab::run(&options, arguments),
-        TopCommand::Witness(arguments) => {
+        Invocation::Lab(arguments) => lab::run(&options, arguments),
+        Invocation::Witness(arguments) => {
             let _until_all_is_written = arguments.verb.is_none().then(log_to_stderr);
             tasuki_cli::witness::run(&options, arguments, witness::run)
         }

@@ -1,15 +1,16 @@
-//! Replicated PostgreSQL databases in the status, and the checkpoint before their switchover.
+//! Replicated PostgreSQL databases: their part of the status, an operator's requests, and the checkpoint before a switchover.
 
 use std::time::Duration;
 
+use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    postgresql::record::checkpoint_name,
+    postgresql::record::{Request, checkpoint_name},
     registry::{Command, Level, State, postgresql::Database},
 };
 use tokio::time::timeout;
 
-use super::{App, Caller, status, wall_after, wording::say};
+use super::{App, AppError, Caller, Role, internal::database, status, wall_after, wording::say};
 
 /// The code of a primary that does not commit.
 pub(crate) const OBSTRUCTED: &str = "TSK-1968";
@@ -65,6 +66,63 @@ pub(crate) fn instance_status(state: &State, resource: &str, server: &ServerName
 }
 
 impl App {
+    /// Allows the promotion of a replica that may lack commits. `accept_loss` must come from the operator.
+    ///
+    /// # Errors
+    /// Not allowed, no such database or replica, the loss is not accepted, there is a primary, no quorum.
+    pub async fn postgresql_promote(
+        &self,
+        by: &Caller,
+        resource: ResourceName,
+        server: ServerName,
+        accept_loss: bool,
+    ) -> Result<Accepted, AppError> {
+        self.read_database(by, &resource).await?.check_promotion(&server, accept_loss)?;
+        self.ask_replica(by, &resource, server, Request::Promote).await
+    }
+
+    /// Has a standby replace its data with a copy of the primary's.
+    ///
+    /// # Errors
+    /// Not allowed, no such database or replica, no primary on another server, no quorum.
+    pub async fn postgresql_rebuild(
+        &self,
+        by: &Caller,
+        resource: ResourceName,
+        server: ServerName,
+    ) -> Result<Accepted, AppError> {
+        self.read_database(by, &resource).await?.check_rebuild(&server)?;
+        self.ask_replica(by, &resource, server, Request::Rebuild).await
+    }
+
+    async fn read_database(
+        &self,
+        by: &Caller,
+        resource: &ResourceName,
+    ) -> Result<database::Database, AppError> {
+        by.must_be(Role::Operator)?;
+        let state = self.node.read().await?;
+        database::Database::of(&state, &self.cluster_status(by).await?.groups, resource.as_str())
+    }
+
+    /// The replica's supervisor finds the request in an attribute, and deletes it.
+    async fn ask_replica(
+        &self,
+        by: &Caller,
+        resource: &ResourceName,
+        server: ServerName,
+        request: Request,
+    ) -> Result<Accepted, AppError> {
+        self.agent_note(
+            by,
+            Request::name(resource.as_str()),
+            Some(server),
+            Some(request.encode().into()),
+            true,
+        )
+        .await
+    }
+
     /// Lets the group's primaries write their buffers while they still serve. A failure only makes the switchover longer.
     pub(crate) async fn checkpoint_before_move(
         &self,

@@ -131,7 +131,7 @@ pub(super) async fn restore(
     })?;
     let (name, mut desired) = (file.display().to_string(), backup.state.desired_state());
     // With thousands of groups this exceeds the usual request timeout.
-    let client = context.connect().await?.patient().await?;
+    let client = context.connect().await?.patient().await?.unchecked();
     // R35: this cluster does not know which epochs the backup's cluster reached, nor whether the backup was
     // restored before.
     if client.cluster_status().await?.lineage.as_ref() != Some(&backup.origin.lineage) {

@@ -79,7 +79,7 @@ pub(super) async fn perform(context: &Context, verb: FenceVerb) -> Result<(), Ap
         }
         FenceVerb::Test { device } => return test(context, &client, device).await,
         FenceVerb::Now { server, yes } => {
-            let revision = client.fence_now(name(&server), yes).await?;
+            let revision = client.unchecked().fence_now(name(&server), yes).await?;
             (revision, server, "will be fenced; `tasuki fence status` shows the progress")
         }
         FenceVerb::Confirm { server, yes } => {

@@ -28,6 +28,8 @@ pub mod history;
 mod idempotent;
 mod import;
 mod incident;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 mod keys;
 pub mod lab;
 mod local;
@@ -70,15 +72,12 @@ use std::{
 use clap::{ArgMatches, FromArgMatches as _};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
-use tasuki_app::{
-    AppError,
-    error::Exit,
-    wording::{self, Wording},
-};
+use tasuki_app::{AppError, error::Exit};
 use tasuki_rpc::client::{Client, NodeEndpoint, ResponseFlags};
 
 use self::{
     args::{AdminCommand, Options},
+    internal::Admin,
     output::Output,
 };
 
@@ -104,8 +103,9 @@ impl Context {
         NodeEndpoint { data, address, identity }
     }
 
+    /// The client's requests are checked for hazards, unless a command opts out.
     async fn connect(&self) -> Result<Client, AppError> {
-        let client = self.target_node().connect().await?;
+        let client = self.target_node().connect().await?.checked_unless(false);
         Ok(client.taking_old(self.response_flags.clone()).idempotent(self.options.idempotent).worded())
     }
 
@@ -168,42 +168,13 @@ pub fn run_parsed(
     matches: &ArgMatches,
     builder: ConfigBuilder,
 ) -> ExitCode {
-    let shows_staleness = matches!(
-        noun,
-        AdminCommand::Status
-            | AdminCommand::Cluster(cluster::ClusterVerb::Status)
-            | AdminCommand::Group(group::GroupVerb::Status { .. })
-            | AdminCommand::Explain { .. }
-    );
-    run_command(options, builder, shows_staleness, async |context| {
-        wording::scope(wording_of(&noun, context.out.json), Box::pin(perform(context, noun, matches))).await
-    })
-}
-
-/// Programs also read a drill's report, and the output of the compatibility commands.
-fn wording_of(noun: &AdminCommand, json: bool) -> Wording {
-    match (noun, json) {
-        (AdminCommand::Check { .. }, true) => Wording::Check,
-        (AdminCommand::Drill(_) | AdminCommand::Faces(_) | AdminCommand::StandIn { .. }, _) | (_, true) => {
-            Wording::Stable
-        }
-        (_, false) => Wording::English,
-    }
+    Admin::listed(noun, matches).run(options, builder)
 }
 
 /// Runs a command that [`AdminCommand`] has no variant for. `None` if `matches` has another.
 #[must_use]
 pub fn run_unlisted(matches: &ArgMatches, builder: ConfigBuilder) -> Option<ExitCode> {
-    let options = || Options::from_arg_matches(matches).ok();
-    if let Some(verb) = matches.subcommand_matches("postgresql") {
-        return Some(run_command(options()?, builder, false, async |context| {
-            postgresql::perform(context, verb).await
-        }));
-    }
-    let (snapshot, options) = (mirror::snapshot::matches_in(matches)?, options()?);
-    Some(run_command(options, builder, false, async |context| {
-        mirror::snapshot::perform(context, snapshot).await
-    }))
+    Some(Admin::added(matches).ok()??.run(Options::from_arg_matches(matches).ok()?, builder))
 }
 
 fn run_command(
@@ -240,14 +211,14 @@ fn run_command(
     }
 }
 
-async fn perform(context: &Context, noun: AdminCommand, matches: &ArgMatches) -> Result<ExitCode, AppError> {
+async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppError> {
     match noun {
         AdminCommand::Cluster(verb) => return cluster::perform(context, verb).await,
         AdminCommand::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
         AdminCommand::Group(verb) => return group::perform(context, verb).await,
         AdminCommand::Resource(verb) => return resource::perform(context, verb).await,
         AdminCommand::Type(verb) => type_::perform(context, verb).await?,
-        AdminCommand::Pool(verb) => pool::perform(context, verb, pool::is_forced(matches)).await?,
+        AdminCommand::Pool(verb) => pool::perform(context, verb, false).await?,
         AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
         AdminCommand::Mirror(verb) if context.options.idempotent => {
             return idempotent::mirror(context, verb).await;

@@ -181,7 +181,7 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let areas = [("data".to_owned(), data_area), ("metadata".to_owned(), metadata_area)];
             let keys = areas.into_iter().chain(keys).collect();
             let (volume, group) = (VolumeName::new(volume), GroupName::new(group));
-            show_push(context, &client.mirror_create(volume, group, keys, edit.dry_run).await?)?;
+            show_push(context, &client.unchecked().mirror_create(volume, group, keys, edit.dry_run).await?)?;
         }
         MirrorVerb::Rebuild { volume, server, full, discard, wait } => {
             let volume = VolumeName::new(volume);

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Subcommand};
+use clap::{Arg, ArgAction, Args, Subcommand};
 use tasuki_app::{AppError, pools::PoolView};
 use tasuki_core::ids::PoolName;
 
@@ -64,12 +64,6 @@ pub enum PoolVerb {
 fn force_flag() -> Arg {
     let help = "Proceed even if the forecast shows an outage, or that the request would fail";
     Arg::new("force").long("force").action(ArgAction::SetTrue).help(help)
-}
-
-/// `matches` is the whole command line of a `tasuki pool` command.
-pub(super) fn is_forced(matches: &ArgMatches) -> bool {
-    let verb = matches.subcommand().and_then(|(_, noun)| noun.subcommand());
-    verb.is_some_and(|(_, verb)| matches!(verb.try_get_one("force"), Ok(Some(true))))
 }
 
 /// The settings of a pool.

@@ -213,8 +213,10 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
         ResourceVerb::Delete { name, force, edit } => {
             client.checked_unless(force).resource_delete(ResourceName::new(name), edit.dry_run).await?
         }
-        ResourceVerb::Enable { name } => client.resource_enable(ResourceName::new(name)).await?,
-        ResourceVerb::Disable { name } => client.resource_disable(ResourceName::new(name)).await?,
+        ResourceVerb::Enable { name } => client.unchecked().resource_enable(ResourceName::new(name)).await?,
+        ResourceVerb::Disable { name } => {
+            client.unchecked().resource_disable(ResourceName::new(name)).await?
+        }
         ResourceVerb::Start { name, on, force, wait } => {
             let (name, on) = (ResourceName::new(name), on.map(ServerName::new));
             return start(context, &client.checked_unless(force), name, on, wait).await;

@@ -194,7 +194,10 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
 async fn add(context: &Context, client: &Client, new: NewServerArgs) -> Result<(), AppError> {
     let NewServerArgs { name, at, domain, comment, expires, edit } = new;
     let at = at.into_iter().map(|one| (NetworkName::new(one.network), one.address.to_string())).collect();
-    let push = client.server_add(name.clone(), at, domain, comment.unwrap_or_default(), edit.dry_run).await?;
+    let push = client
+        .unchecked()
+        .server_add(name.clone(), at, domain, comment.unwrap_or_default(), edit.dry_run)
+        .await?;
     if edit.dry_run {
         return config::show_push(context, &push);
     }
@@ -221,7 +224,7 @@ async fn remove(
 ) -> Result<(), AppError> {
     let mut announced = false;
     loop {
-        match client.server_remove(ServerName::new(server.as_str()), stop, acknowledged).await? {
+        match client.unchecked().server_remove(ServerName::new(server.as_str()), stop, acknowledged).await? {
             Removal::Stopping(_) => {
                 if !announced {
                     context.out.say(&format!("{server} is moving its groups away and will then stop\n"));

@@ -146,7 +146,7 @@ async fn open(context: &Context, at: &[InterfaceArg], dry_run: bool) -> Result<(
     let origin = Origin::of(&shown);
     let text = rewrite(&Origin::unmark(&shown), &before, &after).unwrap_or_else(|| to_toml(&after));
     let text = origin.map_or_else(|| text.clone(), |origin| origin.mark(&text));
-    let push = client.config_push(text, "the opened configuration".to_owned(), dry_run).await?;
+    let push = client.unchecked().config_push(text, "the opened configuration".to_owned(), dry_run).await?;
     config::show_push(context, &push)?;
     if !dry_run {
         context.out.say("\nFor each other server:  tasuki server add NAME --at NETWORK=ADDRESS");

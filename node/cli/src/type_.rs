@@ -98,9 +98,11 @@ pub(super) async fn perform(context: &Context, verb: TypeVerb) -> Result<(), App
         TypeVerb::Add { name, base, attributes, file, edit } => {
             let attributes = attributes.into_iter().map(|new| new.0).collect();
             let (base, text) = (base.unwrap_or_default(), read_optional_file(file.as_deref())?);
-            client.type_add(name, base, attributes, text, edit.dry_run).await?
+            client.unchecked().type_add(name, base, attributes, text, edit.dry_run).await?
         }
-        TypeVerb::Delete { name, edit } => client.type_delete(TypeName::new(name), edit.dry_run).await?,
+        TypeVerb::Delete { name, edit } => {
+            client.unchecked().type_delete(TypeName::new(name), edit.dry_run).await?
+        }
         TypeVerb::List => return context.out.show(&client.type_list().await?, |types| list(types)),
         TypeVerb::Show { name } => {
             let shown = client.type_show(TypeName::new(name)).await?;

@@ -30,7 +30,7 @@ fn colour_diff(diff: &str, color: bool) -> String {
 
 pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Result<(), AppError> {
     let client = context.connect().await?;
-    let planned = client.config_rollback(Revision(revision), false).await?;
+    let planned = client.unchecked().config_rollback(Revision(revision), false).await?;
     if !yes {
         context.out.show(&planned, |planned| render_rollback(planned, context.out.color))?;
         return Err(AppError::Coded {
@@ -44,7 +44,7 @@ pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Res
         context.out.text(&render_rollback(&planned, context.out.color))?;
         context.out.text("")?;
     }
-    let done = client.config_rollback(Revision(revision), true).await?;
+    let done = client.unchecked().config_rollback(Revision(revision), true).await?;
     context.show_outcome(&done, |done| super::config::render_push(&done.push, context.out.color))
 }
 

@@ -68,13 +68,16 @@ pub(super) async fn perform(context: &Context, verb: VoteVerb) -> Result<(), App
             return context.out.show(&client.vote_check().await?, |files| check(files, context.out.color));
         }
         VoteVerb::Add { files, force, edit } => {
-            client.vote_add(absolute_paths(&files), force, edit.dry_run).await?
+            client.unchecked().vote_add(absolute_paths(&files), force, edit.dry_run).await?
         }
         VoteVerb::Remove { files, yes, edit } => {
-            client.vote_remove(absolute_paths(&files), yes, edit.dry_run).await?
+            client.unchecked().vote_remove(absolute_paths(&files), yes, edit.dry_run).await?
         }
         VoteVerb::Replace { old, new, force, edit } => {
-            client.vote_replace(absolute_path(&old), absolute_path(&new), force, edit.dry_run).await?
+            client
+                .unchecked()
+                .vote_replace(absolute_path(&old), absolute_path(&new), force, edit.dry_run)
+                .await?
         }
     };
     show_push(context, &push)

@@ -1,10 +1,8 @@
 //! `tasuki mirror snapshot [create] | list | export | delete | revert`
-//!
-//! It is no variant of [`MirrorVerb`](super::MirrorVerb), because other programs match on that.
 
 use std::process::ExitCode;
 
-use clap::{ArgMatches, Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Args, Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_app::{AppError, error::Exit, mirrors::SnapshotPart};
 use tasuki_core::ids::{GroupName, ServerName};
 
@@ -17,7 +15,7 @@ use crate::{
 /// Take, list, export and delete snapshots of a group's mirrored disks
 #[derive(Debug, Parser)]
 #[command(name = "snapshot", subcommand_negates_reqs = true, arg_required_else_help = true)]
-struct SnapshotArgs {
+pub(crate) struct SnapshotArgs {
     #[command(subcommand)]
     verb: Option<SnapshotVerb>,
     #[command(flatten)]
@@ -74,14 +72,7 @@ pub(super) fn command() -> Command {
     SnapshotArgs::command()
 }
 
-/// The part of a whole command line that follows `tasuki mirror snapshot`.
-pub(crate) fn matches_in(matches: &ArgMatches) -> Option<&ArgMatches> {
-    matches.subcommand().filter(|(noun, _)| *noun == "mirror")?.1.subcommand_matches("snapshot")
-}
-
-pub(crate) async fn perform(context: &Context, matches: &ArgMatches) -> Result<ExitCode, AppError> {
-    let arguments =
-        SnapshotArgs::from_arg_matches(matches).map_err(|error| AppError::Invalid(error.to_string()))?;
+pub(crate) async fn perform(context: &Context, arguments: SnapshotArgs) -> Result<ExitCode, AppError> {
     let verb = match (arguments.verb, arguments.create) {
         (Some(verb), None) => verb,
         (None, Some(create)) => SnapshotVerb::Create(create),

@@ -112,6 +112,12 @@ impl Client {
         Self { checks_impact: !force, ..self.clone() }
     }
 
+    /// A client whose requests are not checked for hazards, for a command that has no `--force` to accept them.
+    #[must_use]
+    pub fn unchecked(&self) -> Self {
+        self.checked_unless(true)
+    }
+
     /// Asks for sentences in the [current wording](wording::current), which falls back if the node is older.
     #[must_use]
     pub fn worded(self) -> Self {
@@ -121,6 +127,17 @@ impl Client {
     /// Makes a unary call, and converts the response to a domain type.
     pub(crate) async fn ask<Q: Call, A: OnWire<Q::Answer>>(&self, request: Q) -> Result<A, AppError> {
         A::from_wire(self.call(Request::new(request)).await?).map_err(malformed_response)
+    }
+
+    /// Like [`Client::ask`], but `None` if the node is of a version that does not know the call.
+    pub(crate) async fn ask_if_known<Q: Call, A: OnWire<Q::Answer>>(
+        &self,
+        request: Q,
+    ) -> Result<Option<A>, AppError> {
+        match self.call(Request::new(request)).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
+            answer => A::from_wire(answer?).map(Some).map_err(malformed_response),
+        }
     }
 
     /// Like [`Client::ask`], for a server that forwards a request on behalf of its caller.

@@ -39,6 +39,7 @@ mod mirror_replica;
 mod monitor;
 mod plan;
 mod pool;
+mod postgresql;
 mod profile;
 mod registry;
 mod resource;
@@ -90,6 +91,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     plan::serve,
     plan::serve_forecast,
     pool::serve,
+    postgresql::serve,
     profile::serve,
     registry::serve,
     registry::serve_watch,

@@ -5,14 +5,15 @@ use tasuki_app::{
     status::{ClusterReport, ServiceStatus},
 };
 use tasuki_core::verdict::{EvidenceKind, Verdict};
-use tasuki_proto::v1::{VerdictRequest, VerdictResponse};
-use tonic::{Code, Request};
 
 use super::{
     calls::HandlerTable,
     convert::{Malformed, OnWire},
 };
-use crate::client::{Client, malformed_response};
+use crate::{
+    client::Client,
+    wire::{VerdictRequest, VerdictResponse},
+};
 
 pub(super) fn serve(served: &mut HandlerTable) {
     served
@@ -25,12 +26,9 @@ impl Client {
     /// # Errors
     /// If the node returns an error or is unreachable.
     pub async fn cluster_report(&self) -> Result<ClusterReport, AppError> {
-        match self.call(Request::new(VerdictRequest {})).await {
-            Ok(answer) => OnWire::from_wire(answer).map_err(malformed_response),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(ClusterReport::new(self.cluster_status().await?, Vec::new()))
-            }
-            Err(status) => Err(status.into()),
+        match self.ask_if_known(VerdictRequest {}).await? {
+            Some(report) => Ok(report),
+            None => Ok(ClusterReport::new(self.cluster_status().await?, Vec::new())),
         }
     }
 }

@@ -143,7 +143,7 @@ async fn start(context: &Context, scope: &ServerScope) -> Result<(), AppError> {
         client.cluster_resume().await?;
     }
     for server in servers.iter().filter(|server| server.standby) {
-        match client.server_resume(server.name.clone(), String::new()).await {
+        match client.unchecked().server_resume(server.name.clone(), String::new()).await {
             Err(AppError::Refused(Refusal::NotOnStandby(_))) => {}
             resumed => {
                 resumed?;

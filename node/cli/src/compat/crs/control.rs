@@ -164,7 +164,7 @@ async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result
     let client = context.connect().await?;
     let (on, force) = (given.value("-n"), given.has("-f"));
     if given.has("-all") && does != InstanceAction::Relocate {
-        let acted = act_on_all(&client, does, on).await?;
+        let acted = act_on_all(&client.unchecked(), does, on).await?;
         return wait_and_report(context, &client, does, None, acted, on).await;
     }
     let (client, to) = (client.checked_unless(force), on.map(ServerName::new));
@@ -272,8 +272,11 @@ async fn enable(context: &Context, enabled: bool, args: &[String]) -> Result<(),
     let given = EDIT_SPEC.read(args)?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
-        let push =
-            if enabled { client.resource_enable(name).await? } else { client.resource_disable(name).await? };
+        let push = if enabled {
+            client.unchecked().resource_enable(name).await?
+        } else {
+            client.unchecked().resource_disable(name).await?
+        };
         show_push(context, &push)?;
     }
     Ok(())

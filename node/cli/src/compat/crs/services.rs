@@ -137,8 +137,8 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
         "enable" | "disable" => {
             for one in selected {
                 let push = match verb {
-                    "enable" => client.resource_enable(one.name).await?,
-                    _ => client.resource_disable(one.name).await?,
+                    "enable" => client.unchecked().resource_enable(one.name).await?,
+                    _ => client.unchecked().resource_disable(one.name).await?,
                 };
                 show_push(context, &push)?;
             }

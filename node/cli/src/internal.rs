@@ -1,0 +1,171 @@
+//! Items that are public only because Tasuki's other crates need them. **They are not offered to other programs**, and
+//! any release may change or remove them.
+//!
+//! This is also where the command line grows. [`TopCommand`], [`AdminCommand`] and the enums of their verbs are public
+//! and exhaustive, so they cannot gain a variant or a field. A new command or flag is attached to their definition with
+//! `#[command(subcommands = …)]` or `#[command(args = …)]`, and parsed into a variant of [`Action`].
+
+use std::process::ExitCode;
+
+use clap::{ArgMatches, FromArgMatches as _};
+use tasuki_app::{
+    AppError,
+    wording::{self, Wording},
+};
+
+use crate::{
+    ConfigBuilder, Context,
+    args::{AdminCommand, GuardArgs, LabArgs, NodeArgs, Options, TopCommand, WatchDatabaseArgs, WitnessArgs},
+    cluster::ClusterVerb,
+    group::GroupVerb,
+    mirror::snapshot::{self, SnapshotArgs},
+    pool::{self, PoolVerb},
+    postgresql::{self, PostgresqlArgs},
+    run_command,
+};
+
+/// A whole command line, without the options of every command.
+#[derive(Debug)]
+pub enum Invocation {
+    Admin(Admin),
+    Lab(LabArgs),
+    Witness(WitnessArgs),
+    WatchDatabase(WatchDatabaseArgs),
+    Guard(GuardArgs),
+    Node(NodeArgs),
+}
+
+impl Invocation {
+    /// # Errors
+    /// If `matches` is not of a [`CommandLine`](crate::args::CommandLine).
+    pub fn parse(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        if let Some(added) = Admin::added(matches)? {
+            return Ok(Self::Admin(added));
+        }
+        Ok(match TopCommand::from_arg_matches(matches)? {
+            TopCommand::Noun(command) => Self::Admin(Admin::listed(command, matches)),
+            TopCommand::Lab(arguments) => Self::Lab(arguments),
+            TopCommand::Witness(arguments) => Self::Witness(arguments),
+            TopCommand::WatchDatabase(arguments) => Self::WatchDatabase(arguments),
+            TopCommand::Guard(arguments) => Self::Guard(arguments),
+            TopCommand::Node(arguments) => Self::Node(arguments),
+        })
+    }
+}
+
+/// An administration command with all its flags.
+#[derive(Debug)]
+pub struct Admin(Action);
+
+#[derive(Debug)]
+enum Action {
+    /// A command whose variant has all its flags.
+    Listed(AdminCommand),
+    Pool {
+        verb: PoolVerb,
+        force: bool,
+    },
+    Postgresql(PostgresqlArgs),
+    MirrorSnapshot(SnapshotArgs),
+}
+
+impl Admin {
+    /// The command in `matches`, if [`AdminCommand`] has no variant for it.
+    pub(crate) fn added(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
+        let Some((noun, of_noun)) = matches.subcommand() else { return Ok(None) };
+        Ok(Some(Self(match (noun, of_noun.subcommand()) {
+            ("postgresql", _) => Action::Postgresql(PostgresqlArgs::from_arg_matches(of_noun)?),
+            ("mirror", Some(("snapshot", of_verb))) => {
+                Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
+            }
+            _ => return Ok(None),
+        })))
+    }
+
+    /// `command`, with the flags in `matches` that it has no field for.
+    pub(crate) fn listed(command: AdminCommand, matches: &ArgMatches) -> Self {
+        let verb = matches.subcommand().and_then(|(_, of_noun)| of_noun.subcommand());
+        let has_flag =
+            |flag| verb.is_some_and(|(_, of_verb)| matches!(of_verb.try_get_one(flag), Ok(Some(true))));
+        Self(match command {
+            AdminCommand::Pool(verb) => Action::Pool { verb, force: has_flag("force") },
+            command => Action::Listed(command),
+        })
+    }
+
+    /// Runs the command, and returns the exit code.
+    #[must_use]
+    pub fn run(self, options: Options, builder: ConfigBuilder) -> ExitCode {
+        let Self(action) = self;
+        run_command(options, builder, action.shows_staleness(), async |context| {
+            wording::scope(action.wording(context.out.json), action.perform(context)).await
+        })
+    }
+}
+
+impl Action {
+    /// Whether its output says by itself that no quorum has confirmed it.
+    fn shows_staleness(&self) -> bool {
+        matches!(
+            self,
+            Self::Listed(
+                AdminCommand::Status
+                    | AdminCommand::Cluster(ClusterVerb::Status)
+                    | AdminCommand::Group(GroupVerb::Status { .. })
+                    | AdminCommand::Explain { .. }
+            )
+        )
+    }
+
+    fn wording(&self, json: bool) -> Wording {
+        match self {
+            Self::Listed(AdminCommand::Check { .. }) if json => Wording::Check,
+            _ if json => Wording::Stable,
+            // Programs also read a drill's report, and the output of the compatibility commands.
+            Self::Listed(AdminCommand::Drill(_) | AdminCommand::Faces(_) | AdminCommand::StandIn { .. }) => {
+                Wording::Stable
+            }
+            Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
+            Self::Listed(_) | Self::Pool { .. } => Wording::English,
+        }
+    }
+
+    async fn perform(self, context: &Context) -> Result<ExitCode, AppError> {
+        match self {
+            Self::Listed(command) => Box::pin(crate::perform(context, command)).await,
+            Self::Pool { verb, force } => {
+                pool::perform(context, verb, force).await.map(|()| ExitCode::SUCCESS)
+            }
+            Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
+            Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::{args::CommandLine, mirror::MirrorVerb};
+
+    fn parse(line: &str) -> Action {
+        match Invocation::parse(&CommandLine::command().get_matches_from(line.split(' '))) {
+            Ok(Invocation::Admin(Admin(action))) => action,
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn added_commands_and_flags_are_parsed_beside_the_listed_ones() {
+        assert!(matches!(parse("tasuki postgresql status pg"), Action::Postgresql(_)));
+        assert!(matches!(parse("tasuki mirror snapshot db"), Action::MirrorSnapshot(_)));
+        assert!(matches!(parse("tasuki pool delete online --force"), Action::Pool { force: true, .. }));
+        assert!(matches!(parse("tasuki pool delete online"), Action::Pool { force: false, .. }));
+        let listed = parse("tasuki mirror status snapshot");
+        assert!(
+            matches!(listed, Action::Listed(AdminCommand::Mirror(MirrorVerb::Status { .. }))),
+            "{listed:?}"
+        );
+    }
+}
