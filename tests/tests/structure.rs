@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod error_pages;
+mod imports;
 mod manual;
 mod nothing_left_out;
 mod promises;

@@ -56,6 +56,14 @@ pub struct Timing {
     pub automatic: bool,
 }
 
+/// Heartbeats per quorum round. A round costs a call to every voter, while a round that is one heartbeat
+/// older only shortens the lease by that much (R1).
+pub const BEATS_A_ROUND: u32 = 2;
+
+/// The values that `detect = "auto"` chooses from, in milliseconds.
+pub(crate) const DETECT_STEPS_MS: [u64; 11] =
+    [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
+
 /// Linux slews a clock by at most one twelfth, so the fastest clock measures 2/11 more than the slowest.
 const MARGIN_SHARE: (u32, u32) = (2, 11);
 

@@ -1,10 +1,9 @@
 //! Lists, renews and revokes the certificates of clients and the keys of members. Every call is checked
 //! against the called server's copy of the registry.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+mod unlisted;
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::Accepted;
@@ -18,10 +17,8 @@ use tasuki_core::{
 };
 use tasuki_identity::key_sent;
 
+pub use self::unlisted::UnlistedClients;
 use super::{App, AppError, Caller, Role, fences::confirmation_required, wall_now};
-
-/// Bounds the unlisted certificates that are remembered, since any number of them can be issued.
-const MAX_UNLISTED_CERTIFICATES: usize = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -54,24 +51,6 @@ pub struct Certificate {
     /// The entry is a web manager password, not a certificate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub password: bool,
-}
-
-/// The name and role, by key, of clients that have called with an unlisted certificate since the node
-/// started.
-#[derive(Default)]
-pub struct UnlistedClients(Mutex<BTreeMap<Fingerprint, (String, Holds)>>);
-
-impl UnlistedClients {
-    fn snapshot(&self) -> BTreeMap<Fingerprint, (String, Holds)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn record(&self, key: Fingerprint, name: &str, role: Holds) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if seen.len() < MAX_UNLISTED_CERTIFICATES {
-            seen.entry(key).or_insert_with(|| (name.to_owned(), role));
-        }
-    }
 }
 
 impl App {
@@ -319,14 +298,5 @@ mod tests {
                 "{wrong}"
             );
         }
-    }
-
-    #[test]
-    fn no_more_than_some_are_remembered() {
-        let unlisted = UnlistedClients::default();
-        for number in 0..MAX_UNLISTED_CERTIFICATES * 2 {
-            unlisted.record(Fingerprint::new(format!("{number:064}")), "x", Holds::Viewer);
-        }
-        assert_eq!(unlisted.snapshot().len(), MAX_UNLISTED_CERTIFICATES);
     }
 }

@@ -20,12 +20,31 @@ use super::{
     App, AppError, Caller, Role,
     config::{Push, problem},
     error::Exit,
+    idempotent,
     pools::no_such_pool,
     resources::{ResourceError, no_such_resource},
     types::{build_type_tree, no_such_type},
 };
 
 impl App {
+    /// The reply to an idempotent edit, if the current configuration `has_it` already.
+    pub(crate) async fn already_configured(
+        &self,
+        dry_run: bool,
+        has_it: impl FnOnce(&ClusterConfig) -> bool,
+    ) -> Result<Option<Push>, AppError> {
+        if !idempotent::is_requested() {
+            return Ok(None);
+        }
+        let state = self.node.read().await?;
+        if !state.config().as_ref().is_some_and(has_it) {
+            return Ok(None);
+        }
+        idempotent::record(false);
+        let revision = state.versions.back().map(|version| version.revision).filter(|_| !dry_run);
+        Ok(Some(Push { revision, servers: Vec::new(), warnings: Vec::new(), consequences: Vec::new() }))
+    }
+
     /// Adds a resource outside every group.
     ///
     /// # Errors

@@ -1,9 +1,7 @@
 //! The member's side of `tasuki cluster join`.
 
-use std::net::IpAddr;
-
 use tasuki_core::{
-    config::{ClusterConfig, HeartbeatPath},
+    config::ClusterConfig,
     ids::{Incarnation, RaftId, ServerName},
     registry::{
         Author, Command, Level, Refusal, State,
@@ -15,6 +13,7 @@ use tasuki_core::{
 use tasuki_identity::{JoinGrant, Token, key_sent};
 
 use super::{App, AppError, bootstrap::Member, membership::MembershipError, secrets, wall_now};
+pub use crate::addresses::addresses_of;
 use crate::local::witness::WitnessError;
 
 /// The reply to a successful join.
@@ -44,9 +43,6 @@ pub struct JoinRequest {
     /// When it first asked, if it can accept a repeat of a lost reply.
     pub began: Option<WallTime>,
 }
-
-/// Limits concurrent joins: the call is unauthenticated, and each costs a quorum read.
-pub(super) const MAX_CONCURRENT_JOINS: usize = 4;
 
 impl App {
     /// Admits a server that presents a token. A registry command consumes the token, so it works once even if
@@ -124,26 +120,6 @@ fn join_refusal(refusal: Refusal) -> AppError {
         Refusal::StillUp(server) => MembershipError::Runs(server).into(),
         other => other.into(),
     }
-}
-
-/// A server's addresses in the order of the heartbeat paths, then its other ones.
-#[must_use]
-pub fn addresses_of(state: &State, server: &ServerName) -> Vec<IpAddr> {
-    let (Some(entry), Some(settings)) = (state.servers.get(server), state.settings.as_ref()) else {
-        return Vec::new();
-    };
-    let by_network = &entry.config.value.addresses;
-    let paths = settings.value.heartbeats.iter().filter_map(|path| match path {
-        HeartbeatPath::Lan { network } => by_network.get(network),
-        HeartbeatPath::Com { .. } | HeartbeatPath::Disk { .. } => None,
-    });
-    let mut addresses: Vec<IpAddr> = Vec::new();
-    for address in paths.chain(by_network.values()) {
-        if !addresses.contains(address) {
-            addresses.push(*address);
-        }
-    }
-    addresses
 }
 
 /// Every server that has joined.

@@ -10,6 +10,7 @@
 
 pub mod access;
 mod address_conflicts;
+mod addresses;
 pub mod agent_check;
 mod alert_subjects;
 pub mod alerts;
@@ -70,6 +71,7 @@ pub mod stack;
 pub mod stale_reads;
 pub mod status;
 pub mod support_bundle;
+mod time;
 pub mod times;
 pub mod trends;
 pub mod types;
@@ -86,12 +88,12 @@ use tasuki_core::{
     ids::Revision,
     reason::Reason,
     registry::{Author, Command, Key, Level, State},
-    time::WallTime,
     wall_clock::ClockSyncState,
 };
 pub use tasuki_system::clock::wall_now;
 use tokio::sync::{Semaphore, watch};
 
+use self::time::wall_after;
 pub use self::{
     caller::{BY_CERTIFICATE, Caller, Role},
     error::{AppError, Kind},
@@ -100,6 +102,8 @@ pub use self::{
 
 /// The maximum length of an operator's reason, in characters.
 const MAX_REASON_CHARS: usize = 200;
+/// Limits concurrent joins: the call is unauthenticated, and each costs a quorum read.
+const MAX_CONCURRENT_JOINS: usize = 4;
 /// How long a reply waits for this server to apply an accepted change.
 const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -138,7 +142,7 @@ impl App {
     ) -> Self {
         let (votes, mirrors, files, resources) = (None, None, None, None);
         let (machine, web, clock) = (None, None, None);
-        let (joins, started) = (Arc::new(Semaphore::new(joins::MAX_CONCURRENT_JOINS)), wall_now());
+        let (joins, started) = (Arc::new(Semaphore::new(MAX_CONCURRENT_JOINS)), wall_now());
         let (unlisted, stranded) = (Arc::default(), Arc::default());
         Self {
             node,
@@ -280,11 +284,6 @@ impl App {
         let _behind = tokio::time::timeout(LOCAL_APPLY_TIMEOUT, applied).await;
         Ok(accepted)
     }
-}
-
-/// The wall-clock time after `span`.
-fn wall_after(span: Duration) -> WallTime {
-    WallTime(wall_now().0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
 }
 
 // Former names.

@@ -12,19 +12,11 @@ mod requests;
 mod snapshots;
 mod status;
 
-use std::collections::BTreeMap;
-
-use async_trait::async_trait;
-use tasuki_actors::ohas::mirrors::{MirrorError, MirrorView, MirrorsHandle};
+use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::{GroupConfig, MirrorDiskConfig, ResourceKind},
     ids::{Epoch, Generation, GroupName, ResourceName, ServerName, VolumeName},
-    mirror::{
-        Colour, DiskState, LinkState, Role as CopyRole,
-        report::{ReplicaReport, SnapshotCall},
-        state::ResyncRequest,
-        verification::bounded,
-    },
+    mirror::{Colour, DiskState, LinkState, Role as CopyRole, verification::bounded},
     registry::{Level, State},
 };
 
@@ -42,95 +34,7 @@ pub use self::{
     },
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
-
-/// This server's mirrored volumes. Outside tests, always a [`MirrorsHandle`].
-#[async_trait]
-pub trait Mirrors: Send + Sync + 'static {
-    /// Every local replica.
-    fn list(&self) -> Vec<MirrorView>;
-    /// Sends a request to a volume that is open here.
-    fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError>;
-    /// Cancels a running rebuild or verification.
-    fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError>;
-    /// The extents that other replicas are known to lack: offsets and lengths in bytes.
-    fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError>;
-    /// Brings [`Self::lacks`] up to date.
-    async fn refresh_lacks(&self, _volume: &VolumeName) {}
-    /// Whether the local replica and another server's have diverged (split brain).
-    fn is_apart(&self, volume: &VolumeName, server: &ServerName) -> bool {
-        let link = |copy: MirrorView| {
-            let path = copy.path.filter(|_| copy.volume == *volume)?;
-            path.peers.into_iter().find(|peer| peer.server == *server).map(|peer| peer.link)
-        };
-        self.list().into_iter().any(|copy| link(copy) == Some(LinkState::Diverged))
-    }
-    /// Starts comparing the replicas. It changes nothing, whatever `repair` is.
-    fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError>;
-    /// Starts comparing the replicas, and overwriting the blocks that differ with those of `from`, which is
-    /// this server or `peer`.
-    fn repair(&self, volume: &VolumeName, _peer: &ServerName, _from: &ServerName) -> Result<(), MirrorError> {
-        Err(MirrorError::NotPrimary(volume.clone()))
-    }
-    /// Puts the local replica back in use after its failed disk was repaired.
-    async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError>;
-    /// Grows the volume to the size that the data areas allow.
-    async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError>;
-    /// The local replica's latency, snapshots and growth.
-    fn report(&self, _volume: &VolumeName) -> Option<ReplicaReport> {
-        None
-    }
-    /// Takes, exports or deletes a snapshot of the local replica.
-    async fn snapshot(&self, volume: &VolumeName, _call: SnapshotCall) -> Result<(), MirrorError> {
-        Err(MirrorError::NoSuchVolume(volume.clone()))
-    }
-}
-
-#[async_trait]
-impl Mirrors for MirrorsHandle {
-    fn list(&self) -> Vec<MirrorView> {
-        Self::list(self)
-    }
-
-    fn wish(&self, volume: &VolumeName, request: ResyncRequest) -> Result<(), MirrorError> {
-        Self::wish(self, volume, request)
-    }
-
-    fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        Self::stop(self, volume)
-    }
-
-    fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError> {
-        Self::lacks(self, volume)
-    }
-
-    async fn refresh_lacks(&self, volume: &VolumeName) {
-        Self::refresh_lacks(self, volume).await;
-    }
-
-    fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {
-        Self::verify(self, volume, peer, repair)
-    }
-
-    fn repair(&self, volume: &VolumeName, peer: &ServerName, from: &ServerName) -> Result<(), MirrorError> {
-        Self::repair(self, volume, peer, from)
-    }
-
-    async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        Self::mend(self, volume).await
-    }
-
-    async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
-        Self::resize(self, volume).await
-    }
-
-    fn report(&self, volume: &VolumeName) -> Option<ReplicaReport> {
-        Self::report(self, volume)
-    }
-
-    async fn snapshot(&self, volume: &VolumeName, call: SnapshotCall) -> Result<(), MirrorError> {
-        Self::snapshot(self, volume, call).await
-    }
-}
+pub use crate::ports::mirrors::Mirrors;
 
 impl App {
     /// The status of one mirrored disk or all, from the servers that keep the replicas.
@@ -347,11 +251,6 @@ fn known_differences(state: &State, volume: &VolumeName, primary: Option<&LocalR
     }
     let report = primary.and_then(|primary| primary.verified.as_ref()).filter(|report| !report.repaired);
     report.map(|report| bounded(&report.different)).unwrap_or_default()
-}
-
-/// The disks whose replicas the registry knows to differ, with their groups.
-pub(crate) fn differing_disks(state: &State) -> impl Iterator<Item = (&VolumeName, &GroupName)> {
-    state.differing_volumes().map(|(name, volume)| (name, &volume.group))
 }
 
 /// A replica's link state: the primary's view of it if there is one, otherwise the worst of its own links.

@@ -2,15 +2,14 @@
 
 mod redundancy;
 mod restart;
+mod snapshot;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     config::ClusterConfig,
     ids::{GroupName, NetworkName, ServerName},
-    membership::view::{GossipState, PathState, View},
     placement::{
         forecast::{
             self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption, StepKind,
@@ -24,12 +23,11 @@ use tasuki_core::{
 use tasuki_storage::json::Json;
 
 pub use self::restart::restart;
+pub use self::snapshot::{broken, picture};
 use super::{
     App, AppError, Caller, Role,
     config::parse_change,
     error::Exit,
-    mirrors::differing_disks,
-    status::{self, ServerState},
     wording::{self, say, worded},
 };
 
@@ -267,7 +265,8 @@ fn describe_leftovers(
 
 /// Names the disks with known differences whose group changes to the other replica.
 fn describe_differences(state: &State, interruptions: &[Interruption]) -> Vec<String> {
-    let moved = differing_disks(state).filter_map(|(disk, group)| {
+    let moved = state.differing_volumes().filter_map(|(disk, volume)| {
+        let group = &volume.group;
         let moves = interruptions.iter().find(|one| one.group == *group && one.from != one.to)?;
         let to = moves.to.as_ref()?;
         Some(say!(
@@ -416,50 +415,6 @@ impl App {
         let state = super::secrets::hidden(&*self.read().await?);
         Ok(picture(&state, &self.node.view(), &self.node.status()))
     }
-}
-
-/// Builds a forecast's snapshot from one server's view.
-#[must_use]
-pub fn picture(state: &State, view: &View, node: &NodeStatus) -> ClusterSnapshot {
-    let mut snapshot = ClusterSnapshot::of(State {
-        history: Default::default(),
-        versions: Default::default(),
-        tokens: Default::default(),
-        ..state.clone().without_events()
-    });
-    snapshot.fit.retain(|server| view.peers.get(server).is_none_or(|p| p.gossip != GossipState::Dead));
-    snapshot.at = super::wall_now();
-    snapshot.voters = node.raft.voters.iter().cloned().collect();
-    let silent = status::servers(state, view, node, true).into_iter().filter(|server| {
-        let there = status::is_responsive(server);
-        !there && !matches!(server.state, ServerState::NotJoined | ServerState::Down)
-    });
-    snapshot.unheard =
-        silent.map(|server| server.name).filter(|name| snapshot.voters.contains(name)).collect();
-    snapshot.no_tie_break = status::tie_break(state, node).is_none();
-    snapshot
-}
-
-/// The links that are down, as inferred by one server: its own on a network where it hears no peer, otherwise
-/// those of the silent peers.
-#[must_use]
-pub fn broken(here: &ServerName, view: &View) -> BTreeSet<(ServerName, NetworkName)> {
-    let paths = view.peers.iter().filter(|(_, peer)| peer.gossip != GossipState::Dead);
-    let paths: Vec<_> = paths
-        .flat_map(|(peer, seen)| seen.paths.iter().map(move |(network, path)| (peer, network, path.state)))
-        .collect();
-    let mut broken = BTreeSet::new();
-    let networks: BTreeSet<&NetworkName> = paths.iter().map(|(_, network, _)| *network).collect();
-    for network in networks {
-        let on = || paths.iter().filter(|(_, n, _)| *n == network);
-        if on().all(|(.., state)| *state == PathState::Error) {
-            broken.insert((here.clone(), network.clone()));
-        } else {
-            let silent = on().filter(|(.., state)| *state == PathState::Error);
-            broken.extend(silent.map(|(peer, ..)| ((*peer).clone(), network.clone())));
-        }
-    }
-    broken
 }
 
 // Former names.

@@ -1,6 +1,12 @@
 //! The traits through which the service layer reaches the rest of the program. Tests replace them with
 //! in-memory fakes.
 
+pub(crate) mod clocks;
+pub(crate) mod guard;
+pub(crate) mod logs;
+pub(crate) mod mirrors;
+pub(crate) mod votes;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

@@ -8,15 +8,7 @@ use tasuki_core::{ids::ServerName, time::WallTime};
 
 use super::{App, AppError, Caller, Role};
 use crate::local::registry::{StackResource, stack};
-
-/// The guard's report on itself and on the nodes that it has started.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GuardInfo {
-    /// The guard's start time.
-    pub since: WallTime,
-    /// The number of nodes that it has started; 0 if an older guard does not report it.
-    pub nodes: u32,
-}
+pub use crate::ports::guard::GuardInfo;
 
 /// One component.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

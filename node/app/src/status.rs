@@ -17,7 +17,6 @@ use tasuki_core::{
 };
 
 use super::{
-    mirrors::differing_disks,
     monitors::{self, MonitorStatus},
     plan, wall_now,
     wording::{self, Wording, say, worded},
@@ -363,7 +362,7 @@ fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
 
 /// One warning for each mirrored disk whose replicas are known to differ.
 fn difference_warnings(state: &State) -> impl Iterator<Item = String> {
-    differing_disks(state).map(|(disk, _)| {
+    state.differing_volumes().map(|(disk, _)| {
         say!("TSK-1911: the replicas of {disk} differ; see `tasuki mirror status {disk}`", disk)
     })
 }

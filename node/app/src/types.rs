@@ -1,5 +1,7 @@
 //! Resource types, as the front ends show them.
 
+mod attribute;
+
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{
@@ -11,6 +13,7 @@ use tasuki_core::{
     types::{AttributeKind, OcfAgent},
 };
 
+pub use self::attribute::AttributeView;
 use super::{
     App, AppError, Caller, Role,
     resources::{ResourceError, nearest},
@@ -28,23 +31,6 @@ pub struct TypeView {
     pub attributes: Vec<AttributeView>,
     /// The resources of this type by name; none in a list of types.
     pub resources: Vec<ResourceName>,
-}
-
-/// One attribute of a type.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AttributeView {
-    pub name: String,
-    /// The name or a description of its value type.
-    pub kind: String,
-    /// Its value where a resource gives none.
-    pub default: Option<String>,
-    /// A resource must give it.
-    pub required: bool,
-    pub min: Option<String>,
-    pub max: Option<String>,
-    /// The type that defined it, or set its current default.
-    pub from: TypeName,
-    pub comment: String,
 }
 
 impl App {

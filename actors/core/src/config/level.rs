@@ -3,9 +3,14 @@
 //! Every struct is listed with all its fields, so a new field does not compile until it has a level here. Most of these
 //! structs cannot gain one: their new keys, with their levels, are in [`added_keys`].
 
+use std::time::Duration;
+
 use super::{rules::PlacementRules, *};
 use crate::{
-    internal::added_keys, membership::adaptive_detect, registry::Level, timing::Timing, types::SYSTEMD,
+    internal::added_keys,
+    registry::Level,
+    timing::{DETECT_STEPS_MS, Timing},
+    types::SYSTEMD,
 };
 
 /// Defines `level` for structs: the fields that are as old as their struct, then each other one with its level.
@@ -40,7 +45,7 @@ levels! {
     ClusterSettings {
         name comment timing startup_wait networks heartbeats port heartbeat_port votes on_hang;
         least_detect => highest(*least_detect, |least| {
-            if adaptive_detect::values().any(|step| step == least) { Level::ADAPTIVE_DETECT } else { Level::ISOLATION }
+            if DETECT_STEPS_MS.map(Duration::from_millis).contains(&least) { Level::ADAPTIVE_DETECT } else { Level::ISOLATION }
         }),
         probe_interval => when(probe_interval.is_some(), Level::MAINTENANCE),
         fences => highest(fences.values(), FenceConfig::level),

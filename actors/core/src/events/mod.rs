@@ -11,6 +11,7 @@
 
 pub(crate) mod kinds;
 mod log;
+pub(crate) mod severity;
 mod template;
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@ pub mod containment;
 pub mod end_points;
 pub mod environment;
 pub mod foreign_mounts;
+mod health_ports;
 pub mod isolation;
 pub mod lifecycle;
 pub mod notifications;

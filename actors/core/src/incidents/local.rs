@@ -8,6 +8,7 @@ use std::{collections::VecDeque, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{Absence, Cause, Incident, groups::is_wanted, servers::needs_lease};
+pub use crate::incidents::gap::Gap;
 use crate::{
     ids::ServerName,
     reason::Reason,
@@ -19,15 +20,6 @@ use crate::{
 pub const STAMP_INTERVAL: Duration = Duration::from_secs(10);
 /// The gaps that wait for their report; the oldest are dropped beyond it.
 const GAPS_LIMIT: usize = 20;
-
-/// A time during which a server had no lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Gap {
-    pub since: WallTime,
-    pub until: WallTime,
-    /// It began while no node was running, so `since` is up to [`STAMP_INTERVAL`] early.
-    pub restarted: bool,
-}
 
 /// What a node sees of its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,6 +26,7 @@
 
 mod alerts;
 mod checks;
+mod gap;
 mod groups;
 pub mod local;
 mod log;

@@ -18,7 +18,7 @@ use crate::{
     ids::ServerName,
     registry::{State, state::ServerEntry},
     time::Timestamp,
-    timing::Timing,
+    timing::{DETECT_STEPS_MS, Timing},
 };
 
 /// The default minimum, which `least_detect` overrides. Below it, heartbeats cost more than they save, and
@@ -27,8 +27,6 @@ pub const LEAST: Duration = Duration::from_millis(500);
 /// The minimum with a tie-break. The survivor must detect the loss, win the tie-break and be elected within
 /// its lease, and renewals do not show how long that takes.
 const MIN_DETECT_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
-/// The possible values, in milliseconds.
-const DETECT_STEPS_MS: [u64; 11] = [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
 /// The initial quiet period: the time without a late renewal before `detect` is lowered.
 const INITIAL_QUIET_PERIOD: Duration = Duration::from_secs(30);
 /// The quiet period after the first raise; it doubles with each further one.

@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
-use super::lease::BEATS_A_ROUND;
-use crate::{config::HeartbeatPath, time::Timestamp, timing::Timing};
+use crate::{
+    config::HeartbeatPath,
+    time::Timestamp,
+    timing::{BEATS_A_ROUND, Timing},
+};
 
 /// A serial line carries 11 kB/s in total: five heartbeats a second are enough.
 const COM_INTERVAL: Duration = Duration::from_millis(200);

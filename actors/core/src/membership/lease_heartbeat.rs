@@ -12,8 +12,13 @@
 
 use std::time::Duration;
 
-use super::{heartbeat_rate::HeartbeatRate, lease::BEATS_A_ROUND};
-use crate::{ids::NetworkName, registry::Level, time::Timestamp, timing::Timing};
+use super::heartbeat_rate::HeartbeatRate;
+use crate::{
+    ids::NetworkName,
+    registry::Level,
+    time::Timestamp,
+    timing::{BEATS_A_ROUND, Timing},
+};
 
 /// A path that carries no lease requests sends every nth heartbeat.
 const SPARE_PATH_RATE_DIVISOR: u32 = 8;

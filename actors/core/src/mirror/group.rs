@@ -133,3 +133,12 @@ pub fn may_open_offline(state: &State, volume: &Volume, now: WallTime) -> bool {
         && !state.is_unmanaged(&volume.group)
         && volume.good.iter().all(|server| state.presence(server).is_some_and(|it| it.up))
 }
+
+impl State {
+    /// Whether the server that opened a volume may still have it open: for its group, or for an offline resync.
+    #[must_use]
+    pub fn is_open(&self, volume: &Volume) -> bool {
+        self.is_open_on_owner(volume)
+            || offline_source(self, volume).is_some_and(|(source, _)| volume.owner.as_ref() == Some(source))
+    }
+}

@@ -3,13 +3,12 @@
 //! Requirements decide where a unit may start. A running unit leaves a server only if that is confirmed not to
 //! meet them, and only for one that is confirmed to meet them. A rule never leaves a running unit stopped.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use super::{
     board::Board,
     constraint::Rejection,
     decision::{Decision, read_set},
-    forecast::StepKind,
     snapshot::{ServerId, UnitId},
 };
 use crate::{
@@ -17,13 +16,8 @@ use crate::{
         Automatic,
         rules::{Condition, PlacementRules},
     },
-    ids::ServerName,
     reason::Reason,
-    registry::{
-        Command, Key, State,
-        attributes::Evidence,
-        state::{StartEvent, Target},
-    },
+    registry::{Command, Key, State, attributes::Evidence, state::StartEvent},
     time::WallTime,
 };
 
@@ -45,25 +39,6 @@ pub fn confirmations(state: &State, now: WallTime) -> Vec<Decision> {
         })
     });
     confirmed.collect()
-}
-
-/// For the end of a forecast: the servers that are up, but do not meet the requirements of a group that should
-/// run and has no owner.
-pub(super) fn blocked_starts(state: &State, silent: &BTreeSet<ServerName>) -> Vec<StepKind> {
-    let is_up = |server: &&ServerName| {
-        !silent.contains(*server) && state.presence(server).is_some_and(|presence| presence.up)
-    };
-    let mut steps = Vec::new();
-    for (group, entry) in &state.groups {
-        let waits = entry.target.value == Target::Online && entry.ownership.value.owner.is_none();
-        let Some(config) = entry.config.as_ref().filter(|_| waits) else { continue };
-        for server in config.value.servers.iter().filter(is_up) {
-            steps.extend(state.unmet_requirement(&config.value.rules, server).map(|unmet| {
-                StepKind::RuleUnmet { group: group.clone(), server: server.clone(), unmet: unmet.text }
-            }));
-        }
-    }
-    steps
 }
 
 /// The move of a unit off a server that does not meet its requirements, or is less healthy than another.

@@ -2,8 +2,6 @@
 
 use std::net::IpAddr;
 
-use super::join;
-
 /// The role with which the servers replicate, and query each other.
 pub const ROLE: &str = "tasuki_replication";
 const BEGIN: &str = "# Begin of Tasuki's rules, which it rewrites.";
@@ -47,7 +45,7 @@ impl Access {
         if before.is_empty() {
             first.append(&mut clients);
         }
-        let text = |lines: &[&str]| join(lines.iter().map(|line| format!("{line}\n")), "");
+        let text = |lines: &[&str]| lines.iter().flat_map(|line| [*line, "\n"]).collect::<String>();
         [block(&first), text(before), block(&clients), text(after)].concat()
     }
 }

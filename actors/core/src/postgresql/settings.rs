@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::join;
 use crate::ids::ServerName;
 
 /// A standby cannot replay WAL from a primary that has a higher value. Each with its label in `pg_controldata`.
@@ -194,5 +193,5 @@ pub fn with_values(text: &str, values: &[(&str, &str)]) -> String {
     let is_replaced =
         |line: &&str| values.iter().any(|(name, _)| line.split('=').next().map(str::trim) == Some(name));
     let kept = text.lines().filter(|line| !is_replaced(line)).map(|line| format!("{line}\n"));
-    join(kept.chain(values.iter().map(|(name, value)| line(name, value))), "")
+    kept.chain(values.iter().map(|(name, value)| line(name, value))).collect()
 }

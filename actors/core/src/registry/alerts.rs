@@ -3,12 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    fmt,
     sync::Arc,
 };
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::events::severity::Severity;
 use crate::{
     alerts::progress::{ProgressStep, ReceiverProgress},
     config::NotifyChannel,
@@ -18,36 +18,6 @@ use crate::{
 
 /// The most alerts kept.
 pub const ALERTS_LIMIT: usize = 1000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    Info,
-    /// Something is wrong, but services keep running.
-    Warning,
-    /// A service is down, or could not fail over.
-    Error,
-}
-
-impl Severity {
-    /// In ascending order.
-    pub const ALL: [Self; 3] = [Self::Info, Self::Warning, Self::Error];
-
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Info => "info",
-            Self::Warning => "warning",
-            Self::Error => "error",
-        }
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {

@@ -1,13 +1,8 @@
 //! Drift: differences between the registry and what really runs, as each server reports them. Needs level 14.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::{collections::BTreeMap, fmt};
 
-use serde::{Deserialize, Serialize};
-
-pub use super::state::drift::{Drift, DriftReport};
+pub use super::state::drift::{Drift, DriftReport, DriftUpdate};
 use super::{
     Command, Level, State,
     fencing::FencingState,
@@ -15,19 +10,10 @@ use super::{
 };
 use crate::{
     group::foreign_mounts::scanned_disk,
-    ids::{GroupName, ResourceName, Revision, ServerName},
+    ids::{GroupName, ResourceName, ServerName},
     internal::added_state::Entry,
     types::{DISK, relies_on_watchdog},
 };
-
-/// A change to a server's [`DriftReport`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DriftUpdate {
-    pub probed: Revision,
-    pub unprobed: BTreeSet<GroupName>,
-    /// `None` removes a finding.
-    pub changes: Vec<(GroupName, ResourceName, Option<Drift>)>,
-}
 
 /// One finding. Its text is stored in alerts, so every version must give the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

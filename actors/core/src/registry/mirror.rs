@@ -10,7 +10,6 @@ pub use super::state::volumes::{ForcedReplica, Verification, Volume};
 use crate::{
     config::{GroupConfig, ResourceKind},
     ids::{Epoch, GroupName, ResourceName, ServerName, VolumeName},
-    mirror::group::offline_source,
 };
 
 /// Finds a volume's group among `groups`, and the servers that hold a replica.
@@ -33,13 +32,6 @@ pub fn volumes_of(group: &GroupConfig) -> impl Iterator<Item = VolumeName> {
 }
 
 impl State {
-    /// Whether the server that opened a volume may still have it open: for its group, or for an offline resync.
-    #[must_use]
-    pub fn is_open(&self, volume: &Volume) -> bool {
-        self.is_open_on_owner(volume)
-            || offline_source(self, volume).is_some_and(|(source, _)| volume.owner.as_ref() == Some(source))
-    }
-
     /// The volumes in whose replicas a verification has found differences that are not repaired.
     pub fn differing_volumes(&self) -> impl Iterator<Item = (&VolumeName, &Volume)> {
         let volumes = self.volumes.iter().map(|(name, item)| (name, &item.value));
@@ -47,7 +39,7 @@ impl State {
     }
 
     /// Whether that server still owns the group. A crashed owner loses it when it is declared dead (R13).
-    pub(super) fn is_open_on_owner(&self, volume: &Volume) -> bool {
+    pub(crate) fn is_open_on_owner(&self, volume: &Volume) -> bool {
         let group = self.groups.get(&volume.group);
         let owner = group.and_then(|group| group.ownership.value.owner.as_ref());
         volume.owner.is_some() && volume.owner.as_ref() == owner
@@ -70,7 +62,7 @@ pub enum VolumeCommand {
         /// The initially good replicas: the proposer's, or all if they are known to be identical.
         good: BTreeSet<ServerName>,
     },
-    /// The group's owner or an [`offline_source`], whose replica must be good, opens the volume under the next epoch.
+    /// The group's owner or an [`offline_source`](crate::mirror::group::offline_source), whose replica must be good, opens the volume under the next epoch.
     Open {
         server: ServerName,
         /// The group's epoch.

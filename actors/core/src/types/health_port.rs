@@ -1,6 +1,6 @@
 //! The `health_port` type: a TCP port that tells a load balancer which server runs the group.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::net::IpAddr;
 
 use super::{
     CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
@@ -9,7 +9,6 @@ use super::{
 use crate::{
     config::{GroupConfig, ResourceKind, TypedConfig},
     ids::{ResourceName, ServerName},
-    registry::State,
 };
 
 pub const HEALTH_PORT: &str = "health_port";
@@ -78,23 +77,6 @@ impl HealthPortConfig {
         let is_any = |config: &Self| config.listen.is_none_or(|address| address.is_unspecified());
         self.port == other.port && (is_any(self) || is_any(other) || self.listen == other.listen)
     }
-
-    /// The ports on which `server` answers 503 while it does not serve their groups.
-    #[must_use]
-    pub fn on_standby(state: &State, server: &ServerName) -> BTreeSet<Self> {
-        let groups = state.groups.values().filter_map(|entry| Some(&entry.config.as_ref()?.value));
-        let ports = groups.filter(|group| group.servers.contains(server)).flat_map(health_ports);
-        ports.filter_map(|(_, typed)| Self::of(&typed.on(server))).filter(|config| config.http).collect()
-    }
-
-    /// The ports on `server` whose group has a database that does not commit.
-    #[must_use]
-    pub fn obstructed(state: &State, server: &ServerName) -> BTreeSet<Self> {
-        let groups =
-            state.obstructed_groups(server).filter_map(|group| state.groups.get(group)?.config.as_ref());
-        let ports = groups.flat_map(|config| health_ports(&config.value));
-        ports.filter_map(|(_, typed)| Self::of(&typed.on(server))).collect()
-    }
 }
 
 impl ResourceKind {
@@ -104,7 +86,7 @@ impl ResourceKind {
     }
 }
 
-fn health_ports(group: &GroupConfig) -> impl Iterator<Item = (&ResourceName, &TypedConfig)> {
+pub(crate) fn health_ports(group: &GroupConfig) -> impl Iterator<Item = (&ResourceName, &TypedConfig)> {
     group.resources.iter().filter_map(|(name, resource)| Some((name, resource.kind.typed(HEALTH_PORT)?)))
 }
 

@@ -33,7 +33,7 @@ mod attribute;
 mod common;
 mod disk;
 mod floating_ip;
-mod health_port;
+pub(crate) mod health_port;
 mod identity;
 mod isolation;
 mod kind;

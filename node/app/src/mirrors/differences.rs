@@ -1,91 +1,16 @@
 //! Lists the extents, and if possible the files, that differ between the replicas of a disk. After a split
 //! brain or a verification, this helps an operator choose which side to keep.
 
-use std::path::{Path, PathBuf};
-
-use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 use tasuki_core::{
-    config::MirrorDiskConfig,
-    ids::{ServerName, VolumeName},
-    mirror::bad_blocks::BLOCK_SIZE,
-    registry::State,
+    config::MirrorDiskConfig, ids::VolumeName, mirror::bad_blocks::BLOCK_SIZE, registry::State,
 };
 
 use super::{LocalReplica, disks, endpoint_of, failed, known_differences};
+pub use crate::ports::mirrors::{Difference, FileFinder, FileSearch, FilesFound};
 use crate::{App, AppError, Caller, Role};
 
 /// The maximum number of extents listed.
 const MAX_EXTENTS: usize = 1000;
-
-/// Data that one replica has and another may lack.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Difference {
-    /// The server that has the data.
-    pub server: ServerName,
-    /// The server that lacks it; `None` if `server` could not be queried, or cannot read these extents itself.
-    pub lacks: Option<ServerName>,
-    pub bytes: u64,
-    /// The first thousand extents: offsets and lengths in bytes.
-    pub places: Vec<(u64, u64)>,
-    /// The total number of extents.
-    pub places_in_all: u64,
-    /// The file system type, if files were searched for.
-    pub filesystem: String,
-    /// The files with data in those extents, by path in the file system.
-    pub files: Vec<String>,
-    pub note: String,
-    /// A verification found these extents to differ, so either replica may be the wrong one.
-    #[serde(default)]
-    pub mismatch: bool,
-}
-
-impl Difference {
-    /// The entry for a server that did not respond.
-    #[must_use]
-    pub fn unknown(server: ServerName, note: String) -> Self {
-        let (places, files, filesystem) = (Vec::new(), Vec::new(), String::new());
-        Self {
-            server,
-            lacks: None,
-            bytes: 0,
-            places,
-            places_in_all: 0,
-            filesystem,
-            files,
-            note,
-            mismatch: false,
-        }
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FilesFound {
-    /// Sorted paths in the file system.
-    pub files: Vec<String>,
-    /// What was skipped, or why nothing was found.
-    pub note: String,
-}
-
-/// A search for the files that occupy some extents.
-#[derive(Clone, Debug)]
-pub struct FileSearch {
-    /// The data area.
-    pub data: PathBuf,
-    /// The name of its file system.
-    pub filesystem: String,
-    /// The mount point, if mounted. Cached writes are flushed first.
-    pub mounted: Option<PathBuf>,
-    /// Offsets and lengths in bytes.
-    pub places: Vec<(u64, u64)>,
-}
-
-/// Maps extents of a disk to files.
-#[async_trait]
-pub trait FileFinder: Send + Sync + 'static {
-    /// Only reads the disk. `scratch` is a directory for temporary files.
-    async fn find(&self, look: FileSearch, scratch: &Path) -> FilesFound;
-}
 
 impl App {
     /// The data that each replica has and another may lack; with `here`, only this server's.

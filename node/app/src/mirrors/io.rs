@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde::Serialize;
 use tasuki_core::{
     config::DeviceBackend,
     ids::{ServerName, VolumeName},
@@ -11,23 +10,8 @@ use tasuki_core::{
 };
 
 use super::{endpoint_of, group_of_disk};
+pub use crate::ports::mirrors::ReplicaIo;
 use crate::{App, AppError, Caller, Role};
-
-/// The I/O of one replica. A latency is the median of the latest requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct ReplicaIo {
-    pub server: String,
-    /// How its data area is accessed: `io_uring`, `threads` or `page cache`.
-    pub disk_backend: String,
-    /// On the primary: `ublk`, `nbd` or `loop`.
-    pub device_backend: Option<String>,
-    pub disk_latency_us: Option<u64>,
-    /// On the primary: from sending a write until the slowest peer acknowledges it.
-    pub peer_latency_us: Option<u64>,
-    /// The number of unreadable blocks that were rewritten on its drive.
-    pub repaired_blocks: u64,
-}
 
 impl ReplicaIo {
     fn of(server: &ServerName, report: ReplicaReport) -> Self {

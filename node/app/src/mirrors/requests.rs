@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
@@ -18,6 +17,7 @@ use tokio::time::timeout;
 use super::{
     LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences, remedies::is_unverified_copy,
 };
+pub use crate::ports::mirrors::{MirrorRequest, MirrorRequestResult};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
@@ -27,57 +27,6 @@ const CONFIRM_INCONSISTENT: &str = "may be corrupt";
 
 /// Shorter than the timeout of a forwarded request.
 const RESIZE_WAIT: Duration = Duration::from_secs(5);
-
-/// A request to the data path.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MirrorRequest {
-    /// Brings replicas up to date.
-    Rebuild {
-        /// Only this server's.
-        server: Option<ServerName>,
-        /// Copy everything, not only the differences.
-        full: bool,
-        /// Also overwrite data that only that replica has.
-        discard: bool,
-    },
-    /// Compares the replicas.
-    Verify {
-        /// Only with this server's.
-        server: Option<ServerName>,
-        /// Refused: only [`Repair`](Self::Repair) names the replica that is right.
-        repair: bool,
-    },
-    /// Compares the replicas, saves the blocks that differ, and overwrites them.
-    Repair {
-        /// Only with this server's.
-        server: Option<ServerName>,
-        /// The server whose data is kept: the primary or the secondary.
-        from: ServerName,
-    },
-    /// Cancels a running rebuild or verification.
-    Stop,
-    /// Pauses a resync.
-    Pause,
-    /// Resumes a resync.
-    Resume,
-    /// Grows the volume to the size that the data areas allow.
-    Resize,
-    /// Puts a replica back in use after its failed disk was repaired. Goes to the replica's server, not to
-    /// the primary.
-    Mend,
-}
-
-/// The result of a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MirrorRequestResult {
-    /// The server that carries it out.
-    pub server: ServerName,
-    /// The affected replicas.
-    pub copies: Vec<ServerName>,
-    /// The new size in bytes, after a resize only.
-    pub size: u64,
-}
 
 impl App {
     /// Forwards a request to the primary; with `here`, fails unless that is this server.

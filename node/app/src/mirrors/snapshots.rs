@@ -2,53 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, ServerName, VolumeName},
     mirror::report::{BEFORE_RESYNC, SnapshotCall},
     registry::{State, mirror::volumes_of},
-    time::WallTime,
 };
 
 use super::{coded, disks, endpoint_of};
+pub use crate::ports::mirrors::{SnapshotPart, SnapshotRequest};
 use crate::{App, AppError, Caller, Role, error::Exit, wall_now};
 
 /// The name becomes part of a device's name and of a socket's path.
 const MAX_NAME_BYTES: usize = 32;
 const LIST_REMEDY: &str = "`tasuki mirror snapshot list` shows the snapshots";
-
-/// One disk's part of a snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct SnapshotPart {
-    pub group: String,
-    pub name: String,
-    pub server: String,
-    pub volume: String,
-    pub taken_at: WallTime,
-    /// How long writes waited for it.
-    pub paused_ms: u64,
-    /// The bytes in the built-in store, and their limit; zero if `snapshot_command` has taken it.
-    pub used: u64,
-    pub limit: u64,
-    /// The device of its export, or what `snapshot_command` has printed.
-    pub location: Option<std::path::PathBuf>,
-    /// Why it can no longer be read.
-    pub ended: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SnapshotRequest {
-    /// Without a name, it gets the date and time.
-    Create(GroupName, Option<String>),
-    List(Option<GroupName>),
-    Export(GroupName, String),
-    Delete(GroupName, String),
-    /// Returns half-copied replicas to their snapshot `before-resync`, and deletes it.
-    Revert(GroupName),
-}
 
 fn refused(message: String, remedy: &str) -> AppError {
     coded("TSK-1866", message, remedy, Exit::Refused)

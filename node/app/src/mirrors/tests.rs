@@ -150,5 +150,5 @@ fn a_known_difference_makes_both_replicas_yellow() {
     };
     state.volumes.insert("md".into(), item(volume));
     assert_eq!(after_verification(&state, None), yellow);
-    assert_eq!(differing_disks(&state).count(), 1);
+    assert_eq!(state.differing_volumes().count(), 1);
 }

@@ -1,16 +1,11 @@
 //! Collects a resource's output from the servers that ran it.
 
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use tasuki_core::{
-    ids::{GroupName, ResourceName, ServerName},
-    registry::State,
-    time::WallTime,
-    types::SYSTEMD,
-};
+use tasuki_core::{ids::ServerName, registry::State, types::SYSTEMD};
 use tasuki_system::exec::Launcher;
 
 use super::{no_such_resource, view};
+pub use crate::ports::logs::{OutputLine, OutputRequest, ResourceOutput};
 use crate::{
     App, AppError, Caller, Kind, Role,
     joins::addresses_of,
@@ -22,40 +17,6 @@ use crate::{
 pub const LINES_SHOWN: usize = 100;
 /// Keeps a reply within the gRPC message size limit.
 const MAX_REPLY_BYTES: usize = 2 << 20;
-
-/// A resource's output, oldest first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResourceOutput {
-    pub lines: Vec<OutputLine>,
-    /// Notes on missing output, one sentence each.
-    pub notes: Vec<String>,
-}
-
-/// One line of output.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutputLine {
-    /// When it began.
-    pub at: WallTime,
-    pub server: ServerName,
-    /// The instance, or the group.
-    pub unit: GroupName,
-    /// Passwords are redacted, except for administrators.
-    pub text: String,
-}
-
-/// A request for a resource's output.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutputRequest {
-    pub name: ResourceName,
-    /// Only this server's output; all if `None`.
-    pub server: Option<ServerName>,
-    /// The maximum number of lines.
-    pub lines: Option<usize>,
-    /// Omit older lines.
-    pub since: WallTime,
-    /// Only the called server's output.
-    pub here: bool,
-}
 
 impl App {
     /// The last lines of a resource's output, from every server that may have run it.
@@ -190,6 +151,8 @@ pub use self::{OutputLine as PrintedLine, OutputRequest as Asked, ResourceOutput
 
 #[cfg(test)]
 mod tests {
+    use tasuki_core::time::WallTime;
+
     use super::*;
 
     fn line(at: u64, text: &str) -> OutputLine {

@@ -12,6 +12,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{App, AppError, Caller, Kind, Role, joins::addresses_of};
+pub use crate::ports::logs::{BundleChunk, CollectRequest, FileChunk};
 
 /// The file that explains why a server's data is missing.
 pub const MISSING: &str = "missing.txt";
@@ -21,33 +22,6 @@ const BUFFERED_CHUNKS: usize = 4;
 const MAX_CHUNK_BYTES: usize = 64 << 10;
 /// The idle timeout for a server; longer than the slowest report takes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A chunk of a file. A name that differs from the previous chunk's begins a new file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BundleChunk {
-    pub server: ServerName,
-    /// The relative path.
-    pub file: String,
-    pub data: Vec<u8>,
-}
-
-/// A chunk that is not yet attributed to a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileChunk {
-    /// The relative path.
-    pub file: String,
-    pub data: Vec<u8>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CollectRequest {
-    /// Omit older log entries.
-    pub since: WallTime,
-    /// Only these servers; all if empty.
-    pub servers: BTreeSet<ServerName>,
-    /// Only the called server.
-    pub here: bool,
-}
 
 /// The reader has disconnected.
 struct ReaderClosed;

@@ -24,11 +24,8 @@ pub use grantor::{Grantor, GrantorAction, GrantorEvent};
 pub use holder::{Holder, HolderAction, HolderEvent};
 use serde::{Deserialize, Serialize};
 
+pub use crate::timing::BEATS_A_ROUND;
 use crate::{ids::Incarnation, time::millis};
-
-/// Heartbeats per quorum round. A round costs a call to every voter, while a round that is one heartbeat
-/// older only shortens the lease by that much (R1).
-pub const BEATS_A_ROUND: u32 = 2;
 
 /// A request to renew a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

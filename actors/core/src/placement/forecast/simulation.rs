@@ -430,7 +430,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn finish(mut self, ended: ForecastOutcome) -> SimulationEnd {
-        for step in crate::placement::rules::blocked_starts(&self.state, &self.silent) {
+        for step in blocked_starts(&self.state, &self.silent) {
             self.record_step(step, None);
         }
         let Self { state, outages, silent, running_on, steps, .. } = self;
@@ -468,4 +468,23 @@ fn group_of(key: Key) -> Option<GroupName> {
 
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// For the end of a forecast: the servers that are up, but do not meet the requirements of a group that should
+/// run and has no owner.
+fn blocked_starts(state: &State, silent: &BTreeSet<ServerName>) -> Vec<StepKind> {
+    let is_up = |server: &&ServerName| {
+        !silent.contains(*server) && state.presence(server).is_some_and(|presence| presence.up)
+    };
+    let mut steps = Vec::new();
+    for (group, entry) in &state.groups {
+        let waits = entry.target.value == Target::Online && entry.ownership.value.owner.is_none();
+        let Some(config) = entry.config.as_ref().filter(|_| waits) else { continue };
+        for server in config.value.servers.iter().filter(is_up) {
+            steps.extend(state.unmet_requirement(&config.value.rules, server).map(|unmet| {
+                StepKind::RuleUnmet { group: group.clone(), server: server.clone(), unmet: unmet.text }
+            }));
+        }
+    }
+    steps
 }

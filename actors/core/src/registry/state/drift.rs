@@ -6,6 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{GroupName, ResourceName, Revision};
 
+/// A change to a server's [`DriftReport`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DriftUpdate {
+    pub probed: Revision,
+    pub unprobed: BTreeSet<GroupName>,
+    /// `None` removes a finding.
+    pub changes: Vec<(GroupName, ResourceName, Option<Drift>)>,
+}
+
 /// What is wrong with one resource on one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

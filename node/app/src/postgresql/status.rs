@@ -1,0 +1,59 @@
+//! What the status and the explanations say of replicated PostgreSQL databases.
+
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    registry::{State, postgresql::Database},
+};
+
+use crate::{status, wording::say};
+
+/// The code of a primary that does not commit.
+pub(crate) const OBSTRUCTED: &str = "TSK-1968";
+
+pub(crate) fn warnings(state: &State) -> impl Iterator<Item = String> {
+    state.databases().filter(|(_, database)| database.is_promoted).filter_map(|(name, database)| {
+        let primary = &database.record.primary;
+        match database.obstacle() {
+            Some(obstacle) => Some(format!("{OBSTRUCTED}: {name} does not commit on {primary}: {obstacle}")),
+            None if database.record.standbys.is_empty() => {
+                Some(format!("TSK-1963: {name} has no synchronous standby, so it cannot fail over"))
+            }
+            None => {
+                let replayed = database.health.as_ref().map(|health| &health.replayed)?;
+                let running = state.roles(name.as_str()).0;
+                let absent = running
+                    .into_iter()
+                    .find(|server| *server != primary && !replayed.contains_key(*server))?;
+                Some(format!("TSK-1963: the standby of {name} on {absent} does not replicate"))
+            }
+        }
+    })
+}
+
+/// Where an instance is in the WAL, as the primary last reported it. Scripts count the standbys by their commas, so
+/// this has none.
+pub(crate) fn position(state: &State, resource: &str, server: &ServerName) -> Option<String> {
+    let database = state.database(resource)?;
+    let health = database.health?;
+    let lsn =
+        if *server == database.record.primary { health.flushed } else { *health.replayed.get(server)? };
+    Some(format!("timeline {} at {lsn}", database.record.timeline?))
+}
+
+/// What the records of the databases that a group promotes say.
+pub(crate) fn records<'a>(state: &'a State, group: &'a GroupName) -> impl Iterator<Item = String> + 'a {
+    let promoted = state.databases().filter(move |(name, _)| state.promoter(name.as_str()) == Some(group));
+    promoted.map(|(name, Database { record, .. })| {
+        let holders: Vec<&str> = record.holders().map(ServerName::as_str).collect();
+        let position =
+            record.position.map(|position| format!(", up to {position} at least")).unwrap_or_default();
+        format!("every acknowledged commit of {name} is on {}{position}", holders.join(", "))
+    })
+}
+
+/// The status line of a promotable resource's instance, which says why it has its score.
+pub(crate) fn instance_status(state: &State, resource: &str, server: &ServerName) -> Option<String> {
+    let report = status::current_report(state.instance_on(resource, server)?.1)?;
+    let detail = &report.resources.get(&ResourceName::from(resource))?.detail;
+    (!detail.is_empty()).then(|| say!("resource {resource}: {detail}", resource, detail))
+}
