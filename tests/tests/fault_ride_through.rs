@@ -376,6 +376,32 @@ fn a_leader_with_a_stalled_store_is_replaced_and_keeps_its_group() {
     stall_during_a_push(true);
 }
 
+/// Both servers are needed for a commit, until the one with a working store has claimed the tie-break.
+#[test]
+fn the_leader_of_two_servers_commits_alone_when_the_other_store_stalls() {
+    if is_skipped(Lab::impossible()) {
+        return;
+    }
+    let stores = match StallableStores::mount(2) {
+        Ok(stores) => stores,
+        Err(why) => return println!("skipped, because {why}"),
+    };
+    let mut options = ClusterOptions::with_detect(DETECT).unwrap();
+    (options.servers, options.cluster) = (2, Witness::section("register"));
+    let cluster = stores.form_cluster(options).unwrap();
+    let _witness = Witness::join(&cluster).unwrap();
+    done(&cluster, cluster.await_whole());
+    let (_, leader) = done(&cluster, await_some("leader", || Ok(cluster.active_and_leader().ok())));
+    place(&cluster, GROUP, leader);
+    let pid = cluster.service(leader).unwrap().pid;
+
+    let stall = done(&cluster, stores.stall(&[1 - leader]));
+    done(&cluster, cluster.push(leader, &cluster.config_with_comment("during the stall")));
+    drop(stall);
+    done(&cluster, cluster.await_whole());
+    assert_eq!(cluster.service(leader).unwrap().pid, pid);
+}
+
 #[test]
 fn r43_a_writer_on_a_mirrored_disk_rides_through_a_cut() {
     /// Enough lines to show that the service runs.

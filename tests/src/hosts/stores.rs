@@ -55,14 +55,19 @@ impl StallableStores {
 
     /// Starts a cluster with its data directories here. Logs and runtime directories stay elsewhere.
     pub fn start_cluster(&self, options: ClusterOptions) -> io::Result<Cluster> {
+        let cluster = self.form_cluster(options)?;
+        cluster.await_whole()?;
+        Ok(cluster)
+    }
+
+    /// Like [`Self::start_cluster`], for a cluster that is whole only once its witness has joined.
+    pub fn form_cluster(&self, options: ClusterOptions) -> io::Result<Cluster> {
         let cluster = Cluster::prepare(options)?;
         for server in 0..cluster.size() {
             fs::remove_dir(cluster.data(server))?;
             symlink(self.directory(server), cluster.data(server))?;
         }
-        let cluster = cluster.form()?;
-        cluster.await_whole()?;
-        Ok(cluster)
+        cluster.form()
     }
 
     pub fn stall(&self, servers: &[usize]) -> io::Result<StoreStall> {

@@ -3,13 +3,16 @@
 use std::{fmt::Display, future::Future, sync::Once, time::Duration};
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::{
+    async_runtime::WatchReceiver as _,
+    raft::{AppendEntriesRequest, FlushPoint, VoteRequest, VoteResponse},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
     membership::raft_admission::{MembershipPosition, RaftCallKind},
 };
-use tasuki_storage::raft_types::Registry;
+use tasuki_storage::raft_types::{Registry, Vote};
 
 use super::{
     network::decode_snapshot,
@@ -129,15 +132,30 @@ impl RaftNode {
         self.gate.on_leader_call(&body.vote); // before the call has any effect (R2a)
         let answer = async {
             let caller = body.vote;
+            let earlier = body.entries.is_empty().then(|| self.last_entry_from(&caller)).flatten();
             let answer = self.raft.append_entries(body).await.map(AppendReply::from);
             match &answer {
-                Ok(AppendReply::Success) => self.gate.record_exchange(from.me, from.number),
+                Ok(AppendReply::Success) => {
+                    // openraft acknowledges a heartbeat while earlier entries still wait for the disk. A stalled store
+                    // must silence this member, so that the leader raises its alert or claims the tie-break.
+                    if earlier.is_some() {
+                        let _raft_has_ended = self.raft.watch_log_progress().wait_until_ge(&earlier).await;
+                    }
+                    self.gate.record_exchange(from.me, from.number);
+                }
                 Ok(AppendReply::HigherVote(mine)) => self.break_term_tie(&caller, mine).await,
                 _ => {}
             }
             answer
         };
         self.admit(RaftCallKind::Append, from, answer).await
+    }
+
+    /// The end of the log, if this leader wrote it. The entries of an earlier leader may never be flushed under this vote.
+    fn last_entry_from(&self, leader: &Vote) -> Option<FlushPoint<Registry>> {
+        let last = self.raft.data_metrics().borrow_watched().last_log?;
+        (last.committed_leader_id().term == leader.leader_id().term)
+            .then(|| FlushPoint::new(*leader, Some(last)))
     }
 
     /// R23: rejects a call addressed to an earlier store of this server.
