@@ -123,6 +123,21 @@ pub fn watcher_in_time() -> bool {
     set_real_time(MIN_REAL_TIME_PRIORITY)
 }
 
+/// Runs `work` with a raised ordinary priority if this thread has a real-time one, which it then gets back. That is for a
+/// system call that spins in the kernel until an ordinary thread has run, and would otherwise starve that thread.
+pub(crate) fn outside_real_time<T>(work: impl FnOnce() -> T) -> T {
+    let Some(priority) = kernel::real_time_priority() else { return work() };
+    let nice = getpriority_process(None).unwrap_or_default();
+    // First, so that the thread never has only an ordinary share.
+    let _it_may_be_forbidden = setpriority_process(None, THREAD_NICE);
+    let _lowering_is_always_permitted = kernel::schedule(Policy::Ordinary);
+    let result = work();
+    if set_real_time(priority) {
+        let _lowering_is_always_permitted = setpriority_process(None, nice);
+    }
+    result
+}
+
 /// Makes a process with one thread lose its real-time priority when it spins (`RLIMIT_RTTIME`). Only the soft limit
 /// is set: at the hard limit the kernel would kill the process.
 pub fn limit_real_time() {
@@ -214,6 +229,14 @@ mod kernel {
         unsafe { libc::mallopt(option, value) };
     }
 
+    /// `None` if this thread has an ordinary policy.
+    pub(super) fn real_time_priority() -> Option<i32> {
+        let mut parameters = libc::sched_param { sched_priority: 0 };
+        // SAFETY: the pointer is valid for the call, which keeps nothing of it; 0 is this thread.
+        let result = unsafe { libc::sched_getparam(0, &raw mut parameters) };
+        (result == 0 && parameters.sched_priority > 0).then_some(parameters.sched_priority)
+    }
+
     /// Sets this thread's policy. Its children inherit neither that nor a negative nice value.
     pub(super) fn schedule(policy: Policy) -> nix::Result<()> {
         let (policy, priority) = match policy {
@@ -265,6 +288,22 @@ mod tests {
         assert_eq!(own_and_inherited(-15, false), (-15, 0));
         assert_eq!(own_and_inherited(-15, true), (0, 0));
         assert_eq!(own_and_inherited(5, false), (5, 5), "an administrator's lower priority stays");
+    }
+
+    #[test]
+    fn a_thread_leaves_real_time_only_for_the_work_and_an_ordinary_one_gains_nothing() {
+        let priorities = || (kernel::real_time_priority(), getpriority_process(None).unwrap());
+        let ordinary = priorities();
+        assert_eq!((outside_real_time(priorities), priorities()), (ordinary, ordinary));
+        let guard = std::thread::spawn(move || {
+            (set_real_time(MAX_REAL_TIME_PRIORITY) && geteuid().is_root())
+                .then(|| (outside_real_time(priorities), priorities()))
+        });
+        let Some((during, after)) = guard.join().unwrap() else {
+            return println!("skipped, because real-time priority is not permitted here");
+        };
+        assert_eq!(during, (None, THREAD_NICE));
+        assert_eq!(after, (Some(MAX_REAL_TIME_PRIORITY), ordinary.1));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use nix::{
     sys::wait::{WaitPidFlag, WaitStatus, waitpid},
     unistd::Pid,
 };
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::{Signal, WaitId, WaitIdOptions, pidfd_send_signal, waitid};
 use tasuki_core::{ids::BootId, time::Timestamp};
 
 use super::{
@@ -34,6 +34,7 @@ use crate::{
     isolation::{BootScoped, HeldLock, IsolationLock, parse_boot_scoped},
     layout::Layout,
     process::{self, ProcessId},
+    scheduling,
     shared_disk::DiskClaim,
 };
 
@@ -396,9 +397,12 @@ impl GuardEffects {
         Ok(found.len() - 1)
     }
 
+    /// Reaping a process spins in the kernel until its last threads have removed their entries from `/proc`. At real-time
+    /// priority that starves those threads, and so stops the guard for a second on a busy machine.
     fn reap_children(&mut self) {
-        loop {
-            match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        while matches!(waitid(WaitId::All, peek), Ok(Some(_))) {
+            match scheduling::outside_real_time(|| waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG))) {
                 Ok(WaitStatus::Exited(pid, code)) if self.is_node(pid) => {
                     self.node_exit_status = Some(format!("exit code {code}"));
                 }
