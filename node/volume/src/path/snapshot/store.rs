@@ -167,11 +167,7 @@ impl Store {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
             .map_err(|_| "its store is full")?;
         lock(&self.checksums).extend((first..).zip(old.chunks(CHUNK as usize).map(checksum)));
-        let write = move |file: &File| match free_space(file)?.is_some_and(|free| free < reserve + length) {
-            true => Err(io::Error::other("the file system is nearly full")),
-            false => file.write_all_at(&old, offset),
-        };
-        self.on_file(write).await
+        self.on_file(move |file| write_above_reserve(file, &old, offset, reserve)).await
     }
 
     async fn load(&self, copy: &ReplicaStore, first: u64, end: u64) -> Result<Vec<u8>, String> {
@@ -207,6 +203,20 @@ impl Store {
         // After the end, writes no longer save what they overwrite.
         self.ended().map_or(Ok(bytes.freeze()), Err)
     }
+}
+
+/// Fails if less than `reserve` would stay free. Concurrent writes of all stores count, because the file system's free
+/// space does not show them yet.
+fn write_above_reserve(file: &File, bytes: &[u8], offset: u64, reserve: u64) -> io::Result<()> {
+    static BYTES_IN_FLIGHT: AtomicU64 = AtomicU64::new(0);
+    let length = bytes.len() as u64;
+    let in_flight = BYTES_IN_FLIGHT.fetch_add(length, Ordering::SeqCst) + length;
+    let written = free_space(file).and_then(|free| match free {
+        Some(free) if free < reserve + in_flight => Err(io::Error::other("the file system is nearly full")),
+        _ => file.write_all_at(bytes, offset),
+    });
+    BYTES_IN_FLIGHT.fetch_sub(length, Ordering::SeqCst);
+    written
 }
 
 /// In bytes. `None` if the file system reports no size.
