@@ -12,6 +12,7 @@ use crate::{
     },
 };
 
+mod frozen;
 mod servers;
 mod services;
 
@@ -20,11 +21,12 @@ struct Story {
     fixture: Fixture,
     /// In milliseconds.
     now: u64,
+    older_levels: frozen::OlderLevels,
 }
 
 impl Story {
     fn new() -> Self {
-        let mut story = Self { fixture: Fixture::all_up(), now: 1000 };
+        let mut story = Self { fixture: Fixture::all_up(), now: 1000, older_levels: Default::default() };
         story.fixture.raise_to_newest_level();
         story.fixture.configure_web(|web| drop(web.resources.insert("app".into(), program())));
         story.start("web", "kiki");
@@ -50,6 +52,7 @@ impl Story {
     fn because(&mut self, reason: Option<Reason>, command: Command) {
         let author = Author::Server("momo".into());
         let request = Proposal { author, at: WallTime(self.now), reason, ..proposal(self.state(), command) };
+        self.older_levels.follow(&self.fixture.state, &request);
         let reply = apply(&mut self.fixture.state, &request);
         assert!(matches!(reply, Reply::Applied { .. }), "{request}: {reply:?}");
     }
@@ -233,7 +236,8 @@ fn an_outage_counts_from_the_first_failed_check_to_the_first_good_one() {
     story.wait(300).report("web", GroupState::Online);
     story.ok(found(MonitorState::Unknown));
     assert_eq!(story.incident().status(), Status::Down, "a restart does not show that it works");
-    let mut unchecked = Story { fixture: Fixture { state: story.state().clone() }, now: story.now };
+    let mut unchecked =
+        Story { fixture: story.fixture.clone(), now: story.now, older_levels: Default::default() };
     unchecked.ok(Command::SetMode { mode: ClusterMode::Suspended });
     assert_eq!(unchecked.incident().status(), Status::Resolved, "no check will come");
     story.wait(400).ok(found(MonitorState::Normal));
