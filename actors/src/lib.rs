@@ -26,6 +26,7 @@ pub mod context;
 pub mod directory;
 mod follow;
 pub mod handle;
+mod incident_commits;
 mod isolation;
 pub mod journal;
 mod lease_gaps;

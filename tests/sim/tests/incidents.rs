@@ -6,6 +6,7 @@ use tasuki_actors::ports::Clock;
 use tasuki_core::{
     ids::ServerName,
     incidents::{Cause, Incident, Status},
+    internal::added_commands::IncidentUpdate,
     registry::{Command, Level, state::AfterStop},
     time::WallTime,
 };
@@ -131,5 +132,33 @@ async fn every_fault_leaves_an_outage_in_an_incident_that_is_resolved_with_it() 
             let new: Vec<_> = state.incidents.outages().filter(|outage| outage.number > before).collect();
             assert!(matches!(new[..], [outage] if outage.incident.is_some()), "{faults:?}: {new:#?}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_dies_before_it_has_committed_an_incident_neither_loses_nor_doubles_it() {
+    let cluster = three().await;
+    let leader = cluster.leader().unwrap();
+    let owner = cluster.others(&leader)[0].clone();
+    if cluster.online("web").as_ref() != Some(&owner) {
+        cluster.move_to("web", &owner).await;
+    }
+    sleep(QUIET).await;
+    cluster.machine(&owner).kill_service("web", "service");
+    cluster.until("the failure is in the draft", |state| state.incidents.last == 1).await;
+    assert!(IncidentUpdate::is_due(&cluster.newest()));
+    cluster.kill_machine(&leader).await;
+    sleep(DETECT * 3).await;
+    cluster.boot(&leader).await;
+
+    let incidents = settled(&cluster).await;
+    let failures = incidents.iter().filter(|it| matches!(it.cause, Cause::ResourceFailed { .. }));
+    assert_eq!(failures.map(|it| (it.id, it.restarts)).collect::<Vec<_>>(), [(1, 1)], "{incidents:#?}");
+    let newest = cluster.newest();
+    assert_eq!(newest.alerts.kept.iter().filter(|alert| alert.kind == "resource-failed").count(), 1);
+    for server in servers(&ALL) {
+        let state = cluster.node(&server).unwrap().context().state();
+        assert!(!IncidentUpdate::is_due(&state), "{server} still has a draft");
+        assert_eq!((&state.incidents, &state.alerts), (&newest.incidents, &newest.alerts));
     }
 }

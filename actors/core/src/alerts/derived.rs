@@ -1,19 +1,24 @@
 //! Derives alerts from registry changes and from one server's events.
 //!
-//! Every server derives the first sort itself when it applies the change, and ids and events must be the same
-//! everywhere. A new kind or case therefore needs a new feature level.
+//! The alerts of changes are [drafted and committed](crate::incidents) with the incidents, so a new kind or case
+//! needs no feature level.
 
-use super::kinds::{self, AlertReporter, Kind, Source};
+use std::sync::Arc;
+
+use super::{
+    kinds::{self, AlertReporter, Kind, Source},
+    progress,
+};
 use crate::{
     events::{ChangeEvent, Event, kinds as event},
     ids::{Revision, ServerName},
-    incidents::local::Gap,
+    incidents::{frozen, local::Gap},
     membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
     postgresql::health::Health,
     reason::Reason,
     registry::{
-        Author, Change, Key, Level, State,
-        alerts::{ActiveCondition, Alert, Severity},
+        Author, Change, Command, Key, Level, State,
+        alerts::{ALERTS_LIMIT, ActiveCondition, Alert, Alerts, Severity},
         fencing::FencingState,
         leftovers,
         state::{GroupState, MonitorState, StartEvent, Target},
@@ -23,6 +28,8 @@ use crate::{
 
 /// The longest alert text, in characters.
 pub(crate) const MAX_TEXT_CHARS: usize = 500;
+/// How many recent alerts are searched for a duplicate. Retries come soon.
+const DEDUP_WINDOW: usize = 50;
 
 struct Finding {
     kind: &'static str,
@@ -36,11 +43,64 @@ struct Finding {
 /// active.
 #[must_use]
 pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
-    of_change(state, change).into_iter().map(|(alert, _)| alert).collect()
+    let rules = if state.level() < Level::COMMITTED_INCIDENTS { frozen::of_change } else { of_change };
+    rules(state, change).into_iter().map(|(alert, _)| alert).collect()
+}
+
+/// Records the alerts of a change that was just applied.
+pub(crate) fn follow(state: &mut State, change: &Change, command: &Command) {
+    progress::follow(state);
+    let mut derived = of_change(state, change);
+    if let Command::ReportGap { server, gap } = command {
+        derived.extend(of_gap(state, change.at, server, gap));
+    }
+    for (alert, event) in derived {
+        if !state.incidents.has_alert_like(state, &alert)
+            && let Some(id) = state.alerts.record_alert(alert)
+        {
+            state.incidents.events.record_alert(id, event);
+        }
+    }
+    let mut incidents = std::mem::take(&mut state.incidents);
+    incidents.attach(state, change.at);
+    state.incidents = incidents;
+    let may_end = |key: &Key| {
+        matches!(
+            key,
+            Key::Presence(_)
+                | Key::ServerConfig(_)
+                | Key::GroupConfig(_)
+                | Key::MonitorConfig(_)
+                | Key::Volume(_)
+        )
+    };
+    if !state.alerts.lasting.is_empty() && change.keys.iter().any(may_end) {
+        let mut lasting = std::mem::take(&mut state.alerts.lasting);
+        lasting.retain(|one| subject_exists(state, one));
+        state.alerts.lasting = lasting;
+    }
+}
+
+/// Whether an active alert's subject still exists. A restarted node reports its own findings again.
+fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
+    if let Some(server) = &lasting.found_by {
+        let presence = state.presence(server);
+        return presence.is_some_and(|presence| !presence.has_ended() && presence.started != state.revision);
+    }
+    let mut parts = lasting.object.split('/');
+    let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    match kind {
+        "server" => state.servers.contains_key(&name.into()),
+        "group" => state.groups.get(&name.into()).is_some_and(|group| group.config.is_some()),
+        "monitor" => state.monitors.contains_key(&name.into()),
+        "database" => state.is_postgresql(name),
+        "volume" => state.volumes.contains_key(&name.into()),
+        _ => true,
+    }
 }
 
 /// Like [`noted`], with the event of each alert.
-pub(crate) fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
+fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
     let mut found = Vec::new();
     for key in &change.keys {
         collect_findings(state, change, key, &mut found);
@@ -65,10 +125,9 @@ pub(crate) fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
     found.into_iter().filter_map(alert).collect()
 }
 
+/// Planned work raises nothing, and nothing is resolved while it is down.
 fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
     let is_now = |modified: Revision| modified == change.revision;
-    // From this level on, planned work raises nothing, and nothing is resolved while it is down.
-    let has_incidents = state.level() >= Level::INCIDENTS;
     let mut emit = |kind, server: &ServerName, object: String, event| {
         found.push(Finding { kind, server: server.clone(), object, event });
     };
@@ -86,15 +145,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             };
             emit("leftover", server, object.clone(), left);
             // R36: a server with a fencing device stays up until it is fenced.
-            let is_unfenced =
-                state.level() >= Level::AWAITED && presence.revoked.is_some() && is_guarded(state, server);
+            let is_unfenced = presence.revoked.is_some() && is_guarded(state, server);
             match &presence.down_because {
                 None if is_unfenced && state.incidents.is_away(server) => {
                     emit("server-lost", server, object, Ok(event::server_is_not_fenced(server)));
                 }
                 _ if presence.up => emit("server-lost", server, object, Err(event::server_is_back(server))),
                 None | Some(Reason::SaidSo) => {}
-                Some(_) if has_incidents && !state.incidents.is_away(server) => {}
+                Some(_) if !state.incidents.is_away(server) => {}
                 Some(why) => {
                     emit("server-lost", server, object, Ok(event::server_is_lost(server, why.event())))
                 }
@@ -107,16 +165,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             let ownership = &entry.ownership.value;
             if let (Some(owner), Some(assigned)) = (&ownership.owner, &ownership.assigned)
                 && assigned.event == StartEvent::Failover
-                && (!has_incidents
-                    || assigned.at == change.at
-                        && ownership.release.is_none()
-                        && state.incidents.has_failed(group))
+                && assigned.at == change.at
+                && ownership.release.is_none()
+                && state.incidents.has_failed(group)
             {
                 let event = event::group_fails_over(group, owner, assigned.reason.event());
                 emit("group-failover", owner, format!("group/{group}"), Ok(event));
             }
             if let (None, Some(previous)) = (&ownership.owner, &ownership.previous)
-                && has_incidents
                 && entry.target.value == Target::Offline
             {
                 emit("group-failed", previous, format!("group/{group}"), Err(event::group_is_offline(group)));
@@ -140,9 +196,10 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                     })
                 }
                 GroupState::Online => Err(event::group_is_online(group, &report.server)),
-                GroupState::Offline if has_incidents => return,
-                GroupState::Offline => Err(event::group_is_offline(group)),
-                GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => return,
+                GroupState::Offline
+                | GroupState::OnlinePending
+                | GroupState::OfflinePending
+                | GroupState::Unknown => return,
             };
             emit("group-failed", &report.server, format!("group/{group}"), event);
         }
@@ -159,7 +216,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
         Key::MonitorReports(monitor) => {
             let Some(entry) = state.monitors.get(monitor) else { return };
             // A mirrored disk has alerts of its own.
-            let degrades = state.level() >= Level::MAINTENANCE && !entry.config.value.kind.is_of_mirror();
+            let degrades = !entry.config.value.kind.is_of_mirror();
             let reports = entry.reports.iter();
             for (server, report) in reports.filter(|(_, report)| is_now(report.modified)) {
                 let detail = &report.value.detail;
@@ -200,14 +257,14 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
             };
             emit("fence-failed", server, format!("server/{server}"), event);
         }
-        Key::Note(name) if name == BLOCKED_PORTS.name() && state.level() >= Level::VERDICTS => {
+        Key::Note(name) if name == BLOCKED_PORTS.name() => {
             for server in state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up))
             {
                 let event = state.blocked_ports_event(server).ok_or_else(|| event::ports_are_open(server));
                 emit("port-blocked", server, format!("server/{server}"), event);
             }
         }
-        Key::Note(name) if state.level() >= Level::POSTGRESQL => {
+        Key::Note(name) => {
             let Some(resource) = state.database_of(name) else { return };
             let Some(record) = state.records(resource).next() else { return };
             let (primary, object) = (&record.primary, format!("database/{resource}"));
@@ -250,7 +307,7 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
 }
 
 /// The alert for a reported gap that was a loss of the quorum.
-pub(crate) fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<(Alert, Event)> {
+fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<(Alert, Event)> {
     state
         .incidents
         .quorum_loss_of(server)
@@ -310,6 +367,28 @@ fn split_error_code(text: &str) -> Option<(&str, &str)> {
     let (code, rest) = text.split_once(": ")?;
     let digits = code.strip_prefix("TSK-")?;
     (digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some((code, rest))
+}
+
+impl Alerts {
+    /// A lasting condition is recorded once when it begins, and once when it is resolved. Returns the id of a new alert.
+    pub(crate) fn record_alert(&mut self, mut alert: Alert) -> Option<u64> {
+        if let Some(lasting) = alert.lasting() {
+            let changed =
+                if alert.over { self.lasting.remove(&lasting) } else { self.lasting.insert(lasting) };
+            if !changed {
+                return None;
+            }
+        } else if self.kept.iter().rev().take(DEDUP_WINDOW).any(|known| alert.is_same_as(known)) {
+            return None; // a retry after a lost reply
+        }
+        self.last += 1;
+        (alert.id, alert.seen) = (self.last, None);
+        if self.kept.len() >= ALERTS_LIMIT {
+            self.kept.pop_front();
+        }
+        self.kept.push_back(Arc::new(alert));
+        Some(self.last)
+    }
 }
 
 impl Alert {

@@ -85,6 +85,15 @@ pub(crate) fn record(state: &mut State, receiver: &str, step: &ProgressStep) {
 
 /// Adds and removes receivers as the configuration does. A new one is told of open incidents, and of later alerts.
 pub(crate) fn follow(state: &mut State) {
+    // A newly configured channel gets only the alerts from now on.
+    let notify = state.settings.as_ref().map(|settings| &settings.value.notify);
+    for channel in NotifyChannel::ALL {
+        if notify.is_some_and(|notify| notify.wanted(channel).is_some()) {
+            state.alerts.told.entry(channel).or_insert(state.alerts.last);
+        } else {
+            state.alerts.told.remove(&channel);
+        }
+    }
     if state.level() < Level::INCIDENTS {
         return;
     }

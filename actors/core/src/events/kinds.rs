@@ -1,7 +1,8 @@
 //! Every kind of event: `kind(fields) = "stored sentence" => "English";`. The English is left out where it is the same.
 //!
-//! `apply` writes the kind, its fields and the stored sentence into the registry, so these never change, and a new kind
-//! needs a feature level. The English may change at any time, with its translation in `node/web/src/language/ja/`.
+//! The registry stores the kind, its fields and the stored sentence, so these never change. A new kind needs a feature
+//! level, unless only alerts use it. The English may change at any time, with its translation in
+//! `node/web/src/language/ja/`.
 
 use super::{
     Event, Field, IntoField, Placement,

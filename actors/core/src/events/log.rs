@@ -65,8 +65,8 @@ impl ChangeEvent {
 /// The events of changes by revision, and of alerts by id. Needs level 24. An empty log parses every sentence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventLog {
-    changes: Shared<BTreeMap<u64, Shared<ChangeEvent>>>,
-    alerts: Shared<BTreeMap<u64, Shared<Event>>>,
+    pub(crate) changes: Shared<BTreeMap<u64, Shared<ChangeEvent>>>,
+    pub(crate) alerts: Shared<BTreeMap<u64, Shared<Event>>>,
 }
 
 impl State {
@@ -78,7 +78,7 @@ impl State {
     /// For a copy of the state that does without its history.
     #[must_use]
     pub fn without_events(mut self) -> Self {
-        self.incidents.events = EventLog::default();
+        (self.incidents.events, self.incidents.draft) = (EventLog::default(), None);
         self
     }
 }

@@ -53,6 +53,6 @@ fn what_is_stored_never_changes() {
     assert_eq!(
         now.difference(&released).collect::<Vec<_>>(),
         [""; 0],
-        "add these to stored.txt, with a new level"
+        "add these to stored.txt; one that the history uses needs a new level"
     );
 }

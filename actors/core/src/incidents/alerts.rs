@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     ids::{GroupName, ServerName},
-    registry::{Level, State, alerts::Alert},
+    registry::{State, alerts::Alert},
     time::WallTime,
 };
 
@@ -56,10 +56,8 @@ impl Incidents {
                 }
                 if let Some(pending) = self.pending.get(&group).filter(|pending| pending.counted == alert.at)
                 {
-                    let may_join = |one: &Incident| {
-                        one.is_recent(alert.at)
-                            && (state.level() < Level::VERDICTS || !one.is_closed(alert.at, false))
-                    };
+                    let may_join =
+                        |one: &Incident| one.is_recent(alert.at) && !one.is_closed(alert.at, false);
                     return self.newest(|one| one.cause.is_same_failure(&pending.cause) && may_join(one));
                 }
                 let last =
@@ -73,7 +71,7 @@ impl Incidents {
                     is_during(one) && one.servers.get(&server).is_some_and(|a| a.back.is_none_or(is_near))
                 })
             }
-            "commits-wait" if state.level() >= Level::VERDICTS => {
+            "commits-wait" => {
                 let group = state.promoter(name)?;
                 let mut outages = self.outages().rev().filter(|outage| outage.group == *group);
                 outages.next().filter(|outage| outage.until.is_none_or(is_near))?.incident
@@ -90,9 +88,6 @@ impl Incidents {
 
     /// The incident that began otherwise, such as with a crash, and waits for the monitor of this alert.
     fn waiting_for_check(&self, state: &State, alert: &Alert, monitor: &str) -> Option<u64> {
-        if state.level() < Level::FIRST_PASS {
-            return None;
-        }
         if alert.over {
             let mut earlier = state.alerts.kept.iter().rev().filter(|it| it.id < alert.id);
             return self.of_alert(earlier.find(|it| it.kind == alert.kind && it.object == alert.object)?.id);

@@ -9,17 +9,20 @@ use crate::{
     config::MonitorTiming,
     ids::{GroupName, MonitorName, ServerName},
     monitor::MULTI,
-    registry::{
-        Level,
-        state::{MonitorEntry, MonitorState, ResourceState},
-    },
+    registry::state::{MonitorEntry, MonitorState, ResourceState},
     verdict::services::tests_service,
 };
+
+/// A degraded answer counts too.
+fn has_answered(monitor: &MonitorEntry, server: &ServerName) -> bool {
+    let state = monitor.reports.get(server).map(|report| report.value.state);
+    matches!(state, Some(MonitorState::Normal | MonitorState::Caution))
+}
 
 impl<'a> Tracker<'a> {
     /// Makes the outage of a group that is online again wait for a check that has not answered. Returns whether it waits.
     pub(super) fn await_next_check(&mut self, group: &GroupName) -> bool {
-        if self.state.level() < Level::FIRST_PASS || !self.log.has_failed(group) {
+        if !self.log.has_failed(group) {
             return false;
         }
         if self.has_passed(group) != Some(false)
@@ -55,24 +58,16 @@ impl<'a> Tracker<'a> {
                 && config.start_delay.is_zero()
                 && tests_service(config)
                 && config.kind.type_name() != MULTI
-                && !self.has_answered(entry, &report.server)
+                && !has_answered(entry, &report.server)
                 && state.runs_monitor(entry, &report.server)
                 && state.is_acted_on(name, entry)
         };
         state.monitors.iter().find(is_unanswered).map(|(name, _)| name)
     }
 
-    fn has_answered(&self, monitor: &MonitorEntry, server: &ServerName) -> bool {
-        match monitor.reports.get(server).map(|report| report.value.state) {
-            Some(MonitorState::Normal) => true,
-            Some(MonitorState::Caution) => self.state.level() >= Level::FIRST_PASS,
-            _ => false,
-        }
-    }
-
     /// For an outage that waits for a health check: whether that check no longer objects on the group's owner.
     pub(super) fn has_passed(&self, group: &GroupName) -> Option<bool> {
-        let state = Some(self.state).filter(|state| state.level() >= Level::PAGING)?;
+        let state = self.state;
         let monitor =
             match (self.log.failed_checks.get(group), &self.log.get(self.incident_of(group)?)?.cause) {
                 (Some(monitor), _) | (None, Cause::CheckFailed { monitor, .. }) => monitor,
@@ -81,7 +76,7 @@ impl<'a> Tracker<'a> {
         let Some(entry) = state.monitors.get(monitor) else { return Some(true) };
         let (config, owner) = (&entry.config.value, state.groups.get(group)?.ownership.value.owner.as_ref()?);
         let checks_service = self.watches(config, group) && tests_service(config);
-        Some(self.has_answered(entry, owner) || !state.runs_monitor(entry, owner) || !checks_service)
+        Some(has_answered(entry, owner) || !state.runs_monitor(entry, owner) || !checks_service)
     }
 
     /// Ends the outages of the online groups whose check has now passed, or will not run.

@@ -109,8 +109,7 @@ impl Tracker<'_> {
         cause: Cause,
         since: WallTime,
     ) -> u64 {
-        let is_closed =
-            self.follows_services() && self.log.get(id).is_some_and(|it| it.is_closed(at, is_drilled));
+        let is_closed = self.log.get(id).is_some_and(|it| it.is_closed(at, is_drilled));
         if is_closed { self.log.add_after(id, is_drilled, (cause, since, self.now)) } else { id }
     }
 
@@ -136,9 +135,7 @@ impl Tracker<'_> {
         if !self.begin_outage(group, self.state.groups.get(group).and_then(last_server)) {
             return None;
         }
-        if let Cause::CheckFailed { monitor, .. } = &cause
-            && self.follows_services()
-        {
+        if let Cause::CheckFailed { monitor, .. } = &cause {
             self.log.failed_checks.insert(group.clone(), monitor.clone());
         }
         if self.incident_of(group).is_none() {

@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cause, Incident, Outage, Phase, later};
+use super::{Cause, Incident, Outage, Phase, draft::Draft, later};
 use crate::{
     events::EventLog,
     ids::{GroupName, MonitorName},
@@ -25,7 +25,7 @@ pub const OUTAGES_LIMIT: usize = 1000;
 /// Reports of one fault arrive within this time, so a reopening that soon is no flapping.
 const SAME_EPISODE: Duration = Duration::from_secs(2);
 
-/// The replicated incidents. The collections are shared, because the state is copied often.
+/// The incidents of the cluster. The collections are shared, because the state is copied often.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incidents {
     /// The id of the newest incident.
@@ -50,6 +50,10 @@ pub struct Incidents {
     /// See [`State::events`](crate::registry::State::events). Snapshots have stored it here since level 24.
     #[serde(default, skip_serializing_if = "EventLog::is_empty")]
     pub(crate) events: EventLog,
+    /// Set while these incidents, and the alerts, include changes whose records the leader has not committed yet.
+    /// Needs level 31.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) draft: Option<Draft>,
 }
 
 /// A failure that the group's next report turns into an outage.
@@ -68,6 +72,7 @@ impl Incidents {
             && self.down.is_empty()
             && self.pending.is_empty()
             && self.events.is_empty()
+            && self.draft.is_none()
     }
 
     #[must_use]

@@ -1,8 +1,11 @@
 //! Incidents: one record for each fault, with the outages that it caused.
 //!
-//! `apply` derives them from every change (level 15), so all servers have the same. They are only a record: no
-//! decision reads them. What `apply` derives must be identical in every version, so a new rule needs a new level.
-//! The texts are not stored, and may change.
+//! The leader's records are the cluster's. Every server derives a *draft* of the incidents and alerts from each change,
+//! with the rules of its own version, and shows it at once. The leader commits its draft, and that replaces the others.
+//! A correction of a rule therefore needs no feature level, as long as the stored types stay the same.
+//! `docs/decisions/025-incidents.md` has the reasons.
+//!
+//! Drafts may differ, so `apply` must never read one to decide anything.
 //!
 //! ```text
 //!  a service is down       a server or an instance is missing             neither
@@ -10,11 +13,12 @@
 //!          ^------------- the same fault before the resolution settles -----'
 //! ```
 //!
-//! Once its resolution has settled, an incident is closed, and a recurrence is a new one that is linked to it. Below
-//! level 21, a recurrence within five minutes reopens it.
+//! Once its resolution has settled, an incident is closed, and a recurrence is a new one that is linked to it.
 //!
 //! | module | contents |
 //! |---|---|
+//! | `follow` | the entry points, which choose between the current and the frozen rules |
+//! | `draft` | what the leader commits, and how every server stores it |
 //! | `log` | the bounded store, and the accounting of outages |
 //! | `groups` | when an outage begins and ends, and whether it is planned |
 //! | `checks` | the health checks that must answer before an outage ends |
@@ -23,9 +27,13 @@
 //! | `alerts` | which incident an alert belongs to |
 //! | [`local`] | what a server without a quorum knows by itself |
 //! | `text` | the headline, the cause, what was done and what comes next |
+//! | `frozen` | the rules below level 31, which must never change |
 
 mod alerts;
 mod checks;
+pub(crate) mod draft;
+mod follow;
+pub(crate) mod frozen;
 mod gap;
 mod groups;
 pub mod local;
@@ -39,7 +47,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::tracker::{Before, follow, follow_recovery};
+pub(crate) use self::follow::{Before, follow, follow_recovery};
 pub use self::{
     log::{INCIDENTS_LIMIT, Incidents, OPEN_LIMIT, OUTAGES_LIMIT},
     text::{Description, describe, describe_in, span, span_in},
@@ -349,7 +357,7 @@ impl Incident {
         self.resolved.is_none_or(|at| later(at, FLAP_WINDOW) >= now)
     }
 
-    /// Whether a fault at `at` needs a record of its own (level 21). A drill never shares a resolved one.
+    /// Whether a fault at `at` needs a record of its own. A drill never shares a resolved one.
     fn is_closed(&self, at: WallTime, is_drilled: bool) -> bool {
         let is_over = self.resolved.is_some_and(|resolved| resolved < at);
         is_over && (is_drilled || self.drill || self.settles_at().is_some_and(|settles| settles <= at))

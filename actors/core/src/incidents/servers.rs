@@ -18,7 +18,7 @@ use crate::{
     placement::survivors::lease_expiry_actions,
     reason::Reason,
     registry::{
-        Command, Level, Proposal, Shared, State,
+        Command, Proposal, Shared, State,
         state::{GroupEntry, ServerMode},
     },
     time::WallTime,
@@ -76,22 +76,6 @@ impl Loss {
     }
 }
 
-/// The servers that were lost before the cluster recorded incidents.
-pub(super) fn lost_before(state: &State) -> impl Iterator<Item = Loss> {
-    state.servers.iter().filter_map(|(server, entry)| {
-        let presence = entry.presence.as_ref()?;
-        presence.value.down_because.as_ref().filter(|why| **why != Reason::SaidSo)?;
-        let left = state.groups.iter().filter(|(_, entry)| {
-            let vacated = entry.ownership.value.vacated.as_ref();
-            vacated.is_some_and(
-                |vacate| matches!(&vacate.reason, Reason::ServerGone { server: gone } if gone == server),
-            )
-        });
-        let groups = left.map(|(name, _)| name.clone()).collect();
-        Some(Loss { server: server.clone(), heard: Some(presence.at), groups })
-    })
-}
-
 /// Whether the expiry of its server's lease interrupts a group.
 pub(super) fn needs_lease(state: &State, entry: &GroupEntry) -> bool {
     let actions = lease_expiry_actions(state, entry).unwrap_or_default();
@@ -113,16 +97,11 @@ impl Tracker<'_> {
     fn continued_by(&self, server: &ServerName, since: WallTime, exact: bool) -> Option<u64> {
         let is_recent = |absence: &Absence| absence.back.is_none_or(|back| later(back, FLAP_WINDOW) >= since);
         // The next loss of that server may be one of several, and has nothing to do with its link.
-        let is_of_link = |incident: &Incident, absence: &Absence| {
-            self.state.level() >= Level::GAP_REPORTS
-                && !incident.cause.is_of_servers()
-                && absence.gap.is_some()
-        };
-        let is_unrelated = |incident: &Incident| {
-            self.state.level() >= Level::FIRST_PASS
-                && !incident.servers.contains_key(server)
-                && incident.is_closed(since, false)
-        };
+        let is_of_link =
+            |incident: &Incident, absence: &Absence| !incident.cause.is_of_servers() && absence.gap.is_some();
+        // An incident that has closed is continued only by one of its own servers.
+        let is_unrelated =
+            |incident: &Incident| !incident.servers.contains_key(server) && incident.is_closed(since, false);
         self.log
             .newest(|incident| incident.is_away(server))
             .or_else(|| {
@@ -171,11 +150,10 @@ impl Tracker<'_> {
         let Some(incident) = self.log.get_mut(id) else { return };
         incident.note_fault(self.state.is_drilled(server, None, now));
         let mut since = heard.unwrap_or(now);
-        let has_returned = self.state.level() >= Level::GAP_REPORTS
-            && incident
-                .servers
-                .get(server)
-                .is_some_and(|absence| absence.gap.is_some() && absence.back.is_some());
+        let has_returned = incident
+            .servers
+            .get(server)
+            .is_some_and(|absence| absence.gap.is_some() && absence.back.is_some());
         // Without a quorum it had no lease, whenever the new leader noticed its silence.
         if incident.cause == Cause::QuorumLost && !has_returned {
             let during =
@@ -232,7 +210,7 @@ impl Tracker<'_> {
         }
         let state = self.state;
         for (group, _) in state.owned_by(server).filter(|(_, entry)| is_serving(entry)) {
-            if !self.follows_services() || self.works(group) {
+            if self.works(group) {
                 self.end_outage(group, Some(Phase { at, server: server.clone() }));
             }
         }
@@ -298,15 +276,14 @@ impl Tracker<'_> {
                 && outage.until.is_none_or(|until| later(until, RENEWAL_TIME) >= gap.since)
         };
         let mut failures = self.log.outages().rev().filter(leads_to_gap).filter_map(|outage| outage.incident);
-        failures.find(is_of_link).filter(|_| !gap.restarted && self.state.level() >= Level::GAP_REPORTS)
+        failures.find(is_of_link).filter(|_| !gap.restarted)
     }
 
     /// Moves the start of what was noticed only after a gap back to the gap's start: for one server, or for all.
     fn backdate(&mut self, id: u64, only: Option<&ServerName>, gap: &Gap) {
         let began = if gap.restarted { later(gap.since, STAMP_INTERVAL) } else { gap.since };
         let online = self.log.outages_of(id).filter_map(|outage| outage.online.clone());
-        let online: Vec<Phase> =
-            online.filter(|it| it.at > began && self.state.level() >= Level::GAP_REPORTS).collect();
+        let online: Vec<Phase> = online.filter(|it| it.at > began).collect();
         let Some(incident) = self.log.get_mut(id) else { return };
         let mut moved = Vec::new();
         for (server, absence) in
@@ -333,9 +310,7 @@ impl Tracker<'_> {
         };
         let noticed = self.log.outages().filter(|outage| is_moved(outage)).map(|outage| outage.since).min();
         let Some(noticed) = noticed else { return };
-        if self.state.level() >= Level::WHOLE_OUTAGES {
-            self.log.backdate_recurrence(id, gap.since, noticed);
-        }
+        self.log.backdate_recurrence(id, gap.since, noticed);
         for outage in self.log.ended.iter_mut().chain(self.log.down.values_mut()).filter(|it| is_moved(it)) {
             outage.since = gap.since;
         }
@@ -387,7 +362,7 @@ impl Tracker<'_> {
 
     /// Records the outages of the groups that a restarted node found stopped, and has released before its report.
     fn add_moved_groups(&mut self, id: u64, server: &ServerName, gap: &Gap) {
-        if !gap.restarted || self.state.level() < Level::GAP_REPORTS {
+        if !gap.restarted {
             return;
         }
         let follows_gap = |outage: &Outage| {

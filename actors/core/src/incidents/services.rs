@@ -1,4 +1,4 @@
-//! Outages of services, as the [verdict](crate::verdict) defines them (level 21).
+//! Outages of services, as the [verdict](crate::verdict) defines them.
 //!
 //! - An instance's outage interrupts nothing while another instance serves, and leaves its incident degraded.
 //! - A frontend, such as the address before a proxy, is down with the instance on its server.
@@ -15,10 +15,7 @@ use super::{
 use crate::{
     config::instances::resource_of,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
-    registry::{
-        Level,
-        state::{GroupEntry, MonitorState},
-    },
+    registry::state::{GroupEntry, MonitorState},
     time::WallTime,
     verdict::{EvidenceKind, services::tests_service},
 };
@@ -27,20 +24,14 @@ use crate::{
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
 
 impl<'a> Tracker<'a> {
-    pub(super) fn follows_services(&self) -> bool {
-        self.state.level() >= Level::VERDICTS
-    }
-
     /// Makes [`Self::follow_instances`] look at the group's resource at the end of this change.
     pub(super) fn touch(&mut self, group: &GroupName) {
-        if self.follows_services() {
-            self.touched.extend(resource_of(group));
-        }
+        self.touched.extend(resource_of(group));
     }
 
     /// Whether a group's outage counts as one of a service in this incident.
     pub(super) fn interrupts(&self, group: &GroupName, incident: u64) -> bool {
-        let Some(resource) = resource_of(group).filter(|_| self.follows_services()) else { return true };
+        let Some(resource) = resource_of(group) else { return true };
         // Servers report a lost quorum one by one, so the registry shows the other instances as online.
         let hit_all = self.log.get(incident).is_some_and(|incident| incident.cause == Cause::QuorumLost);
         self.state.frontends(&resource).next().is_none()
@@ -73,8 +64,7 @@ impl<'a> Tracker<'a> {
 
     /// Begins or ends the outage of a group whose report alone does not say whether it serves.
     pub(super) fn follow_service(&mut self, group: &GroupName) {
-        let entry = self.state.groups.get(group).filter(|entry| is_wanted(entry) && self.follows_services());
-        let Some(entry) = entry else { return };
+        let Some(entry) = self.state.groups.get(group).filter(|entry| is_wanted(entry)) else { return };
         if self.log.has_failed(group) {
             let ownership = &entry.ownership.value;
             let owner = ownership.owner.as_ref().filter(|owner| !self.log.is_away(owner));
@@ -94,7 +84,7 @@ impl<'a> Tracker<'a> {
     fn follow_online_fault(&mut self, group: &GroupName, entry: &GroupEntry) {
         let fault = self.state.fault_while_online(group, entry).filter(|_| !self.state.is_unmanaged(group));
         let (Some(fault), Some(server)) = (fault, last_server(entry)) else { return };
-        let has_waited = fault.kind == EvidenceKind::CommitsWait && self.state.level() >= Level::GAP_REPORTS;
+        let has_waited = fault.kind == EvidenceKind::CommitsWait;
         let back = self.last_outage(group).and_then(|outage| outage.until).unwrap_or_default();
         let since =
             if has_waited { earlier(self.now, COMMIT_WAIT).max(back).min(self.now) } else { self.now };
@@ -117,16 +107,14 @@ impl<'a> Tracker<'a> {
                 || self.awaits_first_commit(entry)
                 || owner.is_some_and(|owner| self.backends_at(group, owner).any(|it| self.log.has_failed(it)))
         };
-        self.has_passed(group) != Some(false)
-            && !(self.follows_services() && self.state.groups.get(group).is_some_and(has_fault))
+        self.has_passed(group) != Some(false) && !self.state.groups.get(group).is_some_and(has_fault)
     }
 
     /// Whether the group has promoted a database that has not committed since. It may be waiting for a standby.
     fn awaits_first_commit(&self, entry: &GroupEntry) -> bool {
         let members = entry.config.iter().flat_map(|config| config.value.resources.values());
         let mut databases = members.filter_map(|member| self.state.database(member.kind.promotes()?));
-        self.state.level() >= Level::WHOLE_OUTAGES
-            && databases.any(|it| Some(&it.record.primary) == last_server(entry) && !it.record.is_confirmed())
+        databases.any(|it| Some(&it.record.primary) == last_server(entry) && !it.record.is_confirmed())
     }
 
     /// The instances that a group's clients use on a server.
@@ -158,18 +146,17 @@ impl<'a> Tracker<'a> {
 
     /// Whether a group leaves a server because its backend has stopped there. That is a fault only if the stop is.
     pub(super) fn leaves_with_backend(&self, group: &GroupName, server: &ServerName) -> bool {
-        self.follows_services()
-            && self.backends_at(group, server).any(|instance| {
-                let entry = self.state.groups.get(instance);
-                entry.is_none_or(|entry| {
-                    !is_wanted(entry) || !is_serving(entry) || entry.ownership.value.release.is_some()
-                }) || self.recent_outage(instance).is_some()
-            })
+        self.backends_at(group, server).any(|instance| {
+            let entry = self.state.groups.get(instance);
+            entry.is_none_or(|entry| {
+                !is_wanted(entry) || !is_serving(entry) || entry.ownership.value.release.is_some()
+            }) || self.recent_outage(instance).is_some()
+        })
     }
 
     /// The incident of a backend that was back before the group had left its server.
     pub(super) fn recent_backend_incident(&self, group: &GroupName) -> Option<u64> {
-        let from = self.log.down.get(group)?.from.as_ref().filter(|_| self.follows_services())?;
+        let from = self.log.down.get(group)?.from.as_ref()?;
         self.backends_at(group, from).find_map(|instance| self.recent_outage(instance)?.incident)
     }
 
@@ -181,7 +168,7 @@ impl<'a> Tracker<'a> {
     /// A failed health check begins an outage, whether or not a restart follows.
     pub(super) fn on_failed_check(&mut self, monitor: &MonitorName, server: &ServerName) {
         let state = self.state;
-        let Some(entry) = state.monitors.get(monitor).filter(|_| self.follows_services()) else { return };
+        let Some(entry) = state.monitors.get(monitor) else { return };
         let fails = entry.reports.get(server).is_some_and(|report| report.value.state == MonitorState::Error);
         let config = &entry.config.value;
         if !(fails

@@ -2,34 +2,29 @@
 
 use std::{collections::BTreeSet, mem};
 
-use super::{
-    Incidents,
-    groups::is_serving,
-    servers::{Loss, lost_before},
-};
+use super::{Incidents, groups::is_serving, servers::Loss};
 use crate::{
     ids::{ResourceName, ServerName},
-    registry::{Author, Command, Key, Level, Proposal, State},
+    registry::{Author, Command, Key, Proposal, State},
     time::WallTime,
 };
 
 /// What a command overwrites, and is needed afterwards.
-pub(crate) struct Before {
-    level: Level,
+pub(super) struct Before {
     loss: Option<Loss>,
     /// The group that reports or is released was online.
     was_serving: bool,
 }
 
 impl Before {
-    pub(crate) fn of(state: &State, proposal: &Proposal) -> Self {
+    pub(super) fn of(state: &State, proposal: &Proposal) -> Self {
         let was_serving = match &proposal.command {
             Command::Report { group, .. } | Command::Released { group, .. } => {
                 state.groups.get(group).is_some_and(is_serving)
             }
             _ => false,
         };
-        Self { level: state.level(), loss: Loss::of(state, proposal), was_serving }
+        Self { loss: Loss::of(state, proposal), was_serving }
     }
 }
 
@@ -61,20 +56,13 @@ fn track(state: &mut State, now: WallTime, by: Option<&ServerName>, work: impl F
 }
 
 /// Updates the incidents for a command that was just applied and touched `keys`.
-pub(crate) fn follow(state: &mut State, proposal: &Proposal, before: Before, keys: &[Key]) {
-    if state.level() < Level::INCIDENTS {
-        return;
-    }
+pub(super) fn follow(state: &mut State, proposal: &Proposal, before: &Before, keys: &[Key]) {
     let by = match &proposal.author {
         Author::Leader(server) | Author::Server(server) => Some(server),
         Author::Operator(_) => None,
     };
     track(state, proposal.at, by, |tracker| {
         let state = tracker.state;
-        if before.level < Level::INCIDENTS {
-            lost_before(state).for_each(|loss| tracker.on_loss(&loss));
-            state.groups.keys().for_each(|group| tracker.follow_group(group));
-        }
         if let Some(loss) = &before.loss {
             tracker.on_loss(loss);
         }
@@ -134,10 +122,7 @@ pub(crate) fn follow(state: &mut State, proposal: &Proposal, before: Before, key
 
 /// Carries the incidents into the registry that a forced recovery has built from `old`, and records that as a loss
 /// of the quorum.
-pub(crate) fn follow_recovery(state: &mut State, old: &State, me: &ServerName, now: WallTime) {
-    if old.level() < Level::INCIDENTS {
-        return;
-    }
+pub(super) fn follow_recovery(state: &mut State, old: &State, me: &ServerName, now: WallTime) {
     state.incidents = old.incidents.clone();
     track(state, now, Some(me), |tracker| {
         tracker.on_recovery(old);

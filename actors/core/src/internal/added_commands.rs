@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{added_state::Entry, json::to_json};
+pub use crate::incidents::draft::IncidentUpdate;
 use crate::{
     ids::ServerName,
     registry::{Command, Level},
@@ -26,7 +27,10 @@ pub(crate) const QUORUM_ENDS_WITH: Entry<ServerName> =
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum AddedCommand {
     /// The leader records whose shutdown ends the quorum, or that the quorum is safe again (R56).
+    #[serde(skip)] // it never travels in the envelope
     SetQuorumEndsWith { member: Option<ServerName> },
+    /// The leader commits its draft of the incidents and alerts.
+    CommitIncidents { update: Box<IncidentUpdate> },
 }
 
 impl AddedCommand {
@@ -45,17 +49,9 @@ impl AddedCommand {
         let Command::Note { name, .. } = command else { return None };
         match Self::of(command) {
             Some(Self::SetQuorumEndsWith { .. }) => Some(Level::QUORUM_SHUTDOWN),
+            Some(Self::CommitIncidents { .. }) => Some(Level::COMMITTED_INCIDENTS),
             None if name == QUORUM_ENDS_WITH.name() => Some(Level::QUORUM_SHUTDOWN),
             None => (name == ENVELOPE).then_some(Level::UNKNOWN),
-        }
-    }
-
-    pub(crate) fn in_envelope(&self) -> Command {
-        Command::Note {
-            name: ENVELOPE.to_owned(),
-            server: None,
-            value: Some(to_json(self)),
-            until_reboot: false,
         }
     }
 }
@@ -65,8 +61,12 @@ impl From<AddedCommand> for Command {
         match added {
             // Members at level 30 know this command only as the attribute that it sets.
             AddedCommand::SetQuorumEndsWith { member } => QUORUM_ENDS_WITH.set(None, member.as_ref()),
-            #[allow(unreachable_patterns, reason = "every later variant takes this arm")]
-            later => later.in_envelope(),
+            later => Self::Note {
+                name: ENVELOPE.to_owned(),
+                server: None,
+                value: Some(to_json(&later)),
+                until_reboot: false,
+            },
         }
     }
 }

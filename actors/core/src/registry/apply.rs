@@ -3,7 +3,8 @@
 //! Every precondition is checked again here: an entry may have been decided on a stale registry (R12), by a
 //! deposed leader, or by a server that is no longer the owner. A refused command changes nothing.
 //!
-//! Any text that `apply` writes into the state must be the same in every version.
+//! Everything that `apply` writes must be the same in every version, texts too. The one exception is this server's
+//! [draft](crate::incidents) of the incidents and alerts. No rule here may decide by it.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,8 @@ mod units;
 mod waiting;
 mod write;
 
-/// Applies one committed command. Deterministic: every server gets the same state and reply.
+/// Applies one committed command, and drafts the incidents and alerts that follow from it. Deterministic: every server
+/// gets the same reply and, apart from the draft of another version, the same state.
 ///
 /// A proposal that is in the log a second time changes nothing, and is answered as the first time.
 pub fn apply(state: &mut State, proposal: &Proposal) -> Reply {
@@ -82,17 +84,21 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     if needs > state.level() {
         return Err(state.not_yet(needs));
     }
+    // These two change no key, so they get no revision.
+    let stored = Reply::Applied { revision: state.revision, raft_id: None };
     if let Command::Part { of, number, text } = &proposal.command {
-        // A part is not visible yet, so it gets no revision.
-        let kept = Reply::Applied { revision: state.revision, raft_id: None };
-        return if state.parts.add(*of, *number, text) { Ok(kept) } else { Err(Refusal::NotWhole) };
+        return if state.parts.add(*of, *number, text) { Ok(stored) } else { Err(Refusal::NotWhole) };
+    }
+    if let Some(AddedCommand::CommitIncidents { update }) = AddedCommand::of(&proposal.command) {
+        return update.apply(state).map(|()| stored);
     }
     let (timing, level) = (state.timing(), state.level());
+    let is_delivery = matches!(proposal.command, Command::Alerts { command: AlertCommand::Delivered { .. } });
+    // Such changes stay out of the history.
     let is_frequent = matches!(proposal.command, Command::Claim { .. } | Command::Session { .. })
-        || matches!(proposal.command, Command::Alerts { command: AlertCommand::Delivered { .. } })
-            && level >= Level::PAGING
+        || is_delivery && level >= Level::PAGING
         || state.only_advances(&proposal.command);
-    let before = incidents::Before::of(state, proposal);
+    let before = (!is_frequent || is_delivery).then(|| incidents::Before::of(state, proposal));
     let event = (!is_frequent).then(|| event_of(state, &proposal.command));
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
@@ -100,15 +106,14 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     change.carry_lease_bounds(timing, level);
     let Change { keys, raft_id, .. } = change;
     state.revision = state.revision.next();
-    let revision = state.revision;
-    let Some(event) = event else {
-        return Ok(Reply::Applied { revision, raft_id }); // too frequent for the history
-    };
-    incidents::follow(state, proposal, before, &keys);
-    let event = ChangeEvent::new(event, proposal.reason.as_ref().map(Reason::event));
-    state.record(proposal.author.clone(), proposal.at, event, keys);
-    alerts::follow(state, &proposal.command);
-    Ok(Reply::Applied { revision, raft_id })
+    if let Some(event) = event {
+        let event = ChangeEvent::new(event, proposal.reason.as_ref().map(Reason::event));
+        state.record(proposal.author.clone(), proposal.at, event, keys);
+    }
+    if let Some(before) = before {
+        incidents::follow(state, proposal, before);
+    }
+    Ok(Reply::Applied { revision: state.revision, raft_id })
 }
 
 /// The event of a command, which may depend on the `state` before it.
@@ -300,6 +305,7 @@ impl Change<'_> {
             AddedCommand::SetQuorumEndsWith { member } => {
                 self.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref())
             }
+            AddedCommand::CommitIncidents { .. } => Ok(()), // it is stored without a change
         }
     }
 }

@@ -46,6 +46,7 @@ impl SecretValues {
     #[must_use]
     pub fn redact(&self, state: &State) -> State {
         let mut state = state.clone();
+        state.incidents.draft = None; // it has a second copy of the incidents and alerts
         let mask = |text: &mut String| *text = self.mask_stored(text);
         // The checks keep innocent values shared.
         for report in state.groups.values_mut().filter_map(|entry| entry.report.as_mut()) {

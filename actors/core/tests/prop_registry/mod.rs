@@ -1,6 +1,7 @@
 //! Registry invariants for any sequence of commands, valid or not.
 
 mod desired_state;
+mod drafts;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 //! Turns local events that need an operator's attention into alerts in the registry, where all servers see
-//! them. Also follows the gaps in this server's lease.
+//! them. Also follows the gaps in this server's lease and, on the leader, commits the incidents and alerts.
 //!
 //! Started by the events' supervisor. Its queue of unreplicated alerts is in the context and, for the next
 //! node, in the journal directory. A restart loses only network failures that are still being held back.
@@ -25,7 +25,7 @@ use tasuki_storage::journal;
 use crate::{
     context::Context,
     follow::TaskGuard,
-    lease_gaps,
+    incident_commits, lease_gaps,
     propose::propose,
     status::{Event, RegistryError},
     task,
@@ -59,7 +59,7 @@ pub struct State {
     /// Alerts being held back.
     delayed: BTreeMap<ActiveCondition, TaskGuard>,
     busy: bool,
-    _follow: [TaskGuard; 4],
+    _follow: [TaskGuard; 5],
 }
 
 impl Actor for AlertActor {
@@ -77,6 +77,7 @@ impl Actor for AlertActor {
             TaskGuard::beats(context.born, RETRY_INTERVAL, me.clone(), || AlertMsg::Look),
             TaskGuard::task(persist_queue(context.clone(), me)),
             TaskGuard::task(lease_gaps::follow(context.clone())),
+            TaskGuard::task(incident_commits::follow(context.clone())),
         ];
         Ok(State { context, delayed: BTreeMap::new(), busy: false, _follow: follow })
     }

@@ -83,6 +83,8 @@ impl Level {
     /// A member whose shutdown ends the quorum has the groups stopped first. A server that has finished its shutdown
     /// does not keep the next boot from starting the cluster.
     pub const QUORUM_SHUTDOWN: Self = Self(30);
+    /// The leader commits the incidents and alerts that it derives, so versions may derive different ones.
+    pub const COMMITTED_INCIDENTS: Self = Self(31);
 
     /// What only a newer version can read needs at least this level, so this version refuses it.
     pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
@@ -90,7 +92,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::QUORUM_SHUTDOWN;
+pub const KNOWN: Level = Level::COMMITTED_INCIDENTS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

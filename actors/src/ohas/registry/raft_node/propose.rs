@@ -63,7 +63,7 @@ impl ToLeader {
     }
 }
 
-/// The configuration in a command, the only thing that makes one large.
+/// The configuration in a command.
 fn config_of(command: &Command) -> Option<&ClusterConfig> {
     match command {
         Command::Initialise { config, .. }
@@ -182,8 +182,10 @@ impl RaftNode {
 
     /// Splits a command that is too large for one log entry.
     fn split_proposal(&self, proposal: &Proposal) -> Option<(Vec<Proposal>, Proposal)> {
-        config_of(&proposal.command)?;
-        if self.registry.borrow().level() < Level::ACCESS {
+        // A note may carry the incidents of thousands of groups.
+        let may_be_large =
+            config_of(&proposal.command).is_some() || matches!(proposal.command, Command::Note { .. });
+        if !may_be_large || self.registry.borrow().level() < Level::ACCESS {
             return None;
         }
         let attempt = ProposalId(rand::random());

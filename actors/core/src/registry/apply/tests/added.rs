@@ -59,16 +59,12 @@ fn an_entry_is_written_once_is_no_attribute_and_ends_with_its_servers_boot() {
     assert_eq!(MISSING.get(&fixture.state, Some(&lala)), None);
 }
 
+/// A member at level 30 would store it as an attribute.
 #[test]
-fn a_command_in_the_envelope_waits_for_its_level_and_is_then_applied() {
-    let command = AddedCommand::SetQuorumEndsWith { member: Some("lala".into()) };
-    assert_eq!(needed_level(&mut at_level(BELOW), command.in_envelope()), Level::QUORUM_SHUTDOWN);
-
-    let (mut enveloped, mut plain) = (at_level(KNOWN), at_level(KNOWN));
-    enveloped.ok(command.in_envelope());
-    plain.ok(command.into());
-    assert_eq!(enveloped.state.quorum_ends_with(), Some("lala".into()));
-    assert_eq!(enveloped.state, plain.state);
+fn the_end_of_the_quorum_is_refused_in_the_envelope() {
+    let value = Some(r#"{"set_quorum_ends_with":{"member":"lala"}}"#.to_owned());
+    let command = Command::Note { name: "@command".into(), server: None, value, until_reboot: false };
+    assert!(needed_level(&mut at_level(KNOWN), command) > KNOWN);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::{
     },
 };
 
+mod drafts;
 mod frozen;
 mod servers;
 mod services;

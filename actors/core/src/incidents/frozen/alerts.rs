@@ -1,0 +1,344 @@
+//! Frozen: the alerts that follow from a change.
+
+use super::attach::{attach, has_alert_like};
+use crate::{
+    alerts::{
+        kinds::{self, Kind},
+        progress,
+    },
+    events::{ChangeEvent, Event, kinds as event},
+    ids::{Revision, ServerName},
+    incidents::local::Gap,
+    membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
+    postgresql::health::Health,
+    reason::Reason,
+    registry::{
+        Author, Change, Command, Key, Level, State,
+        alerts::{ActiveCondition, Alert},
+        fencing::FencingState,
+        leftovers,
+        state::{GroupState, MonitorState, StartEvent, Target},
+    },
+    time::WallTime,
+};
+
+/// The longest alert text, in characters.
+const MAX_TEXT_CHARS: usize = 500;
+
+struct Finding {
+    kind: &'static str,
+    server: ServerName,
+    object: String,
+    /// `Ok` raises the alert; `Err` resolves it.
+    event: Result<Event, Event>,
+}
+
+/// Records the alerts of a change that was just applied.
+pub(super) fn follow(state: &mut State, change: &Change, command: &Command) {
+    if state.level() < Level::SHARED {
+        return;
+    }
+    progress::follow(state);
+    let mut derived = of_change(state, change);
+    if let Command::ReportGap { server, gap } = command {
+        derived.extend(of_gap(state, change.at, server, gap));
+    }
+    for (alert, event) in derived {
+        if !has_alert_like(&state.incidents, state, &alert)
+            && let Some(id) = state.alerts.record_alert(alert)
+            && state.level() >= Level::EVENTS
+        {
+            state.incidents.events.record_alert(id, event);
+        }
+    }
+    let mut incidents = std::mem::take(&mut state.incidents);
+    attach(&mut incidents, state, change.at);
+    state.incidents = incidents;
+    let may_end = |key: &Key| {
+        matches!(
+            key,
+            Key::Presence(_)
+                | Key::ServerConfig(_)
+                | Key::GroupConfig(_)
+                | Key::MonitorConfig(_)
+                | Key::Volume(_)
+        )
+    };
+    if !state.alerts.lasting.is_empty() && change.keys.iter().any(may_end) {
+        let mut lasting = std::mem::take(&mut state.alerts.lasting);
+        lasting.retain(|one| subject_exists(state, one));
+        state.alerts.lasting = lasting;
+    }
+}
+
+/// Whether an active alert's subject still exists. A restarted node reports its own findings again.
+fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
+    if let Some(server) = &lasting.found_by {
+        let presence = state.presence(server);
+        return presence.is_some_and(|presence| !presence.has_ended() && presence.started != state.revision);
+    }
+    let mut parts = lasting.object.split('/');
+    let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    match kind {
+        "server" => state.servers.contains_key(&name.into()),
+        "group" => state.groups.get(&name.into()).is_some_and(|group| group.config.is_some()),
+        "monitor" => state.monitors.contains_key(&name.into()),
+        "database" => state.is_postgresql(name),
+        "volume" => state.volumes.contains_key(&name.into()),
+        _ => true,
+    }
+}
+
+/// The alerts of a change, without ids, each with its event. A resolution is included only if its alert is active.
+pub(crate) fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
+    let mut found = Vec::new();
+    for key in &change.keys {
+        collect_findings(state, change, key, &mut found);
+    }
+    // A final failure raises one alert, not two.
+    if found.iter().any(|finding| finding.kind == "group-failed" && finding.event.is_ok()) {
+        found.retain(|finding| finding.kind != "resource-failed");
+    }
+    let alert = |finding: Finding| {
+        let kind = kinds::kind(finding.kind)?;
+        let over = finding.event.is_err();
+        let lasting =
+            ActiveCondition { kind: kind.word.to_owned(), object: finding.object.clone(), found_by: None };
+        if over && !state.alerts.lasting.contains(&lasting) {
+            return None;
+        }
+        let mut event = finding.event.unwrap_or_else(|over| over);
+        let alert = build_alert(kind, change.at, finding.server, finding.object, &event.stored(), over);
+        event.edit_outside_text(&|text| *text = shorten(text));
+        Some((alert, event))
+    };
+    found.into_iter().filter_map(alert).collect()
+}
+
+fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
+    let is_now = |modified: Revision| modified == change.revision;
+    // From this level on, planned work raises nothing, and nothing is resolved while it is down.
+    let has_incidents = state.level() >= Level::INCIDENTS;
+    let mut emit = |kind, server: &ServerName, object: String, event| {
+        found.push(Finding { kind, server: server.clone(), object, event });
+    };
+    match key {
+        Key::Presence(server) => {
+            let entry = state.servers.get(server).and_then(|entry| entry.presence.as_ref());
+            let Some(presence) = entry.filter(|entry| is_now(entry.modified)).map(|entry| &entry.value)
+            else {
+                return;
+            };
+            let object = format!("server/{server}");
+            let left = match leftovers::describe(&presence.leftovers) {
+                left if left.is_empty() => Err(event::leftovers_are_gone(server)),
+                left => Ok(event::leftovers_remain(server, left)),
+            };
+            emit("leftover", server, object.clone(), left);
+            // R36: a server with a fencing device stays up until it is fenced.
+            let is_unfenced =
+                state.level() >= Level::AWAITED && presence.revoked.is_some() && is_guarded(state, server);
+            match &presence.down_because {
+                None if is_unfenced && state.incidents.is_away(server) => {
+                    emit("server-lost", server, object, Ok(event::server_is_not_fenced(server)));
+                }
+                _ if presence.up => emit("server-lost", server, object, Err(event::server_is_back(server))),
+                None | Some(Reason::SaidSo) => {}
+                Some(_) if has_incidents && !state.incidents.is_away(server) => {}
+                Some(why) => {
+                    emit("server-lost", server, object, Ok(event::server_is_lost(server, why.event())))
+                }
+            }
+        }
+        Key::Ownership(group) => {
+            let Some(entry) = state.groups.get(group).filter(|entry| is_now(entry.ownership.modified)) else {
+                return;
+            };
+            let ownership = &entry.ownership.value;
+            if let (Some(owner), Some(assigned)) = (&ownership.owner, &ownership.assigned)
+                && assigned.event == StartEvent::Failover
+                && (!has_incidents
+                    || assigned.at == change.at
+                        && ownership.release.is_none()
+                        && state.incidents.has_failed(group))
+            {
+                let event = event::group_fails_over(group, owner, assigned.reason.event());
+                emit("group-failover", owner, format!("group/{group}"), Ok(event));
+            }
+            if let (None, Some(previous)) = (&ownership.owner, &ownership.previous)
+                && has_incidents
+                && entry.target.value == Target::Offline
+            {
+                emit("group-failed", previous, format!("group/{group}"), Err(event::group_is_offline(group)));
+            }
+        }
+        Key::Report(group) => {
+            let report = state.groups.get(group).and_then(|entry| entry.report.as_ref());
+            let Some(report) = report.filter(|report| is_now(report.modified)).map(|report| &report.value)
+            else {
+                return;
+            };
+            let event = match report.state {
+                GroupState::Error => {
+                    let failed = report.failed.as_ref().map(|failed| &failed.resource);
+                    let detail = failed.and_then(|name| Some((name, report.resources.get(name)?)));
+                    Ok(match detail {
+                        Some((name, it)) => {
+                            event::group_has_failed_with(group, &report.server, name, &it.detail)
+                        }
+                        None => event::group_has_failed(group, &report.server),
+                    })
+                }
+                GroupState::Online => Err(event::group_is_online(group, &report.server)),
+                GroupState::Offline if has_incidents => return,
+                GroupState::Offline => Err(event::group_is_offline(group)),
+                GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => return,
+            };
+            emit("group-failed", &report.server, format!("group/{group}"), event);
+        }
+        // The text comes from the failure itself.
+        Key::Failures(group) => {
+            let stored =
+                || ChangeEvent::new(Event::text(&change.what), change.reason.as_ref().map(Event::text));
+            let failure = state.events().recorded(change.revision).cloned().unwrap_or_else(stored);
+            if let (Some(reason), Author::Server(server)) = (failure.reason, &change.author) {
+                let event = event::failure_was_counted(failure.event, reason);
+                emit("resource-failed", server, format!("group/{group}"), Ok(event));
+            }
+        }
+        Key::MonitorReports(monitor) => {
+            let Some(entry) = state.monitors.get(monitor) else { return };
+            // A mirrored disk has alerts of its own.
+            let degrades = state.level() >= Level::MAINTENANCE && !entry.config.value.kind.is_of_mirror();
+            let reports = entry.reports.iter();
+            for (server, report) in reports.filter(|(_, report)| is_now(report.modified)) {
+                let detail = &report.value.detail;
+                let event = match report.value.state {
+                    MonitorState::Error => Ok(event::monitor_fails(monitor, server, detail)),
+                    MonitorState::Normal => Err(event::monitor_has_recovered(monitor, server)),
+                    MonitorState::Unused => Err(event::monitor_is_inactive(monitor, server)),
+                    MonitorState::Caution if degrades => Err(event::monitor_only_warns(monitor, server)),
+                    MonitorState::Caution | MonitorState::Unknown => continue,
+                };
+                let object = format!("monitor/{monitor}/{server}");
+                emit("monitor-error", server, object.clone(), event);
+                let event = match report.value.state {
+                    MonitorState::Caution if degrades => {
+                        Ok(event::monitor_is_degraded(monitor, server, detail))
+                    }
+                    _ => Err(event::monitor_is_not_degraded(monitor, server)),
+                };
+                emit("monitor-degraded", server, object, event);
+            }
+        }
+        Key::Fencing(server) => {
+            let fencing = state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
+            let Some(fencing) = fencing.filter(|fencing| is_now(fencing.modified)) else { return };
+            let event = match &fencing.value.state {
+                FencingState::Failed => Ok(event::fencing_blocks_failover(
+                    server,
+                    fencing
+                        .value
+                        .tries
+                        .last()
+                        .and_then(|tried| tried.error.as_deref())
+                        .unwrap_or("no device"),
+                )),
+                FencingState::Confirmed { .. } => Err(event::server_is_fenced(server)),
+                FencingState::Lifted => Err(event::server_is_unfenced(server)),
+                FencingState::Requested => return,
+            };
+            emit("fence-failed", server, format!("server/{server}"), event);
+        }
+        Key::Note(name) if name == BLOCKED_PORTS.name() && state.level() >= Level::VERDICTS => {
+            for server in state.servers.keys().filter(|server| state.presence(server).is_some_and(|it| it.up))
+            {
+                let event = state.blocked_ports_event(server).ok_or_else(|| event::ports_are_open(server));
+                emit("port-blocked", server, format!("server/{server}"), event);
+            }
+        }
+        Key::Note(name) if state.level() >= Level::POSTGRESQL => {
+            let Some(resource) = state.database_of(name) else { return };
+            let Some(record) = state.records(resource).next() else { return };
+            let (primary, object) = (&record.primary, format!("database/{resource}"));
+            if *name == Health::name(resource) {
+                let event = match state.database_health(resource).and_then(|health| health.obstacle) {
+                    Some(obstacle) => Ok(event::commits_wait(resource, primary, obstacle)),
+                    None => Err(event::commits_succeed(resource, primary)),
+                };
+                emit("commits-wait", primary, object, event);
+            } else if *name == record.name(resource) && record.is_confirmed() {
+                let event = match record.standbys.is_empty() {
+                    true => Ok(event::standby_is_missing(resource)),
+                    false => Err(event::standby_is_back(resource)),
+                };
+                emit("no-standby", primary, object, event);
+            }
+        }
+        Key::Volume(volume) => {
+            let Some(item) = state.volumes.get(volume).filter(|item| is_now(item.modified)) else { return };
+            let group = state.groups.get(&item.value.group).and_then(|entry| entry.config.as_ref());
+            for server in group.iter().flat_map(|config| &config.value.servers) {
+                let event = if item.value.good.contains(server) {
+                    Err(event::replica_is_up_to_date(volume, server))
+                } else {
+                    Ok(event::replica_is_outdated(volume, server))
+                };
+                emit("copy-behind", server, format!("volume/{volume}/{server}"), event);
+            }
+            if let Some(server) = &item.value.opened_by {
+                let event = if item.value.differences().is_empty() {
+                    Err(event::replicas_agree(volume))
+                } else {
+                    Ok(event::replicas_differ(volume))
+                };
+                emit("replicas-differ", server, format!("volume/{volume}"), event);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The alert for a reported gap that was a loss of the quorum.
+fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option<(Alert, Event)> {
+    state
+        .incidents
+        .quorum_loss_of(server)
+        .filter(|incident| incident.servers[server].gap == Some(gap.since))?;
+    let (kind, event) = (kinds::kind("quorum-lost")?, event::quorum_was_lost(server, gap.since, gap.until));
+    Some((build_alert(kind, at, server.clone(), "cluster".to_owned(), &event.stored(), false), event))
+}
+
+fn build_alert(
+    kind: &Kind,
+    at: WallTime,
+    server: ServerName,
+    object: String,
+    text: &str,
+    over: bool,
+) -> Alert {
+    let (code, text) = split_error_code(text).unwrap_or((kind.code, text));
+    Alert {
+        id: 0,
+        at,
+        server,
+        severity: kind.severity,
+        kind: kind.word.to_owned(),
+        object,
+        code: code.to_owned(),
+        text: shorten(text),
+        over,
+        seen: None,
+    }
+}
+
+fn shorten(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).collect()
+}
+
+/// Splits a leading error code off a text such as `TSK-1808: …`.
+fn split_error_code(text: &str) -> Option<(&str, &str)> {
+    let (code, rest) = text.split_once(": ")?;
+    let digits = code.strip_prefix("TSK-")?;
+    (digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some((code, rest))
+}
