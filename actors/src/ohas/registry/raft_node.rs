@@ -23,7 +23,7 @@ use tasuki_core::{
 };
 use tasuki_storage::{
     OpenStore,
-    raft_types::{Member, Raft},
+    raft_types::{LogId, Member, Raft},
 };
 use tokio::sync::watch;
 
@@ -52,6 +52,8 @@ pub struct RaftNode {
     pub(super) gate: Arc<RaftGate>,
     /// Elections are triggered explicitly, not by Raft's own timers.
     pub(super) manual_elections: bool,
+    /// The end of the log that was read from the store.
+    pub(super) last_log_at_start: Option<LogId>,
     timing_source: TimingSource,
     proposals: Arc<Mutex<RecentProposals>>,
     registry: watch::Receiver<Arc<State>>,
@@ -98,11 +100,13 @@ impl RaftNode {
             .await
             .map_err(|error| error.to_string())?;
         gate.attach_metrics(raft.metrics());
+        let last_log = raft.with_raft_state(|state| state.log_ids.last().copied()).await;
         let node = Self {
             raft,
             id,
             gate,
             manual_elections,
+            last_log_at_start: last_log.map_err(|error| error.to_string())?,
             timing_source: times,
             proposals: Arc::default(),
             registry: store.state.clone(),

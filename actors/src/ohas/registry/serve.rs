@@ -151,10 +151,11 @@ impl RaftNode {
         self.admit(RaftCallKind::Append, from, answer).await
     }
 
-    /// The end of the log, if this leader wrote it. The entries of an earlier leader may never be flushed under this vote.
+    /// The end of the log, if this leader has written it since the start. openraft may never report other entries as
+    /// flushed under this vote.
     fn last_entry_from(&self, leader: &Vote) -> Option<FlushPoint<Registry>> {
         let last = self.raft.data_metrics().borrow_watched().last_log?;
-        (last.committed_leader_id().term == leader.leader_id().term)
+        (last.committed_leader_id().term == leader.leader_id().term && Some(last) != self.last_log_at_start)
             .then(|| FlushPoint::new(*leader, Some(last)))
     }
 
@@ -203,5 +204,58 @@ impl RaftNode {
     #[must_use]
     pub fn exchanges(&self, with: RaftId) -> u64 {
         self.gate.exchange_count(with)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::Arc;
+
+    use openraft::{EntryPayload, vote::RaftLeaderId as _};
+    use tasuki_storage::{
+        MemoryDisk,
+        raft_types::{Entry, LogId},
+    };
+
+    use super::*;
+    use crate::{
+        mock::{self, Machine},
+        ohas::{registry::network::RaftPorts, witness::raft_times},
+    };
+
+    async fn follower(disk: &MemoryDisk) -> RaftNode {
+        let machine = Machine::new();
+        let context = mock::node(mock::with_a_group(), &machine);
+        let (times, store) = (raft_times(&context), disk.open_store(false).unwrap());
+        let ports = RaftPorts {
+            peers: machine.clone(),
+            signs: machine.clone(),
+            clock: machine,
+            times: Arc::new(move || context.present_timing()),
+            sends_rounds: true,
+        };
+        RaftNode::start(RaftId(1), times, ports, store, false).await.unwrap()
+    }
+
+    /// The leader does not know that the entry has arrived, so its heartbeats do not mention it.
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_restarts_with_an_unacknowledged_entry_answers_heartbeats() {
+        let (disk, vote) = (MemoryDisk::default(), Vote::new_committed(1, 2));
+        let leader = MembershipPosition { me: RaftId(2), ..MembershipPosition::default() };
+        let append = |entries| AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        let entry =
+            Entry { log_id: LogId::new(vote.leader_id().to_committed(), 0), payload: EntryPayload::Blank };
+        let before = follower(&disk).await;
+        before.serve_append(leader, append(vec![entry])).await.unwrap();
+        before.shutdown().await;
+        drop(before);
+
+        let after = follower(&disk).await;
+        mock::settle().await;
+        let answer =
+            tokio::time::timeout(Duration::from_secs(1), after.serve_append(leader, append(Vec::new())));
+        let answer: Answer<AppendReply> = decode(&answer.await.expect("it answers").unwrap()).unwrap();
+        assert_eq!(answer, Ok(AppendReply::Success));
     }
 }

@@ -1,8 +1,10 @@
-//! Pins what the [frozen rules](crate::incidents) derive. Every story is also played at the levels at which those rules
+//! Pins what the rules in `incidents/frozen/` derive. Every story is also played at the levels at which those rules
 //! differ, and `frozen.txt` has a digest of its commands and one of the results.
 //!
 //! `UPDATE=1` adds the line of a new or edited story. It never changes a line: a different result for the same commands
 //! means that this version would disagree with an older one.
+
+#![allow(clippy::disallowed_methods, reason = "the test reads and extends a file")]
 
 use std::{fs::OpenOptions, io::Write as _};
 
