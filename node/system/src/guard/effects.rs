@@ -235,7 +235,7 @@ impl GuardEffects {
 
     /// Sends SIGKILL to the node and the mirror process, and waits for their exits, so that they send nothing
     /// afterwards. Waits at most half the time until `deadline`: a process that is blocked on a disk must not keep the
-    /// resources alive.
+    /// resources alive. Reaping them gives up real-time priority, so it is left to the stop that follows.
     pub(super) fn kill_node(&mut self, deadline: Timestamp) {
         let until = clock::now() + deadline.since(clock::now()) / 2;
         let node = self.node.as_mut().map(|node| {
@@ -247,7 +247,7 @@ impl GuardEffects {
             let millis = u16::try_from(until.since(clock::now()).as_millis()).unwrap_or(u16::MAX);
             process::wait_for_an_end(&[killed], millis);
         }
-        self.reap();
+        self.take_ended_node();
     }
 
     /// Freezes what the policy says, and stops the rest like [`stop_all`](Self::stop_all). The node keeps running.
@@ -311,14 +311,14 @@ impl GuardEffects {
         // A node that is still exiting may finish writing a record after the search has passed it.
         let node_is_gone = |effects: &Self| !with_node || effects.node.is_none();
         let mut found_all = node_is_gone(self) & self.cleaner.stop_all(&stop.spared, deadline);
-        let mut has_swept = !is_first;
+        if is_first {
+            // Before any reaping, which gives up real-time priority. The first step removes the addresses.
+            self.cleaner.step();
+            self.cleaner.sweep(clock::now() + deadline.since(clock::now()) / 2);
+        }
         loop {
             self.reap_while_stopping(with_node);
             self.cleaner.step();
-            // After the first step, which removes the addresses.
-            if !std::mem::replace(&mut has_swept, true) {
-                self.cleaner.sweep(clock::now() + deadline.since(clock::now()) / 2);
-            }
             stop.has_strays = stop.has_strays && !matches!(self.kill_descendants(), Ok(0));
             if !found_all && node_is_gone(self) && clock::now() < wait_until {
                 found_all = self.cleaner.stop_all(&stop.spared, deadline);
@@ -420,6 +420,10 @@ impl GuardEffects {
     /// Reaps children. Returns the node's status if it has exited.
     pub(super) fn reap(&mut self) -> Option<String> {
         self.reap_children();
+        self.take_ended_node()
+    }
+
+    fn take_ended_node(&mut self) -> Option<String> {
         if self.node.as_ref().is_some_and(|node| process::has_ended(&node.fd)) {
             self.node = None;
             return Some(
@@ -475,6 +479,19 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn a_killed_node_is_gone_before_it_is_reaped() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::open(&dir.path().join("data"), &dir.path().join("run")).unwrap();
+        let (confinement, command) = (Confinement::marked(&layout), ["sleep", "60"].map(OsString::from));
+        let mut effects =
+            GuardEffects::new(layout, confinement, clock::boot_id().unwrap(), command.into()).unwrap();
+        let node = Pid::from_raw(effects.start_node(None, None).unwrap());
+        effects.kill_node(clock::now() + Duration::from_secs(20));
+        assert!(!effects.has_node());
+        assert!(matches!(waitpid(node, Some(WaitPidFlag::WNOHANG)), Ok(WaitStatus::Signaled(..))));
+    }
 
     /// Writes to a plain file, so the test machine is not reset.
     #[test]
