@@ -38,6 +38,8 @@ pub const NODE_OOM_SCORE: i32 = -900;
 
 /// Set by the handler of SIGXCPU.
 static DEMOTED: AtomicBool = AtomicBool::new(false);
+/// Set by [`outside_real_time`] if the kernel refuses to give the priority back.
+static REFUSED: AtomicBool = AtomicBool::new(false);
 
 /// The result of [`prefer_in_time`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,8 +136,15 @@ pub(crate) fn outside_real_time<T>(work: impl FnOnce() -> T) -> T {
     let result = work();
     if set_real_time(priority) {
         let _lowering_is_always_permitted = setpriority_process(None, nice);
+    } else {
+        REFUSED.store(true, Ordering::Relaxed);
     }
     result
+}
+
+/// Whether [`outside_real_time`] has failed to get the priority back since the last call.
+pub(crate) fn was_refused() -> bool {
+    REFUSED.swap(false, Ordering::Relaxed)
 }
 
 /// Makes a process with one thread lose its real-time priority when it spins (`RLIMIT_RTTIME`). Only the soft limit

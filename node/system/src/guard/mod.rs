@@ -141,8 +141,10 @@ struct Guard {
     last_pet: Timestamp,
     /// When the run directory is checked next.
     next_directory_check: Timestamp,
-    /// When the guard asks for real-time priority again, after the kernel found it spinning.
+    /// When the guard asks for real-time priority again, after the kernel found it spinning or refused it.
     demoted_until: Option<Timestamp>,
+    /// The kernel has refused the last such request, which has been logged.
+    is_priority_refused: bool,
     pending_start: Option<PendingStart>,
     /// Held for as long as the guard lives.
     _lock: File,
@@ -156,6 +158,8 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a guard that was found spinning runs without real-time priority.
 const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
+/// How often a guard that has lost real-time priority asks for it again.
+const PRIORITY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Guard {
     fn new(options: GuardOptions) -> Result<Self, GuardError> {
@@ -203,6 +207,7 @@ impl Guard {
             last_pet: Timestamp::default(),
             next_directory_check: Timestamp::default(),
             demoted_until: None,
+            is_priority_refused: false,
             pending_start,
             _lock: lock,
         })
@@ -298,9 +303,21 @@ impl Guard {
                 "TSK-1511: the guard ran too long without sleeping, and gives up real-time priority for {DEMOTION_PERIOD:?}"
             );
         }
+        if scheduling::was_refused() {
+            self.demoted_until.get_or_insert(now);
+        }
         if self.demoted_until.take_if(|until| now >= *until).is_some() {
             scheduling::limit_real_time();
-            let _as_at_the_start = scheduling::prefer_in_time();
+            let real_time = scheduling::prefer_in_time().real_time;
+            scheduling::keep_nice_from_children(real_time);
+            self.demoted_until = (!real_time).then(|| now + PRIORITY_RETRY_INTERVAL);
+            match (std::mem::replace(&mut self.is_priority_refused, !real_time), real_time) {
+                (false, false) => tracing::warn!(
+                    "the guard cannot regain real-time priority, and may be late on a busy machine; it keeps trying"
+                ),
+                (true, true) => tracing::info!("the guard has regained real-time priority"),
+                _ => {}
+            }
         }
     }
 

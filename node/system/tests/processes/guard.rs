@@ -55,6 +55,7 @@ pub const TESTS: &[Test] = &[
     ("asked_to_end_a_guard_lets_its_node_leave", leave),
     ("one_guard_a_data_folder", one_guard),
     ("a_guard_goes_before_every_program", priority),
+    ("a_guard_reaps_outside_real_time_and_keeps_asking_for_a_priority_that_is_refused", refused_priority),
     ("a_guard_without_real_time_priority_keeps_its_nice_value_from_programs", without_real_time),
     ("a_guard_that_leads_its_session_takes_a_larger_share_for_it_and_for_no_program", session_share),
 ];
@@ -77,6 +78,35 @@ fn priority() {
     });
 }
 
+/// Makes a guard write its log to its standard error.
+const LOG_VARIABLE: &str = "TEST_GUARD_LOGS";
+
+/// This guard inherits real-time priority without the permission to take it, so it shows when it has left it.
+fn refused_priority() {
+    if !nix::unistd::geteuid().is_root() || !std::thread::spawn(scheduling::watcher_in_time).join().unwrap() {
+        return println!("skipped, because real-time priority is not permitted here");
+    }
+    let (dirs, fixed, mut command) =
+        (ServerDirs::new(true), self_with_fixed_priority(0), Command::new("chrt"));
+    command.args(["--rr", HIGHEST[0]]).arg(fixed.get_program()).args(fixed.get_args()).env(LOG_VARIABLE, "1");
+    let log = dirs.path().join("guard.log");
+    let child = Guard::spawn_by(command, &dirs, fs::File::create(&log).unwrap().into());
+    let guard = Guard { child, place: dirs };
+    let count = |text| fs::read_to_string(&log).unwrap().matches(text).count();
+    let node = guard.node();
+    assert_eq!(count("cannot regain"), 0);
+
+    send(node, Signal::SIGKILL);
+    eventually("a warning", || (count("cannot regain") > 0).then_some(()));
+    // Long enough for two more refusals.
+    std::thread::sleep(Duration::from_secs(3));
+    // The kernel grants a priority that a process has already.
+    let granted = Command::new("chrt").args(["--rr", "--pid", HIGHEST[0], &guard.pid().to_string()]).status();
+    assert!(granted.unwrap().success());
+    eventually("a request that succeeds", || (count("has regained") > 0).then_some(()));
+    assert_eq!(count("cannot regain"), 1);
+}
+
 fn without_real_time() {
     if !nix::unistd::geteuid().is_root() || !std::thread::spawn(scheduling::thread_in_time).join().unwrap() {
         return println!("skipped, because a negative nice value is not permitted here");
@@ -96,6 +126,9 @@ fn without_real_time() {
 pub const BUDGET: Duration = Duration::from_millis(500);
 
 pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    if std::env::var_os(LOG_VARIABLE).is_some() {
+        tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    }
     let data_dir = PathBuf::from(arguments.next().unwrap());
     let run_dir = PathBuf::from(arguments.next().unwrap());
     let marked = arguments.next().unwrap() == "marked";
