@@ -33,6 +33,7 @@ mod joining;
 mod log_collect;
 mod names;
 mod names_link;
+mod postgresql;
 mod reflection;
 mod resource_golden;
 mod resource_log;

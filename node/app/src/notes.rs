@@ -3,8 +3,8 @@
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::rules::{MAX_BYTES, NAME_SYNTAX, is_name},
-    ids::ServerName,
-    registry::Command,
+    ids::{Revision, ServerName},
+    registry::{Command, Key},
 };
 
 use super::{App, AppError, Caller, Role};
@@ -26,6 +26,19 @@ impl App {
         server: Option<ServerName>,
         value: Option<String>,
         until_reboot: bool,
+    ) -> Result<Accepted, AppError> {
+        self.set_attribute(by, name, server, value, until_reboot, Vec::new()).await
+    }
+
+    /// Like [`App::agent_note`], but refused if a key in `read` has changed since (R12).
+    pub(crate) async fn set_attribute(
+        &self,
+        by: &Caller,
+        name: String,
+        server: Option<ServerName>,
+        value: Option<String>,
+        until_reboot: bool,
+        read: Vec<(Key, Revision)>,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         if !is_name(&name) {
@@ -60,6 +73,6 @@ impl App {
                 "agents have already set {MAX_NAMES} attributes; delete some first"
             )));
         }
-        self.propose(by, Command::Note { name, server, value, until_reboot }).await
+        self.propose_if_unchanged(by, Command::Note { name, server, value, until_reboot }, read).await
     }
 }

@@ -7,7 +7,10 @@ use std::time::Duration;
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    postgresql::record::{Request, checkpoint_name},
+    postgresql::{
+        record::{Request, checkpoint_name},
+        requests::ReplicaRequest,
+    },
     registry::{Command, Level, State},
 };
 use tokio::time::timeout;
@@ -22,7 +25,8 @@ impl App {
     /// Allows the promotion of a replica that may lack commits. `accept_loss` must come from the operator.
     ///
     /// # Errors
-    /// Not allowed, no such database or replica, the loss is not accepted, there is a primary, no quorum.
+    /// Not allowed, no such database or replica, the loss is not accepted, there is a primary, no quorum. It is
+    /// also refused if the configuration or the promoting group changes meanwhile.
     pub async fn postgresql_promote(
         &self,
         by: &Caller,
@@ -30,32 +34,21 @@ impl App {
         server: ServerName,
         accept_loss: bool,
     ) -> Result<Accepted, AppError> {
-        self.read_database(by, &resource).await?.check_promotion(&server, accept_loss)?;
-        self.ask_replica(by, &resource, server, Request::Promote).await
+        self.ask_replica(by, &resource, &server, Request::Promote, accept_loss).await
     }
 
     /// Has a standby replace its data with a copy of the primary's.
     ///
     /// # Errors
-    /// Not allowed, no such database or replica, no primary on another server, no quorum.
+    /// Not allowed, no such database or replica, no primary on another server, no quorum. It is also refused if the
+    /// configuration or the promoting group changes meanwhile.
     pub async fn postgresql_rebuild(
         &self,
         by: &Caller,
         resource: ResourceName,
         server: ServerName,
     ) -> Result<Accepted, AppError> {
-        self.read_database(by, &resource).await?.check_rebuild(&server)?;
-        self.ask_replica(by, &resource, server, Request::Rebuild).await
-    }
-
-    async fn read_database(
-        &self,
-        by: &Caller,
-        resource: &ResourceName,
-    ) -> Result<database::Database, AppError> {
-        by.must_be(Role::Operator)?;
-        let state = self.node.read().await?;
-        database::Database::of(&state, &self.cluster_status(by).await?.groups, resource.as_str())
+        self.ask_replica(by, &resource, &server, Request::Rebuild, false).await
     }
 
     /// The replica's supervisor finds the request in an attribute, and deletes it.
@@ -63,17 +56,16 @@ impl App {
         &self,
         by: &Caller,
         resource: &ResourceName,
-        server: ServerName,
+        server: &ServerName,
         request: Request,
+        accepts_loss: bool,
     ) -> Result<Accepted, AppError> {
-        self.agent_note(
-            by,
-            Request::name(resource.as_str()),
-            Some(server),
-            Some(request.encode().into()),
-            true,
-        )
-        .await
+        by.must_be(Role::Operator)?;
+        let (state, groups) = (self.node.read().await?, self.cluster_status(by).await?.groups);
+        let read =
+            database::check(ReplicaRequest { resource, server, request, accepts_loss }, &state, &groups)?;
+        let (name, value) = (Request::name(resource.as_str()), Some(request.encode().into()));
+        self.set_attribute(by, name, Some(server.clone()), value, true, read).await
     }
 
     /// Lets the group's primaries write their buffers while they still serve. A failure only makes the switchover longer.

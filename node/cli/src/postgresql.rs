@@ -6,10 +6,17 @@ use clap::{Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
     AppError,
-    internal::database::{Database, Instance, Role},
+    internal::database::{Database, Instance, Role, check},
     plan::read_snapshot,
 };
-use tasuki_core::{ids::ServerName, postgresql::record::Request, registry::State};
+use tasuki_core::{
+    ids::{ResourceName, ServerName},
+    postgresql::{
+        record::Request,
+        requests::{ReplicaRequest, primary_at},
+    },
+    registry::State,
+};
 use tasuki_rpc::client::{Client, Goal};
 use tokio::time::{Instant, sleep};
 
@@ -120,10 +127,7 @@ async fn promote(
     let database = read_database(client, resource).await?;
     let accepted = match client.postgresql_promote(&database.resource, server, accept_loss).await? {
         Some(accepted) => accepted,
-        None => {
-            database.check_promotion(server, accept_loss)?;
-            ask_older_node(client, resource, server, Request::Promote).await?
-        }
+        None => ask_older_node(client, &database.resource, server, Request::Promote, accept_loss).await?,
     };
     if database.on(server)?.is_running {
         let (late, hint) = (
@@ -151,26 +155,27 @@ async fn rebuild(
     let database = read_database(client, resource).await?;
     let accepted = match client.postgresql_rebuild(&database.resource, server).await? {
         Some(accepted) => accepted,
-        None => {
-            database.check_rebuild(server)?;
-            ask_older_node(client, resource, server, Request::Rebuild).await?
-        }
+        None => ask_older_node(client, &database.resource, server, Request::Rebuild, false).await?,
     };
-    let primary = database.primary().map_or("the primary", ServerName::as_str);
+    // The request has been made, so a failure here only costs the name.
+    let state = read_state(client).await.unwrap_or_default();
+    let primary = primary_at(&state, resource, accepted.revision).map_or("the primary", ServerName::as_str);
     let when = if database.on(server)?.is_running { "" } else { " when its instance starts" };
     show_next(context, &accepted, resource, &format!("{server} will copy the database from {primary}{when}"))
 }
 
-/// A node of version 0.2.0 has no call for a request, so this writes the attribute that the call would write.
+/// A node of version 0.2.0 has no call for a request, so this checks it and writes the attribute, as the call would.
 async fn ask_older_node(
     client: &Client,
-    resource: &str,
+    resource: &ResourceName,
     server: &ServerName,
     request: Request,
+    accepts_loss: bool,
 ) -> Result<Accepted, AppError> {
-    client
-        .agent_note(Request::name(resource), Some(server.clone()), Some(request.encode().into()), true)
-        .await
+    let (state, groups) = (read_state(client).await?, client.cluster_status().await?.groups);
+    check(ReplicaRequest { resource, server, request, accepts_loss }, &state, &groups)?;
+    let (name, value) = (Request::name(resource.as_str()), Some(request.encode().into()));
+    client.agent_note(name, Some(server.clone()), value, true).await
 }
 
 fn show_next(

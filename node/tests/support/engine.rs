@@ -23,7 +23,7 @@ use tasuki_core::{
 
 use super::{AT, Registry, config};
 
-fn definition(type_name: &str, cardinality: Cardinality) -> ResourceDefinition {
+pub fn definition(type_name: &str, cardinality: Cardinality) -> ResourceDefinition {
     let exec = ResourceConfig {
         failure_interval: Duration::from_secs(3600),
         failure_threshold: 3,

@@ -292,6 +292,8 @@ pub struct FakeNode {
     events: broadcast::Sender<Event>,
     quorum: bool,
     obliging: bool,
+    /// Another author's command, which is committed just before the next proposal.
+    pub overtaking: Mutex<Option<(Author, Command)>>,
 }
 
 impl FakeNode {
@@ -312,6 +314,7 @@ impl FakeNode {
             events: broadcast::Sender::new(64),
             quorum,
             obliging,
+            overtaking: Mutex::default(),
         })
     }
 
@@ -400,6 +403,11 @@ impl Node for FakeNode {
             return Err(RegistryError::NoQuorum("1 of 3 voters answers".into()));
         }
         let mut registry = self.registry.lock().unwrap();
+        if let Some((author, command)) = self.overtaking.lock().unwrap().take() {
+            registry.must(author, None, command);
+            Self::oblige(&mut registry);
+            self.states.send_replace(Arc::new(registry.0.clone()));
+        }
         if let Some((key, then)) = read.into_iter().find(|(key, then)| registry.0.revision_of(key) != *then) {
             let now = registry.0.revision_of(&key);
             return Err(tasuki_core::registry::Refusal::MovedOn { key, then, now }.into());

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use tasuki_core::{
     config::GroupConfig,
-    ids::{GroupName, ResourceName, ServerName},
-    registry::{State, state::GroupState},
+    ids::{GroupName, ResourceName, Revision, ServerName},
+    postgresql::requests::{Rejection, ReplicaRequest},
+    registry::{Key, State, state::GroupState},
 };
 
 use crate::{AppError, status::GroupStatus};
@@ -55,10 +56,7 @@ impl Database {
             .collect();
         let is_instance = |config: &&GroupConfig| config.resources.contains_key(&name);
         if !state.is_postgresql(resource) {
-            let hint = "`tasuki resource status` lists the resources";
-            return Err(AppError::Invalid(format!(
-                "there is no PostgreSQL resource named {resource}; {hint}"
-            )));
+            return Err(invalid(&Rejection::NoDatabase(name)));
         }
         let (group, database) = (state.promoter(resource).cloned(), state.database(resource));
         let (record, health) = database.map(|it| (it.record, it.health)).unzip();
@@ -103,91 +101,27 @@ impl Database {
     /// If the database has no instance there.
     pub fn on(&self, server: &ServerName) -> Result<&Instance, AppError> {
         let found = self.instances.iter().find(|instance| instance.server == *server);
-        found.ok_or_else(|| AppError::Invalid(format!("{} has no instance on {server}", self.resource)))
+        found.ok_or_else(|| invalid(&Rejection::NoInstance(self.resource.clone(), server.clone())))
     }
 
     pub fn with_role(&self, role: Role) -> impl Iterator<Item = &ServerName> {
         self.instances.iter().filter(move |instance| instance.role == role).map(|instance| &instance.server)
     }
-
-    #[must_use]
-    pub fn primary(&self) -> Option<&ServerName> {
-        self.with_role(Role::Primary).next()
-    }
-
-    /// # Errors
-    /// If the replica on `server` may not be promoted at the cost of the commits that it lacks.
-    pub fn check_promotion(&self, server: &ServerName, accept_loss: bool) -> Result<(), AppError> {
-        let resource = &self.resource;
-        if !accept_loss {
-            return Err(AppError::Invalid(format!(
-                "the commits that {server} lacks would be lost; compare the replicas with \
-                 `tasuki postgresql status {resource}`, and add --accept-loss"
-            )));
-        }
-        self.on(server)?;
-        match self.primary() {
-            Some(primary) => Err(AppError::Invalid(format!(
-                "{primary} is the primary of {resource}; stop its group first"
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    /// # Errors
-    /// If the replica on `server` may not be replaced with a copy of the primary.
-    pub fn check_rebuild(&self, server: &ServerName) -> Result<(), AppError> {
-        self.on(server)?;
-        match self.primary() {
-            Some(primary) if primary != server => Ok(()),
-            Some(_) => Err(AppError::Invalid(format!("{server} is the primary; move its group first"))),
-            None => Err(AppError::Invalid(format!("{} has no primary to copy from", self.resource))),
-        }
-    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Checks a request against `state` and the status of its `groups`. Returns the revisions that it must name (R12).
+///
+/// # Errors
+/// If the request may not be made.
+pub fn check(
+    request: ReplicaRequest<'_>,
+    state: &State,
+    groups: &[GroupStatus],
+) -> Result<Vec<(Key, Revision)>, AppError> {
+    let is_unknown = |name: &_| groups.iter().any(|it| it.name == *name && it.state == GroupState::Unknown);
+    request.check(state, is_unknown).map_err(|rejection| invalid(&rejection))
+}
 
-    /// kiki has this role, and lala is a standby.
-    fn database(role: Role) -> Database {
-        let instance = |(server, role): (&str, Role)| Instance {
-            server: server.into(),
-            role,
-            has_every_commit: false,
-            timeline: None,
-            position: None,
-            lag_bytes: None,
-            status: String::new(),
-            is_running: true,
-        };
-        let instances = [("kiki", role), ("lala", Role::Asynchronous)].map(instance).into();
-        Database { resource: "pg".into(), group: None, system_identifier: None, instances }
-    }
-
-    fn refusal(result: Result<(), AppError>) -> String {
-        result.err().map(|error| error.to_string()).unwrap_or_default()
-    }
-
-    #[test]
-    fn a_promotion_needs_consent_an_instance_and_no_primary() {
-        let (lala, without_primary) = ("lala".into(), database(Role::Disconnected));
-        assert_eq!(without_primary.check_promotion(&lala, true), Ok(()));
-        assert!(refusal(without_primary.check_promotion(&lala, false)).contains("--accept-loss"));
-        assert!(
-            refusal(without_primary.check_promotion(&"momo".into(), true)).contains("no instance on momo")
-        );
-        assert!(
-            refusal(database(Role::Primary).check_promotion(&lala, true)).contains("kiki is the primary")
-        );
-    }
-
-    #[test]
-    fn a_rebuild_needs_a_primary_on_another_server() {
-        let (kiki, lala) = ("kiki".into(), "lala".into());
-        assert_eq!(database(Role::Primary).check_rebuild(&lala), Ok(()));
-        assert!(refusal(database(Role::Primary).check_rebuild(&kiki)).contains("kiki is the primary"));
-        assert!(refusal(database(Role::Disconnected).check_rebuild(&lala)).contains("no primary"));
-    }
+fn invalid(rejection: &Rejection) -> AppError {
+    AppError::Invalid(rejection.to_string())
 }
