@@ -55,10 +55,14 @@ impl App {
     /// # Errors
     /// Not allowed.
     pub async fn cluster_report(&self, by: &Caller) -> Result<ClusterReport, AppError> {
+        Ok(self.read_report(by).await?.1)
+    }
+
+    pub(crate) async fn read_report(&self, by: &Caller) -> Result<(Arc<State>, ClusterReport), AppError> {
         let (state, status) = self.read_status(by).await?;
         let services =
             status::services(&state, &self.node.view(), &self.node.status(), &status.survival, wall_now());
-        Ok(ClusterReport::new(status, services))
+        Ok((state, ClusterReport::new(status, services)))
     }
 
     async fn read_status(&self, by: &Caller) -> Result<(Arc<State>, ClusterStatus), AppError> {

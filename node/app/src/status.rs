@@ -28,7 +28,6 @@ mod no_quorum;
 mod services;
 mod survival;
 
-pub(crate) use self::lease_expiry::SilentServers;
 pub(super) use self::{
     groups::{current_report, group_state, unmet_requirement},
     no_quorum::lacks_quorum,
@@ -39,6 +38,7 @@ pub use self::{
     services::{ClusterReport, ServiceStatus, count_verdicts, services},
     survival::Survival,
 };
+pub(crate) use self::{lease_expiry::SilentServers, services::observer};
 
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

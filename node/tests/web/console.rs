@@ -149,6 +149,62 @@ async fn a_failed_group_among_hundreds_comes_first_and_never_looks_healthy() {
     }
 }
 
+/// The state of `web` in the table of groups.
+async fn state_shown(registry: &Registry) -> String {
+    let data = tempfile::tempdir().unwrap();
+    let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[]).unwrap();
+    let mut registry = registry.clone();
+    registry.0.lineage = Some(identity.lineage().clone());
+    let overview = page(&Server::with(data, identity, FakeNode::new(registry, false)), "/").await;
+    between(part(&overview, "where"), "data-label=\"State\"", "</td>").to_owned()
+}
+
+async fn assert_shown(registry: &Registry, badge: &str, word: &str) {
+    let shown = state_shown(registry).await;
+    assert!(shown.contains(&format!("state {badge}")) && shown.contains(&format!("{word}<")), "{shown}");
+}
+
+#[tokio::test]
+async fn a_group_that_the_banner_calls_down_does_not_look_healthy() {
+    let mut registry = running(support::config(), "kiki");
+    assert_shown(&registry, "good", "Online").await;
+    let (group, resource, server) = ("web".into(), "app".into(), ServerName::new("kiki"));
+    let what = Some("eth0 has no link".to_owned());
+    let lacks = Command::Lacks { group, epoch: Epoch(1), resource, server: server.clone(), what };
+    registry.must(Author::Server(server), None, lacks);
+    assert_shown(&registry, "caution", "Online, with failures").await;
+}
+
+#[tokio::test]
+async fn a_group_is_shown_as_stopped_only_once_its_owner_has_released_it() {
+    let stopping_on = |owner: &str| {
+        let mut config = support::config();
+        config.groups.get_mut(&"web".into()).unwrap().servers.push("mimi".into());
+        let mut registry = Registry::founded();
+        for server in ["lala", "mimi"] {
+            registry.join(server);
+            registry.start(server, 1);
+        }
+        let root = || Author::Operator("root".into());
+        registry.must(root(), None, Command::SetConfig { config });
+        registry.own("web", owner, Reason::ClusterStarted);
+        registry.must(root(), None, Command::StopGroup { group: "web".into(), force: false });
+        registry
+    };
+    // Mimi does not answer.
+    assert_shown(&stopping_on("mimi"), "unknown", "Unknown").await;
+
+    let mut registry = stopping_on("kiki");
+    report(&mut registry, "web", GroupState::OfflinePending, "", AT);
+    assert_shown(&registry, "going", "Offline Pending").await;
+    let mut failed = registry.clone();
+    report(&mut failed, "web", GroupState::Error, "exit code 1", AT);
+    assert_shown(&failed, "bad", "Error").await;
+    let released = Command::Released { group: "web".into(), epoch: Epoch(1), server: "kiki".into() };
+    registry.must(Author::Server("kiki".into()), None, released);
+    assert_shown(&registry, "off", "Offline").await;
+}
+
 #[tokio::test]
 async fn an_incident_has_a_card_while_it_is_open_and_a_measured_outage_afterwards() {
     let mut registry = running(support::config(), "kiki");

@@ -1,15 +1,21 @@
 //! How a group or a server is doing, as every page shows it.
 
 use maud::Markup;
-use tasuki_app::status::{ClusterStatus, GroupStatus, ModeName, ServerState, ServerStatus};
-use tasuki_core::registry::state::{GroupState, MonitorState, ResourceState, Target};
+use tasuki_app::{
+    internal::verdict::GroupEvidence,
+    status::{GroupStatus, ServerState, ServerStatus},
+};
+use tasuki_core::{
+    registry::state::GroupState,
+    verdict::{EvidenceKind, Verdict},
+};
 
 use crate::{
     language::{self, t},
-    page::Badge,
+    page::{Badge, PageContext},
 };
 
-/// A group's state, weighed against what is wanted of it. The worst comes first.
+/// The word for the [evidence](tasuki_core::verdict) about a group. The worst comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
     Failed,
@@ -17,34 +23,34 @@ pub enum Condition {
     Down,
     /// Its last report cannot be trusted.
     Unknown,
-    /// It runs, but a resource or a monitor reports a failure.
+    /// It runs, but does not serve, or its health check warns.
     Impaired,
     Starting,
     Stopping,
     Maintenance,
     Running,
-    /// It is not wanted online.
+    /// It is not wanted online, and no server runs it.
     Stopped,
 }
 
 impl Condition {
-    pub fn of(status: &ClusterStatus, group: &GroupStatus) -> Self {
-        let owner = status.servers.iter().find(|server| Some(&server.name) == group.server.as_ref());
-        // Without quorum, a server knows only the state of its own groups.
-        let is_stale = owner
-            .is_some_and(|owner| owner.name != status.seen_from && (!status.confirmed || !responds(owner)));
-        let is_wanted = group.target == Target::Online && status.mode != ModeName::Stopping;
-        match group.state {
-            GroupState::Error => Self::Failed,
-            _ if is_stale || group.retained_on.is_some() => Self::Unknown,
-            GroupState::Offline if is_wanted => Self::Down,
-            GroupState::Offline => Self::Stopped,
-            _ if group.maintenance => Self::Maintenance,
-            GroupState::Unknown => Self::Unknown,
-            GroupState::OnlinePending => Self::Starting,
-            GroupState::OfflinePending => Self::Stopping,
-            GroupState::Online if is_impaired(status, group) => Self::Impaired,
-            GroupState::Online => Self::Running,
+    /// The reported state only tells apart what the evidence has one kind for.
+    pub fn of(evidence: &GroupEvidence, group: &GroupStatus) -> Self {
+        // A group that is being removed has no evidence.
+        let kind = evidence.get(&group.name).copied().unwrap_or(EvidenceKind::Changing);
+        match (kind, kind.verdict(), group.state) {
+            (_, _, GroupState::Error) => Self::Failed,
+            (_, Verdict::Stopped, _) => Self::Stopped,
+            (EvidenceKind::Maintenance, ..) => Self::Maintenance,
+            (_, Verdict::Serving, GroupState::Online)
+            | (EvidenceKind::AwaitsCheck, _, GroupState::Online) => Self::Running,
+            (_, Verdict::Unknown, _) | (EvidenceKind::NoLease, ..) | (.., GroupState::Unknown) => {
+                Self::Unknown
+            }
+            (.., GroupState::OnlinePending) => Self::Starting,
+            (.., GroupState::OfflinePending) | (EvidenceKind::Changing, ..) => Self::Stopping,
+            (.., GroupState::Online) => Self::Impaired,
+            (.., GroupState::Offline) => Self::Down,
         }
     }
 
@@ -86,18 +92,10 @@ impl Condition {
     }
 }
 
-fn is_impaired(status: &ClusterStatus, group: &GroupStatus) -> bool {
-    let failing = status.monitors.iter().filter(|monitor| monitor.state == MonitorState::Error);
-    let mut watched = failing.filter_map(|monitor| monitor.watches.as_ref());
-    let has_failed = |state| matches!(state, ResourceState::OnlineFailure | ResourceState::OfflineFailure);
-    group.resources.iter().any(|resource| has_failed(resource.state))
-        || watched.any(|watched| group.resources.iter().any(|resource| resource.name == *watched))
-}
-
 /// Every group with its condition: the worst first, then by name.
-pub fn worst_first(status: &ClusterStatus) -> Vec<(Condition, &GroupStatus)> {
+pub fn worst_first<'a>(seen: &'a PageContext<'_>) -> Vec<(Condition, &'a GroupStatus)> {
     let mut groups: Vec<_> =
-        status.groups.iter().map(|group| (Condition::of(status, group), group)).collect();
+        seen.status.groups.iter().map(|group| (Condition::of(&seen.evidence, group), group)).collect();
     groups.sort_by_key(|(condition, _)| *condition);
     groups
 }

@@ -46,9 +46,9 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
 }
 
 fn state_summary(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
-    // The cluster's status knows the monitors and the lack of a quorum.
+    // The cluster's status is of the same moment as the evidence.
     let listed = seen.status.groups.iter().find(|listed| listed.name == group.name).unwrap_or(group);
-    let condition = Condition::of(&seen.status, listed);
+    let condition = Condition::of(&seen.evidence, listed);
     let (state, time) = (condition.markup(), at(group.since));
     let name = group.name.as_str();
     html! {

@@ -158,7 +158,7 @@ fn card(seen: &PageContext<'_>, incident: &IncidentReport, is_alone: bool) -> Ma
 fn buttons(seen: &PageContext<'_>, incident: &IncidentReport) -> Markup {
     let status = &seen.status;
     let groups = status.groups.iter().filter(|group| incident.groups.contains(&group.name));
-    let groups = groups.filter(|group| Condition::of(status, group) != Condition::Running);
+    let groups = groups.filter(|group| Condition::of(&seen.evidence, group) != Condition::Running);
     let servers = seen.servers().filter(|server| incident.servers.contains(&server.name));
     html! {
         @for group in groups.take(MAX_SUBJECTS) {

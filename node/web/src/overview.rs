@@ -86,7 +86,7 @@ impl GroupFilter<'_> {
 }
 
 fn group_table(seen: &PageContext<'_>, filter: &GroupFilter<'_>) -> Markup {
-    let mut groups = worst_first(&seen.status);
+    let mut groups = worst_first(seen);
     groups.retain(|(condition, group)| filter.matches(*condition, group));
     let (first, rest) = groups.split_at(groups.len().min(GROUPS_PER_SCREEN));
     let columns = [msg!("Group"), msg!("State"), msg!("Server"), msg!("Reason"), msg!("Actions")];

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
+    internal::verdict::{self, GroupEvidence},
     status::{ClusterReport, MemberKind, ServerStatus},
 };
 use tasuki_core::{
@@ -105,6 +106,7 @@ pub struct PageContext<'a> {
     pub app: &'a App,
     pub by: &'a Caller,
     pub report: ClusterReport,
+    pub evidence: GroupEvidence,
 }
 
 impl Deref for PageContext<'_> {
@@ -117,7 +119,8 @@ impl Deref for PageContext<'_> {
 
 impl<'a> PageContext<'a> {
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
-        Ok(Self { app, by, report: app.cluster_report(by).await? })
+        let (report, evidence) = verdict::report(app, by).await?;
+        Ok(Self { app, by, report, evidence })
     }
 
     /// Read these after the changes or alerts that they word, so that the newest have theirs.

@@ -31,14 +31,23 @@ const MIRROR_TIMEOUT: Duration = Duration::from_millis(300);
 pub async fn current(seen: &PageContext<'_>) -> Markup {
     let state = seen.app.applied();
     let volumes = lagging_volumes(seen, &state).await;
-    draw(&Scene::now(&Observed { status: &seen.status, state: &state, volumes: &volumes }), None)
+    draw(
+        &Scene::now(&Observed {
+            status: &seen.status,
+            evidence: &seen.evidence,
+            state: &state,
+            volumes: &volumes,
+        }),
+        None,
+    )
 }
 
 /// The cluster as it is, and as `plan` leaves it.
 pub async fn before_and_after(seen: &PageContext<'_>, plan: &Plan, scenario: &PlanScenario) -> Markup {
     let state = seen.app.applied();
     let volumes = lagging_volumes(seen, &state).await;
-    let observed = Observed { status: &seen.status, state: &state, volumes: &volumes };
+    let observed =
+        Observed { status: &seen.status, evidence: &seen.evidence, state: &state, volumes: &volumes };
     let (before, after) = Scene::around(&observed, plan, scenario);
     html! { div.compare { (draw(&before, Some(t!("Before")))) (draw(&after, Some(t!("After")))) } }
 }

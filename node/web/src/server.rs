@@ -22,7 +22,7 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let here = server.name == seen.status.seen_from;
     let note = tasuki_render::note(server);
     let (badge, state) = of_server(server);
-    let mut groups = worst_first(&seen.status);
+    let mut groups = worst_first(seen);
     groups.retain(|(_, group)| group.server.as_ref() == Some(&name));
     let how = html! {
         dl.panel {

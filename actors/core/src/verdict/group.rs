@@ -36,12 +36,26 @@ impl<'a> Assessor<'a> {
         Self { state, observer, checks }
     }
 
-    /// `None` if the group is not configured.
+    /// The evidence for a service. A group counts as stopped from the request on, because no client should rely on it
+    /// any more. `None` if the group is not configured.
     pub(super) fn group(&self, name: &GroupName) -> Option<Evidence> {
+        let found = self.observe(name)?;
+        let stop = self.stop_requested_at(self.state.groups.get(name)?);
+        Some(
+            stop.map(|at| Evidence::new(EvidenceKind::Stopped, name, found.server.as_ref(), at))
+                .unwrap_or(found),
+        )
+    }
+
+    /// Like [`Self::group`], but a group is stopped only once no server may run it.
+    pub(super) fn observe(&self, name: &GroupName) -> Option<Evidence> {
         let entry = self.state.groups.get(name)?;
         let config = &entry.config.as_ref()?.value;
         let ownership = &entry.ownership.value;
         let server = ownership.owner.as_ref().or(ownership.retained_on());
+        if let (Some(at), None) = (self.stop_requested_at(entry), server) {
+            return Some(Evidence::new(EvidenceKind::Stopped, name, None, at));
+        }
         Some(match (self.why_not_online(name, entry), server) {
             (None, Some(owner)) => self.online(name, entry, config, owner),
             (found, _) => {
@@ -51,16 +65,14 @@ impl<'a> Assessor<'a> {
         })
     }
 
+    fn stop_requested_at(&self, entry: &GroupEntry) -> Option<WallTime> {
+        let shutdown = self.state.mode.as_ref().filter(|mode| matches!(mode.value, ClusterMode::Stopping(_)));
+        (entry.target.value == Target::Offline).then_some(entry.target.at).or(shutdown.map(|mode| mode.at))
+    }
+
     /// `None` if an owner with a lease reports it online.
     fn why_not_online(&self, name: &GroupName, entry: &GroupEntry) -> Option<(EvidenceKind, WallTime)> {
         let (state, ownership, now) = (self.state, &entry.ownership.value, self.observer.now);
-        if entry.target.value == Target::Offline {
-            return Some((EvidenceKind::Stopped, entry.target.at));
-        }
-        if let Some(mode) = state.mode.as_ref().filter(|mode| matches!(mode.value, ClusterMode::Stopping(_)))
-        {
-            return Some((EvidenceKind::Stopped, mode.at));
-        }
         let outage = state.incidents.down.get(name);
         let since = |otherwise| outage.map_or(otherwise, |outage| outage.since);
         let is_own = ownership.owner.as_ref() == Some(&self.observer.server);

@@ -13,7 +13,7 @@ mod evidence;
 mod group;
 pub(crate) mod services;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::evidence::{Evidence, EvidenceKind, Verdict};
 use self::group::Assessor;
@@ -81,6 +81,16 @@ pub fn assess(state: &State, observer: &Observer) -> Vec<Service> {
     services.extend(standalone.filter_map(|resource| assessor.resource_service(resource)));
     services.sort_by(|one, other| one.name.cmp(&other.name));
     services
+}
+
+/// The evidence about each configured group. Unlike its service, a group is stopped only once no server may run it.
+///
+/// It is public only because Tasuki's other crates need it, and any release may change or remove it.
+#[doc(hidden)]
+#[must_use]
+pub fn assess_groups(state: &State, observer: &Observer) -> BTreeMap<GroupName, EvidenceKind> {
+    let assessor = Assessor::new(state, observer);
+    state.groups.keys().filter_map(|name| Some((name.clone(), assessor.observe(name)?.kind))).collect()
 }
 
 impl Assessor<'_> {

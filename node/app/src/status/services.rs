@@ -74,11 +74,7 @@ pub fn services(
     survival: &Survival,
     now: WallTime,
 ) -> Vec<ServiceStatus> {
-    let mut observer = Observer::new(node.server.clone(), now);
-    let dead = view.peers.iter().filter(|(_, peer)| peer.gossip == GossipState::Dead && peer.is_silent());
-    observer.unreachable =
-        dead.map(|(server, _)| server.clone()).filter(|server| *server != node.server).collect();
-    observer.has_quorum = !lacks_quorum(node);
+    let mut observer = observer(view, node, now);
     observer.survives_loss = survival.survives;
     observer.stranded = survival.stranded.iter().cloned().collect();
     let services = assess(state, &observer).into_iter().map(|service| ServiceStatus {
@@ -91,6 +87,15 @@ pub fn services(
         groups: service.groups,
     });
     services.collect()
+}
+
+pub(crate) fn observer(view: &View, node: &NodeStatus, now: WallTime) -> Observer {
+    let mut observer = Observer::new(node.server.clone(), now);
+    let dead = view.peers.iter().filter(|(_, peer)| peer.gossip == GossipState::Dead && peer.is_silent());
+    observer.unreachable =
+        dead.map(|(server, _)| server.clone()).filter(|server| *server != node.server).collect();
+    observer.has_quorum = !lacks_quorum(node);
+    observer
 }
 
 /// Such as `2 serving, 1 down`.

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use tasuki_app::{
+    internal::verdict::GroupEvidence,
     mirrors::VolumeStatus,
     plan::{Plan, PlanScenario},
     status::{ClusterStatus, ServerStatus},
@@ -28,6 +29,7 @@ use crate::{
 /// What the answering server knows.
 pub struct Observed<'a> {
     pub status: &'a ClusterStatus,
+    pub evidence: &'a GroupEvidence,
     pub state: &'a State,
     /// May be empty; it only adds the lag and the state of the replication link.
     pub volumes: &'a [VolumeStatus],
@@ -166,7 +168,7 @@ impl Scene {
             let server = group.and_then(|group| group.server.clone().or_else(|| group.retained_on.clone()));
             Group {
                 addresses: floating_addresses(config, server.as_ref()),
-                condition: group.map_or(Condition::Stopped, |group| Condition::of(status, group)),
+                condition: group.map_or(Condition::Stopped, |group| Condition::of(observed.evidence, group)),
                 server,
                 change: None,
             }
