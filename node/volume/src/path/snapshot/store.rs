@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -29,6 +29,9 @@ const WINDOW_LOCKS: usize = 1021;
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESERVE: u64 = 1 << 30;
 
+/// By the device number of the file system.
+static BYTES_IN_FLIGHT: Mutex<BTreeMap<u64, Arc<AtomicU64>>> = Mutex::new(BTreeMap::new());
+
 pub(super) struct Store {
     /// The volume's size at that moment.
     pub size: u64,
@@ -36,6 +39,8 @@ pub(super) struct Store {
     pub used: AtomicU64,
     /// The bytes that stay free on its file system, which the limits of several stores could exceed together.
     reserve: u64,
+    /// The bytes that all stores are writing to its file system, whose free space does not show them yet.
+    bytes_in_flight: Arc<AtomicU64>,
     /// The file has no name, so it cannot outlive this process. The error says why the snapshot has ended.
     file: Mutex<Result<Arc<File>, String>>,
     saved: Mutex<DirtyMap>,
@@ -57,11 +62,13 @@ impl Store {
             options.read(true).write(true).mode(0o600).custom_flags(nix::libc::O_TMPFILE).open(directory)?;
         file.set_len(size)?;
         let quarter = free_space(&file)?.unwrap_or_default() / 4;
+        let device = file.metadata()?.dev();
         Ok(Self {
             size,
             limit: limit.unwrap_or(quarter).min(size),
             used: AtomicU64::new(0),
             reserve: quarter.min(MAX_RESERVE),
+            bytes_in_flight: lock(&BYTES_IN_FLIGHT).entry(device).or_default().clone(),
             checksums: Mutex::default(),
             file: Mutex::new(Ok(Arc::new(file))),
             saved: Mutex::new(DirtyMap::new(size.div_ceil(CHUNK))),
@@ -154,7 +161,7 @@ impl Store {
     }
 
     async fn save(&self, copy: &ReplicaStore, first: u64, end: u64) -> Result<(), String> {
-        let ((offset, length), reserve) = (self.span(first, end), self.reserve);
+        let (offset, length) = self.span(first, end);
         let old = copy
             .read(offset, length as u32)
             .await
@@ -167,7 +174,22 @@ impl Store {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
             .map_err(|_| "its store is full")?;
         lock(&self.checksums).extend((first..).zip(old.chunks(CHUNK as usize).map(checksum)));
-        self.on_file(move |file| write_above_reserve(file, &old, offset, reserve)).await
+        self.write_above_reserve(old, offset).await
+    }
+
+    /// Fails if less than the reserve would stay free.
+    async fn write_above_reserve(&self, bytes: Bytes, offset: u64) -> Result<(), String> {
+        let (length, reserve, in_flight) = (bytes.len() as u64, self.reserve, self.bytes_in_flight.clone());
+        let write = move |file: &File| {
+            let needed = reserve + in_flight.fetch_add(length, Ordering::SeqCst) + length;
+            let written = free_space(file).and_then(|free| match free {
+                Some(free) if free < needed => Err(io::Error::other("the file system is nearly full")),
+                _ => file.write_all_at(&bytes, offset),
+            });
+            in_flight.fetch_sub(length, Ordering::SeqCst);
+            written
+        };
+        self.on_file(write).await
     }
 
     async fn load(&self, copy: &ReplicaStore, first: u64, end: u64) -> Result<Vec<u8>, String> {
@@ -205,22 +227,32 @@ impl Store {
     }
 }
 
-/// Fails if less than `reserve` would stay free. Concurrent writes of all stores count, because the file system's free
-/// space does not show them yet.
-fn write_above_reserve(file: &File, bytes: &[u8], offset: u64, reserve: u64) -> io::Result<()> {
-    static BYTES_IN_FLIGHT: AtomicU64 = AtomicU64::new(0);
-    let length = bytes.len() as u64;
-    let in_flight = BYTES_IN_FLIGHT.fetch_add(length, Ordering::SeqCst) + length;
-    let written = free_space(file).and_then(|free| match free {
-        Some(free) if free < reserve + in_flight => Err(io::Error::other("the file system is nearly full")),
-        _ => file.write_all_at(bytes, offset),
-    });
-    BYTES_IN_FLIGHT.fetch_sub(length, Ordering::SeqCst);
-    written
-}
-
 /// In bytes. `None` if the file system reports no size.
 fn free_space(file: &File) -> io::Result<Option<u64>> {
     let space = rustix::fs::fstatvfs(file)?;
     Ok((space.f_blocks > 0).then(|| space.f_bavail * space.f_frsize))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_writes_to_the_same_file_system_count_against_a_reserve() {
+        let (memory, other) = (Path::new("/dev/shm"), std::env::temp_dir());
+        let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+        if device(memory).is_none() || device(memory) == device(&other) {
+            return println!("skipped, because it needs two file systems");
+        }
+        let [busy, neighbour, elsewhere] =
+            [memory, memory, &other].map(|it| Store::create(it, CHUNK, None).unwrap());
+        let write = async |store: &Store| store.write_above_reserve(Bytes::from_static(b"old"), 0).await;
+        busy.bytes_in_flight.fetch_add(1 << 60, Ordering::SeqCst);
+        let written = (write(&neighbour).await, write(&elsewhere).await);
+        busy.bytes_in_flight.fetch_sub(1 << 60, Ordering::SeqCst);
+        assert_eq!(written, (Err("its store has failed: the file system is nearly full".to_owned()), Ok(())));
+        assert_eq!(write(&neighbour).await, Ok(()));
+    }
 }
