@@ -3,7 +3,8 @@
 //!
 //! This is also where the command line grows. [`TopCommand`], [`AdminCommand`] and the enums of their verbs are public
 //! and exhaustive, so they cannot gain a variant or a field. A new command or flag is attached to their definition with
-//! `#[command(subcommands = …)]` or `#[command(args = …)]`, and parsed into a variant of [`Action`].
+//! `#[command(subcommands = …)]` or `#[command(args = …)]`, and parsed into a variant of [`Action`] or a field of
+//! [`Admin`].
 
 use std::process::ExitCode;
 
@@ -19,7 +20,6 @@ use crate::{
     cluster::ClusterVerb,
     group::GroupVerb,
     mirror::snapshot::{self, SnapshotArgs},
-    pool::{self, PoolVerb},
     postgresql::{self, PostgresqlArgs},
     run_command,
 };
@@ -55,16 +55,15 @@ impl Invocation {
 
 /// An administration command with all its flags.
 #[derive(Debug)]
-pub struct Admin(Action);
+pub struct Admin {
+    action: Action,
+    /// `--force`, for a command whose variant has no field for it.
+    force: bool,
+}
 
 #[derive(Debug)]
 enum Action {
-    /// A command whose variant has all its flags.
     Listed(AdminCommand),
-    Pool {
-        verb: PoolVerb,
-        force: bool,
-    },
     Postgresql(PostgresqlArgs),
     MirrorSnapshot(SnapshotArgs),
 }
@@ -73,32 +72,29 @@ impl Admin {
     /// The command in `matches`, if [`AdminCommand`] has no variant for it.
     pub(crate) fn added(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
         let Some((noun, of_noun)) = matches.subcommand() else { return Ok(None) };
-        Ok(Some(Self(match (noun, of_noun.subcommand()) {
+        let action = match (noun, of_noun.subcommand()) {
             ("postgresql", _) => Action::Postgresql(PostgresqlArgs::from_arg_matches(of_noun)?),
             ("mirror", Some(("snapshot", of_verb))) => {
                 Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
             }
             _ => return Ok(None),
-        })))
+        };
+        Ok(Some(Self { action, force: false }))
     }
 
     /// `command`, with the flags in `matches` that it has no field for.
     pub(crate) fn listed(command: AdminCommand, matches: &ArgMatches) -> Self {
         let verb = matches.subcommand().and_then(|(_, of_noun)| of_noun.subcommand());
-        let has_flag =
-            |flag| verb.is_some_and(|(_, of_verb)| matches!(of_verb.try_get_one(flag), Ok(Some(true))));
-        Self(match command {
-            AdminCommand::Pool(verb) => Action::Pool { verb, force: has_flag("force") },
-            command => Action::Listed(command),
-        })
+        let force = verb.is_some_and(|(_, of_verb)| matches!(of_verb.try_get_one("force"), Ok(Some(true))));
+        Self { action: Action::Listed(command), force }
     }
 
     /// Runs the command, and returns the exit code.
     #[must_use]
     pub fn run(self, options: Options, builder: ConfigBuilder) -> ExitCode {
-        let Self(action) = self;
+        let Self { action, force } = self;
         run_command(options, builder, action.shows_staleness(), async |context| {
-            wording::scope(action.wording(context.out.json), action.perform(context)).await
+            wording::scope(action.wording(context.out.json), action.perform(context, force)).await
         })
     }
 }
@@ -126,16 +122,13 @@ impl Action {
                 Wording::Stable
             }
             Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
-            Self::Listed(_) | Self::Pool { .. } => Wording::English,
+            Self::Listed(_) => Wording::English,
         }
     }
 
-    async fn perform(self, context: &Context) -> Result<ExitCode, AppError> {
+    async fn perform(self, context: &Context, force: bool) -> Result<ExitCode, AppError> {
         match self {
-            Self::Listed(command) => Box::pin(crate::perform(context, command)).await,
-            Self::Pool { verb, force } => {
-                pool::perform(context, verb, force).await.map(|()| ExitCode::SUCCESS)
-            }
+            Self::Listed(command) => Box::pin(crate::perform(context, command, force)).await,
             Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
             Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
         }
@@ -149,20 +142,20 @@ mod tests {
     use super::*;
     use crate::{args::CommandLine, mirror::MirrorVerb};
 
-    fn parse(line: &str) -> Action {
+    fn parse(line: &str) -> Admin {
         match Invocation::parse(&CommandLine::command().get_matches_from(line.split(' '))) {
-            Ok(Invocation::Admin(Admin(action))) => action,
+            Ok(Invocation::Admin(admin)) => admin,
             other => panic!("{line}: {other:?}"),
         }
     }
 
     #[test]
     fn added_commands_and_flags_are_parsed_beside_the_listed_ones() {
-        assert!(matches!(parse("tasuki postgresql status pg"), Action::Postgresql(_)));
-        assert!(matches!(parse("tasuki mirror snapshot db"), Action::MirrorSnapshot(_)));
-        assert!(matches!(parse("tasuki pool delete online --force"), Action::Pool { force: true, .. }));
-        assert!(matches!(parse("tasuki pool delete online"), Action::Pool { force: false, .. }));
-        let listed = parse("tasuki mirror status snapshot");
+        assert!(matches!(parse("tasuki postgresql status pg").action, Action::Postgresql(_)));
+        assert!(matches!(parse("tasuki mirror snapshot db").action, Action::MirrorSnapshot(_)));
+        assert!(parse("tasuki pool delete online --force").force);
+        assert!(!parse("tasuki pool delete online").force);
+        let listed = parse("tasuki mirror status snapshot").action;
         assert!(
             matches!(listed, Action::Listed(AdminCommand::Mirror(MirrorVerb::Status { .. }))),
             "{listed:?}"

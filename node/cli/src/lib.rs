@@ -211,14 +211,14 @@ fn run_command(
     }
 }
 
-async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppError> {
+async fn perform(context: &Context, noun: AdminCommand, force: bool) -> Result<ExitCode, AppError> {
     match noun {
         AdminCommand::Cluster(verb) => return cluster::perform(context, verb).await,
         AdminCommand::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
         AdminCommand::Group(verb) => return group::perform(context, verb).await,
         AdminCommand::Resource(verb) => return resource::perform(context, verb).await,
         AdminCommand::Type(verb) => type_::perform(context, verb).await?,
-        AdminCommand::Pool(verb) => pool::perform(context, verb, false).await?,
+        AdminCommand::Pool(verb) => pool::perform(context, verb, force).await?,
         AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
         AdminCommand::Mirror(verb) if context.options.idempotent => {
             return idempotent::mirror(context, verb).await;
