@@ -331,7 +331,7 @@ impl MirrorsHandle {
     ///
     /// # Errors
     /// When this server is the primary, the registry counts this replica as good, or it cannot be opened.
-    pub async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
+    pub async fn repair_replica(&self, volume: &VolumeName) -> Result<(), MirrorError> {
         let volume_slot = self.volume_slot(volume)?;
         let (send, answer) = oneshot::channel();
         {
@@ -339,10 +339,16 @@ impl MirrorsHandle {
             if inner.closed {
                 return Err(MirrorError::Closed);
             }
-            inner.mending.push(send);
+            inner.repairs.push(send);
         }
         volume_slot.slot.cast(MirrorMsg::Mend);
         answer.await.map_err(|_| MirrorError::Closed)?
+    }
+
+    /// The former name of [`Self::repair_replica`].
+    #[doc(hidden)]
+    pub async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
+        self.repair_replica(volume).await
     }
 
     /// Grows the volume to the size of its data areas, and returns the new size in bytes.

@@ -73,6 +73,7 @@ pub enum MirrorMsg {
     /// An operator's request.
     Wish(ResyncRequest),
     /// An operator reports that the failed disk is repaired.
+    #[doc(alias = "RepairReplica")]
     Mend,
 }
 

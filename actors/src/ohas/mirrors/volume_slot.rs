@@ -89,7 +89,7 @@ pub struct Inner {
     /// Callers waiting for the device.
     pub promoting: Vec<oneshot::Sender<Result<Promoted, MirrorError>>>,
     /// Callers waiting for a failed disk to be back in use.
-    pub mending: Vec<oneshot::Sender<Result<(), MirrorError>>>,
+    pub repairs: Vec<oneshot::Sender<Result<(), MirrorError>>>,
     /// Callers waiting for the demotion.
     pub demoting: Vec<oneshot::Sender<Result<(), MirrorError>>>,
     /// Notified when the device becomes unusable.
@@ -187,7 +187,7 @@ impl VolumeSlot {
         }
         inner.answer_promoting(|| Err(MirrorError::Closed));
         inner.answer_demoting();
-        inner.answer_mending(|| Err(MirrorError::Closed));
+        inner.answer_repairs(|| Err(MirrorError::Closed));
         drop(inner);
         self.open_attempted.notify_waiters();
     }
@@ -200,8 +200,8 @@ impl Inner {
         }
     }
 
-    pub fn answer_mending(&mut self, mut answer: impl FnMut() -> Result<(), MirrorError>) {
-        for waiting in std::mem::take(&mut self.mending) {
+    pub fn answer_repairs(&mut self, mut answer: impl FnMut() -> Result<(), MirrorError>) {
+        for waiting in std::mem::take(&mut self.repairs) {
             let _gone = waiting.send(answer());
         }
     }

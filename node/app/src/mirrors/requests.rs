@@ -103,7 +103,7 @@ impl App {
             let why = format!("{server} has no replica of {volume}");
             return Err(refusal(why, "`tasuki mirror status` shows the servers that have one"));
         };
-        mirrors.mend(volume).await.map_err(failed)?;
+        mirrors.repair_replica(volume).await.map_err(failed)?;
         Ok(MirrorRequestResult { copies: vec![server.clone()], server, size: 0 })
     }
 

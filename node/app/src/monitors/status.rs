@@ -24,6 +24,7 @@ pub struct MonitorStatus {
     /// The resource that it watches.
     pub watches: Option<ResourceName>,
     /// Its recovery target: a resource, a group, or `cluster`.
+    #[doc(alias = "recovery_target")]
     pub mends: String,
     /// The state across all servers.
     pub state: MonitorState,

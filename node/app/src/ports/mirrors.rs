@@ -47,6 +47,10 @@ pub trait Mirrors: Send + Sync + 'static {
         Err(MirrorError::NotPrimary(volume.clone()))
     }
     /// Puts the local replica back in use after its failed disk was repaired.
+    async fn repair_replica(&self, volume: &VolumeName) -> Result<(), MirrorError> {
+        self.mend(volume).await
+    }
+    /// The former name of [`Self::repair_replica`]. It remains the one to implement.
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError>;
     /// Grows the volume to the size that the data areas allow.
     async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError>;
@@ -91,7 +95,7 @@ impl Mirrors for MirrorsHandle {
     }
 
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        Self::mend(self, volume).await
+        Self::repair_replica(self, volume).await
     }
 
     async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
@@ -144,6 +148,7 @@ pub enum MirrorRequest {
     Resize,
     /// Puts a replica back in use after its failed disk was repaired. Goes to the replica's server, not to
     /// the primary.
+    #[doc(alias = "RepairReplica")]
     Mend,
 }
 

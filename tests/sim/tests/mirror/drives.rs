@@ -13,7 +13,7 @@ async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
     client.check();
     assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
     // It cannot be resynced while the volume is open there.
-    let repair = || async { cluster.node(&kiki()).unwrap().mirrors().mend(&VOLUME.into()).await };
+    let repair = || async { cluster.node(&kiki()).unwrap().mirrors().repair_replica(&VOLUME.into()).await };
     assert_eq!(repair().await, Err(MirrorError::OpenHere(VOLUME.into())));
     cluster.kill_machine(&kiki()).await;
     cluster.until_online("web", &[lala()]).await;

@@ -123,7 +123,7 @@ async fn r51_a_split_group_starts_on_the_server_whose_drive_is_repaired() {
         let (cluster, client) = split().await;
         stop(&cluster).await;
         start(&cluster).await;
-        cluster.node(&server).unwrap().mirrors().mend(&disk.into()).await.unwrap();
+        cluster.node(&server).unwrap().mirrors().repair_replica(&disk.into()).await.unwrap();
         continues_on(&server, &cluster, &client).await;
     }
 }

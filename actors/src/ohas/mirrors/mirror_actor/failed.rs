@@ -46,18 +46,18 @@ impl State {
         let failed = self.volume_slot.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         let open = {
             let mut inner = self.volume_slot.inner();
-            if inner.mending.is_empty() {
+            if inner.repairs.is_empty() {
                 return;
             }
             if self.phase != Phase::Closed || inner.wanted.is_some() {
-                inner.answer_mending(|| Err(MirrorError::OpenHere(self.volume.clone())));
+                inner.answer_repairs(|| Err(MirrorError::OpenHere(self.volume.clone())));
                 return;
             }
             if inner.open.is_none() {
                 return; // it is being opened: waiters are answered afterwards
             }
             if !failed {
-                inner.answer_mending(|| Ok(()));
+                inner.answer_repairs(|| Ok(()));
                 return;
             }
             inner.open.take()

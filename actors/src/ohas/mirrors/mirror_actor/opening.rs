@@ -91,7 +91,7 @@ impl State {
         self.repairing = {
             let mut inner = self.volume_slot.inner();
             inner.opened_as = Some(config.clone());
-            !inner.mending.is_empty()
+            !inner.repairs.is_empty()
         };
         let repairing = self.repairing;
         let at = listen_addresses(&self.context.config(), &disk, self.context.me());
@@ -134,7 +134,7 @@ impl State {
                 if let Some((path, events)) = open {
                     let repaired = path.view().failed.is_none();
                     if repaired || self.repairing {
-                        self.volume_slot.inner().answer_mending(|| {
+                        self.volume_slot.inner().answer_repairs(|| {
                             if repaired { Ok(()) } else { Err(MirrorError::CountedOn(self.volume.clone())) }
                         });
                     }
@@ -150,7 +150,7 @@ impl State {
                 self.open_failures += 1;
                 if self.open_failures >= REPAIR_ATTEMPTS {
                     let volume = &self.volume;
-                    self.volume_slot.inner().answer_mending(|| {
+                    self.volume_slot.inner().answer_repairs(|| {
                         Err(MirrorError::NotOpen { volume: volume.clone(), why: why.clone() })
                     });
                 }
