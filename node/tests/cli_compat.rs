@@ -92,7 +92,7 @@ pub fn made(text: &str) -> Registry {
 
 /// A cluster with the compatibility commands installed.
 pub struct Cluster {
-    node: Arc<FakeNode>,
+    pub node: Arc<FakeNode>,
     dir: tempfile::TempDir,
     _stop: tokio_util::sync::CancellationToken,
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
-use tasuki_app::Node as _;
+use tasuki_app::{Caller, Node as _, Role};
 use tasuki_core::{
     config::{ClusterConfig, DependencyTarget, PoolConfig, StartDependency, StartKind},
     ids::ServerName,
@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::{
     FakeNode, Registry, app,
+    engine::engine,
     program::{Done, run, served, willing},
 };
 
@@ -106,6 +107,41 @@ async fn a_grpc_client_is_checked_only_if_it_asks() {
     client.server_shutdown(kiki.clone(), AfterStop::Nothing).await.unwrap();
     let mode = cluster.node.watch().borrow().presence(&kiki).unwrap().mode;
     assert_eq!(mode, ServerMode::Leaving(AfterStop::Nothing));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_is_checked_unless_it_opts_out_because_it_has_no_force() {
+    let cluster = crate::cli_compat::Cluster::of(engine().at_newest_level()).await;
+    let (backup, root) =
+        (tempfile::NamedTempFile::new().unwrap(), Caller { name: "root".into(), role: Role::Admin });
+    fs::write(&backup, app(cluster.node.clone(), willing()).registry_backup(&root).unwrap()).unwrap();
+    let restore = format!("tasuki registry restore {} --yes", backup.path().display());
+    let rollback = format!("tasuki config rollback {} --yes", cluster.state().revision);
+    for (line, is_checked) in [
+        // These neither ask for the check nor opt out.
+        ("tasuki cluster suspend", true),
+        ("tasuki cluster resume", true),
+        ("tasuki resource disable Shop", false),
+        ("tasuki resource enable Shop", false),
+        ("tasuki type add extra --base webapp", false),
+        ("tasuki type delete extra", false),
+        ("tasuki resource disable Shop", false),
+        (&rollback, false),
+        ("tasuki resource disable Shop", false),
+        (&restore, false),
+    ] {
+        assert_checked(&cluster, line, is_checked).await;
+    }
+    let cluster = crate::cli_compat::Cluster::of(pinned()).await;
+    assert_checked(&cluster, "crsctl stop resource -all", false).await;
+    assert_checked(&cluster, "crsctl start resource -all", false).await;
+}
+
+async fn assert_checked(cluster: &crate::cli_compat::Cluster, line: &str, is_checked: bool) {
+    timeout(Duration::from_secs(30), cluster.ok(line)).await.expect(line);
+    let mut proposals = std::mem::take(&mut *cluster.node.checked.lock().unwrap());
+    proposals.dedup();
+    assert_eq!(proposals, [is_checked], "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,7 @@ use tasuki_actors::{
 };
 use tasuki_app::{
     App, AppError, Authority, Fleet, Node,
+    internal::request,
     ports::LocalCheck,
     wording::{self, Wording},
 };
@@ -294,6 +295,8 @@ pub struct FakeNode {
     obliging: bool,
     /// Another author's command, which is committed just before the next proposal.
     pub overtaking: Mutex<Option<(Author, Command)>>,
+    /// For each proposal, whether its request has asked for the check of hazards.
+    pub checked: Mutex<Vec<bool>>,
 }
 
 impl FakeNode {
@@ -315,6 +318,7 @@ impl FakeNode {
             quorum,
             obliging,
             overtaking: Mutex::default(),
+            checked: Mutex::default(),
         })
     }
 
@@ -403,6 +407,7 @@ impl Node for FakeNode {
             return Err(RegistryError::NoQuorum("1 of 3 voters answers".into()));
         }
         let mut registry = self.registry.lock().unwrap();
+        self.checked.lock().unwrap().push(request::options().checks_hazards);
         if let Some((author, command)) = self.overtaking.lock().unwrap().take() {
             registry.must(author, None, command);
             Self::oblige(&mut registry);

@@ -56,7 +56,9 @@ pub(crate) fn run_blocking<T>(options: Options, work: impl FnOnce() -> T) -> T {
     REQUEST.sync_scope(Request::new(options), work)
 }
 
-pub(crate) fn options() -> Options {
+/// The options of the current request, or the default ones.
+#[must_use]
+pub fn options() -> Options {
     REQUEST.try_with(|request| request.options.get()).unwrap_or_default()
 }
 
