@@ -7,10 +7,8 @@ use std::time::Duration;
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    postgresql::{
-        record::{Request, checkpoint_name},
-        requests::ReplicaRequest,
-    },
+    internal::replica_requests::ReplicaRequest,
+    postgresql::record::{Request, checkpoint_name},
     registry::{Command, Level, State},
 };
 use tokio::time::timeout;

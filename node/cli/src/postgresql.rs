@@ -11,10 +11,8 @@ use tasuki_app::{
 };
 use tasuki_core::{
     ids::{ResourceName, ServerName},
-    postgresql::{
-        record::Request,
-        requests::{ReplicaRequest, primary_at},
-    },
+    internal::replica_requests::{ReplicaRequest, primary_at},
+    postgresql::record::Request,
     registry::State,
 };
 use tasuki_rpc::client::{Client, Goal};

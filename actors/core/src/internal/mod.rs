@@ -7,3 +7,5 @@ pub mod added_state;
 pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;
+pub mod replica_requests;
+pub mod verdict;

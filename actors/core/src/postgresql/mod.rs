@@ -13,7 +13,6 @@
 //! | [`promotion`] | who may be promoted, and on which timeline |
 //! | [`synchronous`] | which standbys commits wait for |
 //! | [`rejoin`] | whether a standby follows, is rewound or is rebuilt (R55) |
-//! | `requests` | whether an operator may have a replica promoted or rebuilt |
 //! | [`settings`], [`hba`] | the parts of PostgreSQL's configuration that Tasuki owns |
 
 pub mod hba;
@@ -21,8 +20,6 @@ pub mod health;
 pub mod promotion;
 pub mod record;
 pub mod rejoin;
-#[doc(hidden)]
-pub mod requests;
 pub mod settings;
 pub mod synchronous;
 pub mod wal;

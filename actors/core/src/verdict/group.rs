@@ -18,7 +18,7 @@ use crate::{
     time::WallTime,
 };
 
-pub(super) struct Assessor<'a> {
+pub(crate) struct Assessor<'a> {
     pub state: &'a State,
     pub observer: &'a Observer,
     /// An index, so that the work does not grow with groups times monitors.
@@ -26,7 +26,7 @@ pub(super) struct Assessor<'a> {
 }
 
 impl<'a> Assessor<'a> {
-    pub(super) fn new(state: &'a State, observer: &'a Observer) -> Self {
+    pub(crate) fn new(state: &'a State, observer: &'a Observer) -> Self {
         let mut checks = BTreeMap::<_, Vec<_>>::new();
         for (name, entry) in state.monitors.iter().filter(|(_, entry)| tests_service(&entry.config.value)) {
             if let Some(watched) = Watched::by(&entry.config.value) {
@@ -48,7 +48,7 @@ impl<'a> Assessor<'a> {
     }
 
     /// Like [`Self::group`], but a group is stopped only once no server may run it.
-    pub(super) fn observe(&self, name: &GroupName) -> Option<Evidence> {
+    pub(crate) fn observe(&self, name: &GroupName) -> Option<Evidence> {
         let entry = self.state.groups.get(name)?;
         let config = &entry.config.as_ref()?.value;
         let ownership = &entry.ownership.value;

@@ -10,10 +10,10 @@
 //! | `evidence` | the kinds of evidence, the verdict that each gives, and their texts |
 
 mod evidence;
-mod group;
+pub(crate) mod group;
 pub(crate) mod services;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub use self::evidence::{Evidence, EvidenceKind, Verdict};
 use self::group::Assessor;
@@ -81,16 +81,6 @@ pub fn assess(state: &State, observer: &Observer) -> Vec<Service> {
     services.extend(standalone.filter_map(|resource| assessor.resource_service(resource)));
     services.sort_by(|one, other| one.name.cmp(&other.name));
     services
-}
-
-/// The evidence about each configured group. Unlike its service, a group is stopped only once no server may run it.
-///
-/// It is public only because Tasuki's other crates need it, and any release may change or remove it.
-#[doc(hidden)]
-#[must_use]
-pub fn assess_groups(state: &State, observer: &Observer) -> BTreeMap<GroupName, EvidenceKind> {
-    let assessor = Assessor::new(state, observer);
-    state.groups.keys().filter_map(|name| Some((name.clone(), assessor.observe(name)?.kind))).collect()
 }
 
 impl Assessor<'_> {

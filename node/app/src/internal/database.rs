@@ -6,7 +6,7 @@ use serde::Serialize;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, Revision, ServerName},
-    postgresql::requests::{Rejection, ReplicaRequest},
+    internal::replica_requests::{Rejection, ReplicaRequest},
     registry::{Key, State, state::GroupState},
 };
 

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tasuki_core::{
-    ids::GroupName,
-    verdict::{EvidenceKind, assess_groups},
-};
+use tasuki_core::{ids::GroupName, internal::verdict::assess_groups, verdict::EvidenceKind};
 
 use crate::{
     App, AppError, Caller,

@@ -1,10 +1,8 @@
-//! Whether an operator may have a replica promoted or rebuilt.
-//!
-//! It is public only because Tasuki's other crates need it, and any release may change or remove it.
+//! Whether an operator may have a PostgreSQL replica promoted or rebuilt.
 
-use super::record::Request;
 use crate::{
     ids::{GroupName, ResourceName, Revision, ServerName},
+    postgresql::record::Request,
     registry::{Key, State, former::current_report, state::GroupState},
 };
 

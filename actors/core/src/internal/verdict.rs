@@ -1,0 +1,16 @@
+//! The [evidence](crate::verdict) about single groups, which the web manager shows.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    ids::GroupName,
+    registry::State,
+    verdict::{EvidenceKind, Observer, group::Assessor},
+};
+
+/// The evidence about each configured group. Unlike its service, a group is stopped only once no server may run it.
+#[must_use]
+pub fn assess_groups(state: &State, observer: &Observer) -> BTreeMap<GroupName, EvidenceKind> {
+    let assessor = Assessor::new(state, observer);
+    state.groups.keys().filter_map(|name| Some((name.clone(), assessor.observe(name)?.kind))).collect()
+}
