@@ -14,7 +14,7 @@ use toml::{
 
 use crate::{
     problem::{Code, Problem},
-    source::{Reading, Span},
+    source::{Reading, Report, Span},
     spell::{did_you_mean, nearest, one_of},
 };
 
@@ -65,10 +65,9 @@ impl<'a> Section<'a> {
     }
 
     fn report_keys(self, only_for_missing: bool) {
-        let asked = self.known_keys.into_inner();
-        let rejected_keys = self.rejected_keys.into_inner();
+        let (asked, rejected_keys) = (self.known_keys.take(), self.rejected_keys.take());
         let noun = if self.is_file { "section" } else { "key" };
-        let mut missing = self.missing.into_inner();
+        let mut missing = self.missing.take();
         for key in self.table.keys() {
             let key_name: &str = key.get_ref();
             if asked.iter().chain(&rejected_keys).any(|key| key == key_name) {
@@ -82,21 +81,27 @@ impl<'a> Section<'a> {
             if only_for_missing && missing.len() == before {
                 continue;
             }
-            let problem = self
-                .reading
-                .problem(
-                    Code::UnknownKey,
-                    &key.span(),
-                    format!("unknown {noun} `{key_name}` in {}", self.what),
-                )
-                .found(format!("`{key_name}`"))
-                .expected(one_of(asked.iter().map(String::as_str)))
-                .remedy(did_you_mean(near, "remove it"));
-            self.reading.add(problem);
+            self.report(
+                Code::UnknownKey,
+                &key.span(),
+                format!("unknown {noun} `{key_name}` in {}", self.what),
+            )
+            .found(format!("`{key_name}`"))
+            .expected(one_of(asked.iter().map(String::as_str)))
+            .remedy(did_you_mean(near, "remove it"));
         }
         for (_, problem) in missing {
             self.reading.add(problem);
         }
+    }
+
+    pub(crate) fn report(&self, code: Code, span: &Span, message: impl Into<String>) -> Report<'a> {
+        self.reading.report(code, span, message)
+    }
+
+    /// Reports the value of a key. `fault` follows the key's label: "is too long".
+    pub(crate) fn report_value(&self, code: Code, key: &str, fault: &str) -> Report<'a> {
+        self.report(code, &self.value_span(key), format!("{} {fault}", self.label(key)))
     }
 
     /// Marks a key as required.
@@ -145,13 +150,10 @@ impl<'a> Section<'a> {
     pub(crate) fn refuse(&self, key: &str, message: String, expected: &str, remedy: &str) {
         self.rejected_keys.borrow_mut().push(key.to_owned());
         if self.has_key(key) {
-            let problem = self
-                .reading
-                .problem(Code::NotOfThisType, &self.key_span(key), message)
+            self.report(Code::NotOfThisType, &self.key_span(key), message)
                 .found(format!("`{key}`"))
                 .expected(expected)
                 .remedy(remedy);
-            self.reading.add(problem);
         }
     }
 
@@ -188,23 +190,17 @@ impl<'a> Section<'a> {
         let expected = format!("sections that begin with `{header}`");
         let DeValue::Array(list) = value.get_ref() else {
             let message = format!("`{key}` must be a list of sections");
-            let problem = self
-                .reading
-                .problem(Code::WrongType, &value.span(), message)
+            self.report(Code::WrongType, &value.span(), message)
                 .found(describe(value.get_ref()))
                 .expected(&expected)
                 .remedy(format!("start each one with `{header}`, in double brackets"));
-            self.reading.add(problem);
             return Vec::new();
         };
         if list.is_empty() {
-            let problem = self
-                .reading
-                .problem(Code::Missing, &value.span(), format!("{} has no `{key}`", self.what))
+            self.report(Code::Missing, &value.span(), format!("{} has no `{key}`", self.what))
                 .found("an empty list")
                 .expected(&expected)
                 .remedy(format!("add at least one `{header}`"));
-            self.reading.add(problem);
         }
         let mut sections = Vec::new();
         for entry in list {
@@ -227,7 +223,7 @@ impl<'a> Section<'a> {
 /// Reports a feature that this version lacks.
 pub(crate) fn unsupported(reading: &Reading, span: &Span, what: &str, remedy: &str) {
     let message = format!("not supported by this version: {what}");
-    reading.add(reading.problem(Code::NotSupported, span, message).remedy(remedy));
+    reading.report(Code::NotSupported, span, message).remedy(remedy);
 }
 
 /// Describes a value for an error message.

@@ -133,12 +133,42 @@ impl Reading {
         self.problems.borrow_mut().push(problem);
     }
 
+    /// Adds a problem. The result takes its details.
+    pub(crate) fn report(&self, code: Code, span: &Span, message: impl Into<String>) -> Report<'_> {
+        let index = self.problems.borrow().len();
+        self.add(self.problem(code, span, message));
+        Report { problems: &self.problems, index }
+    }
+
     pub(crate) fn problem(&self, code: Code, span: &Span, message: impl Into<String>) -> Problem {
         self.source.problem(code, span, message)
     }
 
     pub(crate) fn into_problems(self) -> (Source, Vec<Problem>) {
         (self.source, self.problems.into_inner())
+    }
+}
+
+/// A problem that has been added to a [`Reading`].
+#[must_use = "every problem needs a remedy"]
+pub(crate) struct Report<'a> {
+    problems: &'a RefCell<Vec<Problem>>,
+    index: usize,
+}
+
+impl Report<'_> {
+    pub(crate) fn found(self, found: impl Into<String>) -> Self {
+        self.problems.borrow_mut()[self.index].found = Some(found.into());
+        self
+    }
+
+    pub(crate) fn expected(self, expected: impl Into<String>) -> Self {
+        self.problems.borrow_mut()[self.index].expected = Some(expected.into());
+        self
+    }
+
+    pub(crate) fn remedy(self, remedy: impl Into<String>) {
+        self.problems.borrow_mut()[self.index].remedy = remedy.into();
     }
 }
 

@@ -79,12 +79,11 @@ fn claim(
         ),
         _ => (format!("{label} has the same address as {}", first.label), "change one of the two addresses"),
     };
-    let problem = reading
-        .problem(Code::DuplicateAddress, &address.span(), message)
+    reading
+        .report(Code::DuplicateAddress, &address.span(), message)
         .found(format!("`{ip}`, first used{}", reading.source.line_suffix(&first.span)))
         .expected("a unique address")
         .remedy(remedy);
-    reading.add(problem);
 }
 
 fn check_in_subnet(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network: &str) {
@@ -96,12 +95,11 @@ fn check_in_subnet(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet,
     } else {
         return;
     };
-    let problem = reading
-        .problem(Code::OutsideNetwork, &address.span(), message)
+    reading
+        .report(Code::OutsideNetwork, &address.span(), message)
         .found(format!("`{ip}`"))
         .expected(format!("a host address in {subnet}"))
         .remedy("correct the address, or the subnet of the network");
-    reading.add(problem);
 }
 
 /// Clients reach a floating address over a public network, and its prefix comes from there, unless it is routed.
@@ -130,8 +128,8 @@ fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<I
         let list: Vec<String> = public.iter().map(|(name, subnet)| format!("{name} ({subnet})")).collect();
         format!("an address in {}", list.join(" or "))
     };
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::OutsideNetwork,
             &address.span(),
             "this floating address is outside every public network",
@@ -142,7 +140,6 @@ fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<I
             "choose an address of a public network, or give its network use = \"public\"; \
              if a route or a load balancer delivers it, set routed = true",
         );
-    reading.add(problem);
 }
 
 /// One resource has one prefix, so all its addresses are of one family.
@@ -151,11 +148,10 @@ fn check_same_family(reading: &Reading, floating: &FloatingIpDraft, address: &Sp
     if main.get_ref().is_ipv4() == address.get_ref().is_ipv4() {
         return true;
     }
-    let problem = reading
-        .problem(Code::BadAddress, &address.span(), "IPv4 and IPv6 are mixed in one floating address")
+    reading
+        .report(Code::BadAddress, &address.span(), "IPv4 and IPv6 are mixed in one floating address")
         .found(format!("`{}` beside `{}`", address.get_ref(), main.get_ref()))
         .expected("addresses of one family")
         .remedy("use one resource for each address family");
-    reading.add(problem);
     false
 }

@@ -147,10 +147,9 @@ fn report_pool(reading: &Reading, spans: &ConfigSpans, found: &PoolProblem) {
         // Undefined references are reported by `references`.
         PoolFault::NoServer { .. } | PoolFault::Unknown { .. } => return,
     };
-    let problem = reading
-        .problem(Code::BadPool, span, found.to_string())
+    reading
+        .report(Code::BadPool, span, found.to_string())
         .found(format!("`{}`", reading.source.slice(span).unwrap_or_default().trim_matches('"')))
         .expected(found.fault.expected())
         .remedy(found.fault.remedy());
-    reading.add(problem);
 }

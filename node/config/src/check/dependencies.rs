@@ -82,10 +82,9 @@ fn report_cycle(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&s
         ),
         None => "remove one of these dependencies".to_owned(),
     };
-    let problem = reading
-        .problem(Code::DependencyCycle, &edge.span(), "these resources form a dependency cycle")
+    reading
+        .report(Code::DependencyCycle, &edge.span(), "these resources form a dependency cycle")
         .found(shown.join(" after "))
         .expected("dependencies without a cycle")
         .remedy(remedy);
-    reading.add(problem);
 }

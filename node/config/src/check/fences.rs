@@ -23,8 +23,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let look_up = |name: &Name, user: &str| {
         if no_devices {
             let device_name = name.get_ref();
-            let problem = reading
-                .problem(
+            reading
+                .report(
                     Code::UnknownName,
                     &name.span(),
                     format!("{user} `{device_name}`, but there is no fencing device"),
@@ -32,7 +32,6 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
                 .found(format!("`{device_name}`"))
                 .expected("the name of a [[fence]]")
                 .remedy(format!("add a [[fence]] with name = \"{device_name}\""));
-            reading.add(problem);
         } else {
             fences.check_defined(reading, name, user);
         }
@@ -55,19 +54,18 @@ fn check_levels(reading: &Reading, server: &ServerDraft) {
     let name = label(server.name.as_ref());
     if server.fencing.iter().any(Vec::is_empty) {
         let span = server.fence_span.clone().unwrap_or_else(|| server.span.clone());
-        let problem = reading
-            .problem(Code::BadFence, &span, format!("a level of `fence` of server {name} has no device"))
+        reading
+            .report(Code::BadFence, &span, format!("a level of `fence` of server {name} has no device"))
             .found("an empty list")
             .expected("at least one fencing device in each level")
             .remedy("remove the empty level, or add a device to it");
-        reading.add(problem);
     }
     for level in &server.fencing {
         let mut seen = BTreeSet::new();
         let Some(twice) = level.iter().find(|device| !seen.insert(device.get_ref())) else { continue };
         let device_name = twice.get_ref();
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::BadFence,
                 &twice.span(),
                 format!("a level of `fence` of server {name} names {device_name} twice"),
@@ -75,7 +73,6 @@ fn check_levels(reading: &Reading, server: &ServerDraft) {
             .found(format!("`{device_name}` twice in one level"))
             .expected("each device once in a level")
             .remedy("remove one; to retry a device, set its `retries`");
-        reading.add(problem);
     }
 }
 
@@ -103,8 +100,8 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
                 format!("server {name} with `{}`, which {does}", device.get_ref())
             }
         };
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::FenceNoTieBreak,
                 &span,
                 format!(
@@ -116,7 +113,6 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
             .remedy(format!(
                 "add a [[fence]] of kind \"agent\" or \"script\", and `fence = \"…\"` to server {name}"
             ));
-        reading.add(problem);
     }
 }
 

@@ -24,8 +24,8 @@ fn check_has_network(reading: &Reading, draft: &Draft) {
     if draft.heartbeats.iter().any(|path| matches!(path.kind, None | Some(HeartbeatKind::Lan))) {
         return;
     }
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::NoLanHeartbeat,
             &first.span,
             "there is no network heartbeat path, so no server could get a lease",
@@ -33,7 +33,6 @@ fn check_has_network(reading: &Reading, draft: &Draft) {
         .found("only serial and disk paths, which carry neither votes nor leases")
         .expected("at least one [[heartbeat]] with kind = \"lan\"")
         .remedy("add a [[heartbeat]] with kind = \"lan\" for each network");
-    reading.add(problem);
 }
 
 /// A serial cable has two ends.
@@ -43,12 +42,11 @@ fn check_serial_line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
         return;
     }
     let span = path.device.as_ref().map_or(path.span.clone(), |device| device.span());
-    let problem = reading
-        .problem(Code::SerialLine, &span, "a serial heartbeat requires exactly two servers")
+    reading
+        .report(Code::SerialLine, &span, "a serial heartbeat requires exactly two servers")
         .found(format!("{servers} servers"))
         .expected("two servers")
         .remedy("remove this [[heartbeat]]; with more servers, use another network or kind = \"disk\"");
-    reading.add(problem);
 }
 
 fn check_duplicate_devices(reading: &Reading, draft: &Draft) {
@@ -56,11 +54,10 @@ fn check_duplicate_devices(reading: &Reading, draft: &Draft) {
     for device in draft.heartbeats.iter().filter_map(|path| path.device.as_ref()) {
         let Some(first) = seen.insert(device.get_ref().clone(), device) else { continue };
         let shown = device.get_ref().display();
-        let problem = reading
-            .problem(Code::DuplicateName, &device.span(), format!("two heartbeat paths use {shown}"))
+        reading
+            .report(Code::DuplicateName, &device.span(), format!("two heartbeat paths use {shown}"))
             .found(format!("`{shown}`, and again{}", reading.source.line_suffix(&first.span())))
             .expected("a separate device for each path")
             .remedy("remove one of the two");
-        reading.add(problem);
     }
 }

@@ -52,8 +52,8 @@ fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: 
     }
     let found = if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") };
     let message = format!("mirrored disk {name} needs exactly two servers in group {}", group.label());
-    let problem = reading
-        .problem(Code::MirrorCopies, &disk.span, message)
+    reading
+        .report(Code::MirrorCopies, &disk.span, message)
         .found(found)
         .expected("two servers, one for each replica")
         .remedy(if servers == 1 {
@@ -61,7 +61,6 @@ fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: 
         } else {
             "keep two servers in the group: only two replicas are supported"
         });
-    reading.add(problem);
 }
 
 /// One use of a path on one server.
@@ -117,8 +116,8 @@ fn report_shared_area(
     server: &Name,
 ) {
     let message = format!("{this} is also {} on {}", first.what, server.get_ref());
-    let problem = reading
-        .problem(Code::MirrorArea, &path.span(), message)
+    reading
+        .report(Code::MirrorArea, &path.span(), message)
         .found(format!(
             "`{}`, first used{}",
             path.get_ref().display(),
@@ -126,20 +125,14 @@ fn report_shared_area(
         ))
         .expected("an area that nothing else uses")
         .remedy("give each area its own partition or file; a management area needs 10 MB");
-    reading.add(problem);
 }
 
 fn report_area_on_own_mount(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Path) {
-    let problem = reading
-        .problem(
-            Code::MirrorArea,
-            &path.span(),
-            format!("{this} would be stored on the mirrored disk itself"),
-        )
+    reading
+        .report(Code::MirrorArea, &path.span(), format!("{this} would be stored on the mirrored disk itself"))
         .found(format!("`{}`, under its own mount point `{}`", path.get_ref().display(), mount.display()))
         .expected("a path that exists before the disk is mounted")
         .remedy("choose a path outside the mount point");
-    reading.add(problem);
 }
 
 fn check_per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
@@ -153,15 +146,14 @@ fn check_per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: 
             continue;
         }
         let message = format!("`per_server` of {name} names `{server_name}`, which has no replica of it");
-        let problem = reading
-            .problem(Code::UnknownName, &server.span(), message)
+        reading
+            .report(Code::UnknownName, &server.span(), message)
             .found(format!("`{server_name}`"))
             .expected(one_of(own.iter().copied()))
             .remedy(format!(
                 "add `{server_name}` to the servers of group {}, or remove it here",
                 group.label()
             ));
-        reading.add(problem);
     }
 }
 
@@ -186,12 +178,11 @@ fn check_network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &st
         server.get_ref(),
         network.get_ref()
     );
-    let problem = reading
-        .problem(Code::MirrorCopies, &network.span(), message)
+    reading
+        .report(Code::MirrorCopies, &network.span(), message)
         .found(format!("`{}`", network.get_ref()))
         .expected("a network on which every server of its group has an address")
         .remedy(format!("add {} = \"ADDRESS\" to the addresses of {}", network.get_ref(), server.get_ref()));
-    reading.add(problem);
 }
 
 /// Reports two disks with one mount point and a server in common.
@@ -204,8 +195,8 @@ fn check_mounts(reading: &Reading, draft: &Draft) {
         };
         let first = seen.iter().find(|(other, _, at)| at.get_ref() == mount.get_ref() && shares(other));
         if let Some((_, first, at)) = first {
-            let problem = reading
-                .problem(
+            reading
+                .report(
                     Code::MirrorArea,
                     &mount.span(),
                     format!("{name} has the same mount point as {first}"),
@@ -217,7 +208,6 @@ fn check_mounts(reading: &Reading, draft: &Draft) {
                 ))
                 .expected("a unique mount point")
                 .remedy("change one of the two mount points");
-            reading.add(problem);
         }
         seen.push((group, name, mount));
     }
@@ -238,12 +228,11 @@ fn check_ports(reading: &Reading, draft: &Draft) {
         match common {
             Some((first, of)) if first != port => {
                 let message = format!("{name} and {of} have different replication ports");
-                let problem = reading
-                    .problem(Code::MirrorPort, &disk.port.span(), message)
+                reading
+                    .report(Code::MirrorPort, &disk.port.span(), message)
                     .found(format!("{port}, and {first} for {of}"))
                     .expected("one port for all mirrored disks")
                     .remedy(format!("set `port = {first}` on both, or remove the key"));
-                reading.add(problem);
             }
             Some(_) => {}
             None => {
@@ -262,12 +251,11 @@ fn check_ports(reading: &Reading, draft: &Draft) {
 
 fn check_port_unused(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
     let Some(by) = used.get(port.get_ref()) else { return };
-    let problem = reading
-        .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
+    reading
+        .report(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
         .found(format!("`{}`", port.get_ref()))
         .expected("an unused port")
         .remedy("choose another port; the default for replication is 29051");
-    reading.add(problem);
 }
 
 /// R18: the replicas of a mirrored disk can diverge, so it must not hold a voting file.
@@ -285,11 +273,10 @@ fn check_voting_files(reading: &Reading, draft: &Draft) {
         });
         let Some(name) = on else { continue };
         let message = format!("voting file {} would be on mirrored disk {name}", path.display());
-        let problem = reading
-            .problem(Code::VotingFileOnMirror, &file.span(), message)
+        reading
+            .report(Code::VotingFileOnMirror, &file.span(), message)
             .found(format!("`{}`", path.display()))
             .expected("storage that all servers access directly: the replicas of a mirrored disk can diverge")
             .remedy("put it on a shared disk or on NFS, or use a [[witness]]");
-        reading.add(problem);
     }
 }

@@ -68,8 +68,8 @@ fn check_process_target(reading: &Reading, draft: &Draft, monitor: &str, target:
         Some(KindDraft::Typed(_)) => ("has no process", "watch an exec resource with `wait = false`"),
         _ => return,
     };
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::BadMonitor,
             &target.span(),
             format!("monitor {monitor} watches a process, but {target_name} {why}"),
@@ -77,7 +77,6 @@ fn check_process_target(reading: &Reading, draft: &Draft, monitor: &str, target:
         .found(format!("`{target_name}`"))
         .expected("an exec resource with `wait = false`")
         .remedy(remedy);
-    reading.add(problem);
 }
 
 fn check_disk_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
@@ -88,8 +87,8 @@ fn check_disk_target(reading: &Reading, draft: &Draft, monitor: &str, target: &N
     if !matches!(resource.kind, Some(KindDraft::Exec(_) | KindDraft::FloatingIp(_) | KindDraft::Typed(_))) {
         return;
     }
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::BadMonitor,
             &target.span(),
             format!("monitor {monitor} watches a mirrored disk, but {target_name} is not one"),
@@ -97,7 +96,6 @@ fn check_disk_target(reading: &Reading, draft: &Draft, monitor: &str, target: &N
         .found(format!("`{target_name}`"))
         .expected("a resource with type = \"mirror_disk\"")
         .remedy("set `target` to a mirrored disk, or use another monitor type");
-    reading.add(problem);
 }
 
 /// Without `address`, a `floating_ip` monitor checks the address of its target.
@@ -109,8 +107,8 @@ fn check_address_target(reading: &Reading, draft: &Draft, monitor: &str, target:
     if matches!(resource.kind, None | Some(KindDraft::FloatingIp(_))) {
         return;
     }
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::BadMonitor,
             &target.span(),
             format!("monitor {monitor} checks a floating address, but {target_name} is not one"),
@@ -118,7 +116,6 @@ fn check_address_target(reading: &Reading, draft: &Draft, monitor: &str, target:
         .found(format!("`{target_name}`"))
         .expected("a resource with type = \"floating_ip\"")
         .remedy("set `target` to a floating address, or set `address`");
-    reading.add(problem);
 }
 
 /// The span of `monitors` in each `multi` monitor.
@@ -168,12 +165,11 @@ fn check_timing(reading: &Reading, monitor: &MonitorDraft) {
         ),
         _ => return,
     };
-    let problem = reading
-        .problem(Code::BadMonitor, &monitor.timing.span(), message)
+    reading
+        .report(Code::BadMonitor, &monitor.timing.span(), message)
         .found(found)
         .expected("`while_active` with a target, or `always`")
         .remedy(remedy);
-    reading.add(problem);
 }
 
 fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &RecoveryDraft) {
@@ -183,8 +179,8 @@ fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recove
     let resource = draft.resources().any(|(_, resource)| is(resource.name.as_ref()));
     let meanings = usize::from(group) + usize::from(resource) + usize::from(target_name == CLUSTER_TARGET);
     if meanings > 1 {
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::BadMonitor,
                 &recovery.target.span(),
                 format!("the recovery target `{target_name}` of monitor {monitor} is ambiguous"),
@@ -192,7 +188,6 @@ fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recove
             .found(format!("several definitions named `{target_name}`"))
             .expected("a name that only one resource or group has, or `cluster`")
             .remedy("rename one of them");
-        reading.add(problem);
         return;
     }
     if meanings == 0 {

@@ -96,8 +96,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     check_server_numbers(reading, draft);
     if let Some(server) = draft.servers.get(MOST_SERVERS) {
         let count = draft.servers.len();
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::TooManyServers,
                 &server.span,
                 format!("{count} servers are too many for one cluster"),
@@ -105,7 +105,6 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             .found(format!("{count} servers; this is number {}", MOST_SERVERS + 1))
             .expected(format!("at most {MOST_SERVERS} servers"))
             .remedy("split them into two clusters");
-        reading.add(problem);
     }
 }
 
@@ -118,8 +117,8 @@ fn check_server_numbers(reading: &Reading, draft: &Draft) {
         let name = label(server.name.as_ref());
         let Some(first) = seen.insert(number, name) else { continue };
         let span = server.number.as_ref().map_or_else(|| server.span.clone(), |number| number.span());
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::DuplicateName,
                 &span,
                 format!("server {name} has the same number as server {first}"),
@@ -127,7 +126,6 @@ fn check_server_numbers(reading: &Reading, draft: &Draft) {
             .found(format!("`{number}`"))
             .expected("a unique number")
             .remedy(format!("set `number = {}`, and do not renumber the other servers", highest + 1));
-        reading.add(problem);
     }
 }
 
@@ -147,8 +145,8 @@ fn check_names_with_rules<'a>(
         if let Some(first) = seen.get(&lower) {
             let same = first.get_ref() == text;
             let how = if same { "" } else { ", ignoring case," };
-            let problem = reading
-                .problem(
+            reading
+                .report(
                     Code::DuplicateName,
                     &name.span(),
                     format!("the name `{text}` is already used{how} by another {kind}"),
@@ -160,18 +158,16 @@ fn check_names_with_rules<'a>(
                 ))
                 .expected("a unique name")
                 .remedy("rename one of the two");
-            reading.add(problem);
             continue;
         }
         seen.insert(lower, name);
         let ends = text.starts_with(['-', '.']) || text.ends_with(['-', '.']);
         if text.is_empty() || text.len() > MAX_NAME_LEN || ends || !text.chars().all(|c| rule.allows(c)) {
-            let problem = reading
-                .problem(Code::BadName, &name.span(), format!("invalid name for a {kind}"))
+            reading
+                .report(Code::BadName, &name.span(), format!("invalid name for a {kind}"))
                 .found(describe_invalid(text, rule))
                 .expected(rule.expected())
                 .remedy(suggestion(text, rule));
-            reading.add(problem);
         }
     }
 }
@@ -204,11 +200,10 @@ fn check_no_repeats<'a>(reading: &Reading, names: impl IntoIterator<Item = &'a N
             seen.push(name);
             continue;
         };
-        let problem = reading
-            .problem(Code::DuplicateName, &name.span(), format!("{what} `{text}` twice"))
+        reading
+            .report(Code::DuplicateName, &name.span(), format!("{what} `{text}` twice"))
             .found(format!("`{text}`, first{}", reading.source.line_suffix(&first.span())))
             .expected("each name once")
             .remedy("remove one of the two");
-        reading.add(problem);
     }
 }

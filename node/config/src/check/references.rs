@@ -96,15 +96,14 @@ fn check_group(reading: &Reading, servers: &DefinedNames<'_>, group: &GroupDraft
                 continue;
             }
             let message = format!("`per_server` of {name} names `{server_name}`, where its group never runs");
-            let problem = reading
-                .problem(Code::UnknownName, &server.span(), message)
+            reading
+                .report(Code::UnknownName, &server.span(), message)
                 .found(format!("`{server_name}`"))
                 .expected(one_of(own.iter().copied()))
                 .remedy(format!(
                     "add `{server_name}` to the servers of group {}, or remove it here",
                     group.label()
                 ));
-            reading.add(problem);
         }
     }
 }
@@ -156,12 +155,11 @@ impl<'a> DefinedNames<'a> {
         }
         let (text, kind) = (name.get_ref().as_str(), self.kind);
         let names = || self.names.iter().copied();
-        let problem = reading
-            .problem(Code::UnknownName, &name.span(), format!("{user} `{text}`, but there is no such {kind}"))
+        reading
+            .report(Code::UnknownName, &name.span(), format!("{user} `{text}`, but there is no such {kind}"))
             .found(format!("`{text}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(text, names()), format!("define it, or use {}", one_of(names()))));
-        reading.add(problem);
     }
 }
 
@@ -181,11 +179,10 @@ fn check_heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &Define
             "server {} has no address on network {network_name}, which carries heartbeats",
             name.get_ref()
         );
-        let problem = reading
-            .problem(Code::NoHeartbeatAddress, &name.span(), message)
+        reading
+            .report(Code::NoHeartbeatAddress, &name.span(), message)
             .found(format!("addresses on {}", one_of(on)))
             .expected(format!("an address on `{network_name}` too"))
             .remedy(format!("add {network_name} = \"ADDRESS\" to its addresses, or remove the heartbeat"));
-        reading.add(problem);
     }
 }

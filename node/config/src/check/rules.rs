@@ -64,12 +64,11 @@ fn check_healthy(reading: &Reading, draft: &Draft, group: &GroupDraft) {
             ),
             _ => continue,
         };
-        let problem = reading
-            .problem(Code::BadMonitor, &name.span(), format!("{user} {}, {why}", name.get_ref()))
+        reading
+            .report(Code::BadMonitor, &name.span(), format!("{user} {}, {why}", name.get_ref()))
             .found(format!("`{}`", name.get_ref()))
             .expected(expected)
             .remedy(remedy);
-        reading.add(problem);
     }
 }
 
@@ -124,13 +123,11 @@ impl Checker<'_> {
         if !found.is_empty() {
             let message =
                 format!("{owner} could never start: none of its servers has the attributes that it requires");
-            let problem = self
-                .reading
-                .problem(Code::RuleNeverMet, &draft.require_span, message)
+            self.reading
+                .report(Code::RuleNeverMet, &draft.require_span, message)
                 .found(found.join(", "))
                 .expected(format!("a server with `{}`", rules::format(&fixed)))
                 .remedy("correct the rule, or the `attributes` of a [[server]]");
-            self.reading.add(problem);
         }
     }
 
@@ -140,13 +137,11 @@ impl Checker<'_> {
         for name in names.into_iter().filter(|name| !self.has_agents && !self.configured.contains(name)) {
             let message = format!("a rule of {owner} tests the attribute `{name}`, which nothing sets");
             let near = nearest(name, self.configured.iter().copied());
-            let problem = self
-                .reading
-                .problem(Code::UnsetAttribute, span, message)
+            self.reading
+                .report(Code::UnsetAttribute, span, message)
                 .found(format!("`{name}`"))
                 .expected("a name from the `attributes` of a [[server]], or an OCF agent that sets it")
                 .remedy(did_you_mean(near, "add it to the `attributes` of a [[server]], or add the agent"));
-            self.reading.add(problem);
         }
     }
 }

@@ -27,12 +27,11 @@ fn check_single_form(reading: &Reading, draft: &Draft) {
     else {
         return;
     };
-    let problem = reading
-        .problem(Code::BadVotingFile, &short.span(), "voting files are set in both [cluster] and [votes]")
+    reading
+        .report(Code::BadVotingFile, &short.span(), "voting files are set in both [cluster] and [votes]")
         .found("`voting_file` in [cluster], and `files` in [votes]")
         .expected("one of them")
         .remedy("list all files in `files` of [votes], and remove `voting_file`");
-    reading.add(problem);
 }
 
 fn check_files(reading: &Reading, draft: &Draft) {
@@ -41,8 +40,8 @@ fn check_files(reading: &Reading, draft: &Draft) {
     for file in &files {
         let path = file.get_ref();
         if let Some(first) = seen.get(path) {
-            let problem = reading
-                .problem(
+            reading
+                .report(
                     Code::BadVotingFile,
                     &file.span(),
                     format!("voting file {} is listed twice", path.display()),
@@ -50,7 +49,6 @@ fn check_files(reading: &Reading, draft: &Draft) {
                 .found(format!("`{}`, first listed{}", path.display(), reading.source.line_suffix(first)))
                 .expected("each file once: a repeated file adds no redundancy")
                 .remedy("remove one, or use a file on another disk");
-            reading.add(problem);
             return;
         }
         seen.insert(path, file.span());
@@ -58,8 +56,8 @@ fn check_files(reading: &Reading, draft: &Draft) {
     let Some(last) = files.last() else { return };
     let names: usize = files.iter().map(|file| file.get_ref().as_os_str().len()).sum();
     if files.len() > MAX_VOTING_FILES || names > MAX_TOTAL_PATH_BYTES {
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::BadVotingFile,
                 &last.span(),
                 "there are too many voting files, or their paths are too long",
@@ -67,11 +65,10 @@ fn check_files(reading: &Reading, draft: &Draft) {
             .found(format!("{} files with {names} bytes of paths", files.len()))
             .expected(format!("at most {MAX_VOTING_FILES} files and {MAX_TOTAL_PATH_BYTES} bytes of paths"))
             .remedy("three files tolerate the loss of one; remove the others, or use shorter paths");
-        reading.add(problem);
     } else if files.len().is_multiple_of(2) {
         let count = files.len();
-        let problem = reading
-            .problem(
+        reading
+            .report(
                 Code::EvenVotingFiles,
                 &last.span(),
                 format!("{count} voting files tolerate no more failures than {}", count - 1),
@@ -79,7 +76,6 @@ fn check_files(reading: &Reading, draft: &Draft) {
             .found(format!("{count} voting files"))
             .expected("an odd number: a majority must be accessible")
             .remedy("add one on another disk, or remove one");
-        reading.add(problem);
     }
 }
 
@@ -96,8 +92,8 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
         ),
         _ => return,
     };
-    let problem = reading
-        .problem(
+    reading
+        .report(
             Code::BadTieBreak,
             &keyword.span(),
             "the tie-break has no witness or voting files to store its record",
@@ -105,7 +101,6 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
         .found("`tie_break` alone")
         .expected(missing)
         .remedy(remedy);
-    reading.add(problem);
 }
 
 /// Warns that `unsafe_ping` allows split brain.

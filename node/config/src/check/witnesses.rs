@@ -22,14 +22,13 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             label(first.name.as_ref()),
             label(second.name.as_ref())
         );
-        let problem = reading
-            .problem(Code::BadWitness, &second.span, message)
+        reading
+            .report(Code::BadWitness, &second.span, message)
             .found("a second witness of kind \"register\"")
             .expected("at most one witness of kind \"register\"")
             .remedy(
                 "remove one, or give both kind = \"voter\"; two servers with a voting witness need no record",
             );
-        reading.add(problem);
     }
 }
 
@@ -90,8 +89,8 @@ fn check_addresses(reading: &Reading, draft: &Draft) {
                 users.insert(ip, (name.clone(), address.span()));
                 continue;
             };
-            let problem = reading
-                .problem(
+            reading
+                .report(
                     Code::DuplicateAddress,
                     &address.span(),
                     format!("{name} has the same address as {first}: they would fail together"),
@@ -99,7 +98,6 @@ fn check_addresses(reading: &Reading, draft: &Draft) {
                 .found(format!("`{ip}`, first used{}", reading.source.line_suffix(span)))
                 .expected("a separate machine")
                 .remedy("run the witness on another machine, and give its address here");
-            reading.add(problem);
         }
     }
 }
@@ -119,12 +117,11 @@ fn check_not_in_server_lists(reading: &Reading, draft: &Draft) {
         for name in names.iter().filter(|name| is_witness(draft, name)) {
             let message =
                 format!("{user} names `{}`, which is a witness and cannot run resources", name.get_ref());
-            let problem = reading
-                .problem(Code::NotAServer, &name.span(), message)
+            reading
+                .report(Code::NotAServer, &name.span(), message)
                 .found(format!("`{}`", name.get_ref()))
                 .expected("the name of a [[server]]")
                 .remedy("remove it here, or define that machine as a [[server]] instead of a [[witness]]");
-            reading.add(problem);
         }
     }
 }

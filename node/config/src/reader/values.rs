@@ -51,13 +51,10 @@ impl Section<'_> {
         let number = i64::from_str_radix(digits.as_str(), digits.radix()).ok();
         let number = number.filter(|n| range.contains(n));
         if number.is_none() {
-            let problem = self
-                .reading
-                .problem(Code::BadValue, &value.span(), format!("{} is out of range", self.label(key)))
+            self.report_value(Code::BadValue, key, "is out of range")
                 .found(format!("`{digits}`"))
                 .expected(&expected)
                 .remedy(format!("use {expected}"));
-            self.reading.add(problem);
         }
         number.map(|n| Spanned::new(value.span(), n))
     }
@@ -77,17 +74,10 @@ impl Section<'_> {
         match parsed {
             Ok(span) => Some(Spanned::new(value.span(), span)),
             Err(error) => {
-                let problem = self
-                    .reading
-                    .problem(
-                        Code::BadDuration,
-                        &value.span(),
-                        format!("{} is not a valid duration", self.label(key)),
-                    )
+                self.report_value(Code::BadDuration, key, "is not a valid duration")
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
-                self.reading.add(problem);
                 None
             }
         }
@@ -105,13 +95,10 @@ impl Section<'_> {
         match parsed {
             Ok(size) => Some(Spanned::new(value.span(), size)),
             Err(error) => {
-                let problem = self
-                    .reading
-                    .problem(Code::BadSize, &value.span(), format!("{} is not a valid size", self.label(key)))
+                self.report_value(Code::BadSize, key, "is not a valid size")
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
-                self.reading.add(problem);
                 None
             }
         }
@@ -123,13 +110,10 @@ impl Section<'_> {
         if !span.get_ref().is_zero() {
             return Some(span);
         }
-        let problem = self
-            .reading
-            .problem(Code::BadDuration, &span.span(), format!("{} is zero", self.label(key)))
+        self.report_value(Code::BadDuration, key, "is zero")
             .found("zero")
             .expected("a positive duration")
             .remedy("set a positive duration, or remove the key to use the default");
-        self.reading.add(problem);
         None
     }
 
@@ -204,13 +188,10 @@ impl Section<'_> {
         expected: &str,
     ) -> Option<T> {
         let remedy = quoting_hint(value.get_ref(), expected).unwrap_or_else(|| format!("write {expected}"));
-        let problem = self
-            .reading
-            .problem(Code::WrongType, &value.span(), format!("{label} has the wrong type"))
+        self.report(Code::WrongType, &value.span(), format!("{label} has the wrong type"))
             .found(describe(value.get_ref()))
             .expected(expected)
             .remedy(remedy);
-        self.reading.add(problem);
         None
     }
 
@@ -224,13 +205,10 @@ impl Section<'_> {
             return Some(Spanned::new(keyword.span(), *value));
         }
         let known = || keywords.iter().map(|(known, _)| *known);
-        let problem = self
-            .reading
-            .problem(Code::BadValue, &keyword.span(), format!("{label} has an invalid value"))
+        self.report(Code::BadValue, &keyword.span(), format!("{label} has an invalid value"))
             .found(format!("`{}`", keyword.get_ref()))
             .expected(one_of(known()))
             .remedy(did_you_mean(nearest(keyword.get_ref(), known()), format!("use {}", one_of(known()))));
-        self.reading.add(problem);
         None
     }
 }

@@ -144,10 +144,9 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
     match overrides.iter().find(|(key, _)| *key != "watchdog") {
         Some((key, span)) if automatic => {
             let message = format!("`{key}` cannot be overridden when detect = \"{AUTOMATIC}\"");
-            let problem = section.reading.problem(Code::ImpossibleTimes, span, message);
             section
-                .reading
-                .add(problem.remedy(format!("remove `{key}`, or set `detect` to a duration such as \"1s\"")));
+                .report(Code::ImpossibleTimes, span, message)
+                .remedy(format!("remove `{key}`, or set `detect` to a duration such as \"1s\""));
             return None;
         }
         None if automatic || written.is_none() => return Some(Timing { automatic: true, ..timing }),
@@ -202,9 +201,8 @@ fn check_detect(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
         Some(error) => ("`detect` is too short", format!(" ({error})")),
     };
     let shortest = format_duration(shortest_detect());
-    let problem = section
-        .reading
-        .problem(
+    section
+        .report(
             Code::ImpossibleTimes,
             span,
             format!("{message}: no valid timeouts can be derived from it{why}"),
@@ -212,7 +210,6 @@ fn check_detect(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
         .found(format!("`{}`", format_duration(detect)))
         .expected(format!("{shortest} to {}", format_duration(MAX_DETECT)))
         .remedy(format!("use at least {shortest}; \"1s\" suits most networks"));
-    section.reading.add(problem);
     false
 }
 
@@ -250,15 +247,13 @@ fn report_relations(
         }
         shown.push(span.clone());
         let first = keys.first().copied().unwrap_or("detect");
-        let problem = section
-            .reading
-            .problem(Code::ImpossibleTimes, span, format!("inconsistent timing settings: {error}"))
-            .remedy(format!(
+        section.report(Code::ImpossibleTimes, span, format!("inconsistent timing settings: {error}")).remedy(
+            format!(
                 "remove the overrides from [cluster.timing] and set `detect` instead; with detect = \
                  \"{}\", `{first}` would be {}",
                 format_duration(timing.detect),
                 format_duration(value)
-            ));
-        section.reading.add(problem);
+            ),
+        );
     }
 }

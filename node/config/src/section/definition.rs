@@ -199,13 +199,11 @@ fn cardinality(section: &Section<'_>, key: &str) -> Option<Cardinality> {
 
 fn refuse_several_instances(section: &Section<'_>) {
     let message = format!("{} is an address, which only one server can hold at a time", section.what);
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &section.value_span("cardinality"), message)
+    section
+        .report(Code::BadValue, &section.value_span("cardinality"), message)
         .found("more than one instance")
         .expected("`1`, which is the default")
         .remedy("define one resource for each address");
-    section.reading.add(problem);
 }
 
 /// `hosting_members` requires placement `favored` or `restricted`, and the reverse.
@@ -227,13 +225,11 @@ fn check_placement(section: &Section<'_>, draft: &DefinitionDraft) {
         _ => return,
     };
     let span = section.get(key).map_or_else(|| section.span.clone(), Spanned::span);
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &span, format!("{} {message}", section.what))
+    section
+        .report(Code::BadValue, &span, format!("{} {message}", section.what))
         .found(found)
         .expected("`hosting_members` with placement `favored` or `restricted`, or neither")
         .remedy(remedy);
-    section.reading.add(problem);
 }
 
 fn is_empty(value: &Spanned<DeValue<'_>>) -> bool {

@@ -117,17 +117,11 @@ fn from_line<T>(
         Err(error) => {
             let token = text.get_ref().get(error.span.clone()).unwrap_or_default();
             let found = if token.is_empty() { "nothing".to_owned() } else { format!("`{token}`") };
-            let problem = section
-                .reading
-                .problem(
-                    Code::BadDependency,
-                    &within(&error.span),
-                    format!("{}: {error}", section.label(key)),
-                )
+            section
+                .report(Code::BadDependency, &within(&error.span), format!("{}: {error}", section.label(key)))
                 .found(found)
                 .expected(error.fault.expected())
                 .remedy(error.fault.remedy());
-            section.reading.add(problem);
             Vec::new()
         }
     }
@@ -182,9 +176,8 @@ fn kind_and_target(
     let [(kind, own)] = given[..] else {
         let found: Vec<String> = entry.entries().map(|(key, _)| key.into_inner()).collect();
         let near = found.iter().find_map(|given_key| crate::spell::nearest(given_key, keywords()));
-        let problem = entry
-            .reading
-            .problem(
+        entry
+            .report(
                 Code::BadDependency,
                 &entry.span,
                 format!("{} must have exactly one dependency kind", entry.what),
@@ -199,7 +192,6 @@ fn kind_and_target(
                 near.filter(|_| given.is_empty()),
                 "write an entry for each dependency: { hard = \"db\" }, { pullup = \"db\" }",
             ));
-        entry.reading.add(problem);
         return None;
     };
     for (other, modifiers) in kinds.iter().filter(|(other, _)| other != kind) {
@@ -212,13 +204,11 @@ fn kind_and_target(
     let name = entry.string(kind)?;
     let given_key = name.get_ref();
     if given_key.is_empty() || given_key == "type:" || given_key.contains([' ', ',', '(', ')']) {
-        let problem = entry
-            .reading
-            .problem(Code::BadDependency, &name.span(), format!("{} is empty or invalid", entry.label(kind)))
+        entry
+            .report_value(Code::BadDependency, kind, "is empty or invalid")
             .found(format!("{given_key:?}"))
             .expected("the name of one resource, or `type:` and the name of a type")
             .remedy("name one resource in each entry");
-        entry.reading.add(problem);
         return None;
     }
     Some((kind, name))

@@ -136,13 +136,11 @@ pub(crate) fn read(section: &Section<'_>) -> Option<ExecDraft> {
     config.check = check(section);
     if config.wait && config.watch && given.contains(&"watch") && section.has_key("watch") {
         let message = format!("{} has no process to watch: its start command exits", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &section.value_span("watch"), message)
+        section
+            .report(Code::BadValue, &section.value_span("watch"), message)
             .found("`true`, with wait = true")
             .expected("`watch = true` only together with `wait = false`")
             .remedy("set wait = false if the start command keeps running; otherwise remove `watch`");
-        section.reading.add(problem);
     }
     config.watch &= !config.wait;
     let span = |key| given.contains(&key).then(|| section.key_span(key));
@@ -178,13 +176,11 @@ fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
     if *memory.get_ref() >= MIN_MEMORY_BYTES {
         return Some(memory.into_inner());
     }
-    let problem = section
-        .reading
-        .problem(Code::BadSize, &memory.span(), format!("{} is too small", section.label(key)))
+    section
+        .report_value(Code::BadSize, key, "is too small")
         .found(format!("{} bytes", memory.get_ref()))
         .expected("1 MiB or more")
         .remedy("set it to the program's peak usage, or remove the key");
-    section.reading.add(problem);
     None
 }
 
@@ -195,9 +191,8 @@ fn check(section: &Section<'_>) -> Option<CheckConfig> {
     let timeout = timeout(section, "check_timeout").unwrap_or(default_time("check_timeout"));
     for key in ["check_interval", "check_timeout"] {
         if section.has_key(key) && section.get("check").is_none() {
-            let problem = section
-                .reading
-                .problem(
+            section
+                .report(
                     Code::BadValue,
                     &section.key_span(key),
                     format!("{} has no check command", section.what),
@@ -205,7 +200,6 @@ fn check(section: &Section<'_>) -> Option<CheckConfig> {
                 .found(format!("`{key}` without `check`"))
                 .expected("`check = \"PROGRAM ARGUMENT…\"` in the same section")
                 .remedy("add `check`, or remove the key");
-            section.reading.add(problem);
         }
     }
     Some(CheckConfig { command: command?, interval, timeout })
@@ -223,17 +217,11 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
     let argv = section.string_list(key, expected)?;
     let is_text = section.get(key)?.get_ref().is_str();
     let bad = |found: String, remedy: &str| {
-        let problem = section
-            .reading
-            .problem(
-                Code::BadValue,
-                &section.value_span(key),
-                format!("{} is not a valid command line", section.label(key)),
-            )
+        section
+            .report_value(Code::BadValue, key, "is not a valid command line")
             .found(found)
             .expected(expected)
             .remedy(remedy);
-        section.reading.add(problem);
         None
     };
     let argv: Vec<String> = match argv.first() {
@@ -274,13 +262,11 @@ fn warn_shell_syntax(section: &Section<'_>, key: &str, shell_syntax: &str, line:
         line.split(' ').next().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
     let paths = if relative { ", with the script's absolute path" } else { "" };
     let message = format!("{} contains `{shell_syntax}`, which only a shell interprets", section.label(key));
-    let problem = section
-        .reading
-        .problem(Code::ForAShell, &section.value_span(key), message)
+    section
+        .report(Code::ForAShell, &section.value_span(key), message)
         .found(format!("`{shell_syntax}`, which is passed to the program literally"))
         .expected("a program and its arguments: commands run without a shell")
         .remedy(format!("run it through a shell{paths}: {key} = [\"sh\", \"-c\", {}]", quoted(line)));
-    section.reading.add(problem);
 }
 
 fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Option<String> {
@@ -288,13 +274,11 @@ fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Option<String>
     if !text.get_ref().trim().is_empty() && !text.get_ref().contains('\0') {
         return Some(text.into_inner());
     }
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is empty or invalid", section.label(key)))
+    section
+        .report_value(Code::BadValue, key, "is empty or invalid")
         .found(format!("{:?}", text.get_ref()))
         .expected(expected)
         .remedy(format!("set it to {expected}, or remove the key"));
-    section.reading.add(problem);
     None
 }
 
@@ -312,13 +296,11 @@ fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, Stri
             } else {
                 "a variable's name cannot contain `=`, and neither name nor value can contain a NUL byte"
             };
-            let problem = section
-                .reading
-                .problem(Code::BadValue, &name.span(), format!("{label} cannot be set"))
+            section
+                .report(Code::BadValue, &name.span(), format!("{label} cannot be set"))
                 .found(format!("{key:?}"))
                 .expected("a valid variable that is not reserved")
                 .remedy(remedy);
-            section.reading.add(problem);
             continue;
         }
         if is_hidden_variable(key, value.get_ref()) {
@@ -333,11 +315,9 @@ fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, Stri
 /// Keeps a file that a viewer has exported from replacing a secret with its placeholder.
 pub(super) fn refuse_redacted(section: &Section<'_>, span: &crate::source::Span, label: &str) {
     let message = format!("{label} is missing: it was redacted when the file was exported");
-    let problem = section
-        .reading
-        .problem(Code::BadValue, span, message)
+    section
+        .report(Code::BadValue, span, message)
         .found(format!("{HIDDEN:?}"))
         .expected("the secret itself")
         .remedy("enter the secret, or get the file with `config show` as an administrator");
-    section.reading.add(problem);
 }

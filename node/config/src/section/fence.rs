@@ -196,8 +196,11 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
             parameters.insert(parameter.clone(), text);
             continue;
         };
-        let problem = section.reading.problem(Code::BadFence, &name.span(), message);
-        section.reading.add(problem.found(format!("`{parameter}`")).expected(expected).remedy(remedy));
+        section
+            .report(Code::BadFence, &name.span(), message)
+            .found(format!("`{parameter}`"))
+            .expected(expected)
+            .remedy(remedy);
     }
     parameters
 }
@@ -213,13 +216,11 @@ fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
     if disks.is_empty() || relative.is_some() {
         let span = relative.map_or_else(|| section.key_span("devices"), Spanned::span);
         let found = relative.map_or("an empty list".to_owned(), |disk| format!("`{}`", disk.get_ref()));
-        let problem = section
-            .reading
-            .problem(Code::BadFence, &span, format!("{} must list disks by absolute path", section.what))
+        section
+            .report(Code::BadFence, &span, format!("{} must list disks by absolute path", section.what))
             .found(found)
             .expected("absolute paths, such as \"/dev/disk/by-id/wwn-0x5000c500a1b2c3d4\"")
             .remedy("list each shared disk by its ID: `/dev/sdb` may be a different disk after a reboot");
-        section.reading.add(problem);
         return None;
     }
     Some(disks.into_iter().map(|disk| PathBuf::from(disk.into_inner())).collect())
@@ -236,13 +237,11 @@ fn ports(section: &Section<'_>) -> Vec<(Name, String)> {
         };
         let Some(text) = text else { continue };
         if text.is_empty() || has_control(&text) {
-            let problem = section
-                .reading
-                .problem(Code::BadFence, &value.span(), format!("{label} is not a valid port name"))
+            section
+                .report(Code::BadFence, &value.span(), format!("{label} is not a valid port name"))
                 .found(format!("{text:?}"))
                 .expected("the device's name for the server, on one line")
                 .remedy("write the plug, machine or key as the device shows it");
-            section.reading.add(problem);
             continue;
         }
         ports.push((server, text));

@@ -62,13 +62,11 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
     };
     if let Some(other) = section.string("device") {
         if let Some(device) = &device {
-            let problem = section
-                .reading
-                .problem(Code::BadValue, &other.span(), format!("{} names two interfaces", section.what))
+            section
+                .report(Code::BadValue, &other.span(), format!("{} names two interfaces", section.what))
                 .found(format!("`{device}` and `{}`", other.get_ref()))
                 .expected("one interface")
                 .remedy("remove `device`, or the `%` suffix of the address");
-            section.reading.add(problem);
         }
         device = validate_device(section, other.get_ref(), &other, &section.label("device")).or(device);
     }
@@ -195,29 +193,25 @@ fn validate_device(
     if device.len() <= MAX_INTERFACE_NAME_LEN && plain(name) && alias.is_none_or(plain) {
         return Some(device.to_owned());
     }
-    let problem = section
-        .reading
-        .problem(Code::BadAddress, &text.span(), format!("{label} has no valid interface name"))
+    section
+        .report(Code::BadAddress, &text.span(), format!("{label} has no valid interface name"))
         .found(if device.is_empty() { "nothing".to_owned() } else { format!("`{device}`") })
         .expected("the name of a network interface, such as \"bond0\", or with a label: \"bond0:web\"")
         .remedy(match device.len() > MAX_INTERFACE_NAME_LEN && plain(name) {
             true => format!("use a name of at most {MAX_INTERFACE_NAME_LEN} characters, including its label"),
             false => "name an interface, or omit it".to_owned(),
         });
-    section.reading.add(problem);
     None
 }
 
 /// Only IPv4 addresses can have labels.
 fn check_label(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
     let Some((name, _)) = device.split_once(':').filter(|_| address.get_ref().is_ipv6()) else { return };
-    let problem = section
-        .reading
-        .problem(Code::BadAddress, &address.span(), format!("{} cannot have a label", section.what))
+    section
+        .report(Code::BadAddress, &address.span(), format!("{} cannot have a label", section.what))
         .found(format!("`{device}` for an IPv6 address"))
         .expected("a label only on an IPv4 address")
         .remedy(format!("write `{name}`"));
-    section.reading.add(problem);
 }
 
 /// The interface is found by its subnet, which fails for a subnet of one address.
@@ -227,13 +221,11 @@ fn check_host_prefix(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &
         return;
     }
     let message = format!("{} matches no interface", section.what);
-    let problem = section
-        .reading
-        .problem(Code::BadAddress, &prefix.span(), message)
+    section
+        .report(Code::BadAddress, &prefix.span(), message)
         .found(format!("`prefix = {}`, a subnet with only this address", prefix.get_ref()))
         .expected("a subnet in which the servers have addresses, or a `device`")
         .remedy("remove `prefix` to use that of its network, or set the interface: device = \"…\"");
-    section.reading.add(problem);
 }
 
 fn prefix(section: &Section<'_>, address: Option<&Spanned<IpAddr>>) -> Option<Spanned<u8>> {
@@ -251,9 +243,8 @@ fn routed_prefix(
 ) -> Spanned<u8> {
     let host = max_prefix(*address.get_ref());
     if let Some(given) = given.filter(|given| *given.get_ref() != host) {
-        let problem = section
-            .reading
-            .problem(
+        section
+            .report(
                 Code::BadAddress,
                 &given.span(),
                 format!("{} is routed, so it has no subnet", section.what),
@@ -261,7 +252,6 @@ fn routed_prefix(
             .found(format!("`prefix = {}`", given.get_ref()))
             .expected(format!("`prefix = {host}`, or none"))
             .remedy("remove `prefix`");
-        section.reading.add(problem);
     }
     Spanned::new(address.span(), host)
 }

@@ -124,13 +124,11 @@ fn failover_delay(section: &Section<'_>, key: &str) -> Option<Duration> {
         return Some(delay.into_inner());
     }
     let longest = format_duration(MAX_DELAY);
-    let problem = section
-        .reading
-        .problem(Code::BadDuration, &delay.span(), format!("{} is too long", section.label(key)))
+    section
+        .report_value(Code::BadDuration, key, "is too long")
         .found(format!("`{}`", format_duration(*delay.get_ref())))
         .expected(format!("a duration from 0s to {longest}"))
         .remedy(format!("use at most \"{longest}\", or set failover = \"manual\" to wait for an operator"));
-    section.reading.add(problem);
     None
 }
 
@@ -141,13 +139,11 @@ fn servers(section: &Section<'_>) -> Vec<Spanned<String>> {
     };
     if servers.is_empty() {
         let message = format!("{} cannot run anywhere: its list of servers is empty", section.what);
-        let problem = section
-            .reading
-            .problem(Code::Missing, &section.key_span("servers"), message)
+        section
+            .report(Code::Missing, &section.key_span("servers"), message)
             .found("an empty list")
             .expected("at least one server name, the group's home server first")
             .remedy("list the servers that may run it");
-        section.reading.add(problem);
     }
     servers
 }

@@ -82,12 +82,10 @@ fn device(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     if Path::new(text.get_ref()).is_absolute() {
         return Some(Spanned::new(text.span(), PathBuf::from(text.into_inner())));
     }
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is not an absolute path", section.label("device")))
+    section
+        .report_value(Code::BadValue, "device", "is not an absolute path")
         .found(format!("`{}`", text.get_ref()))
         .expected("an absolute path, such as \"/dev/ttyS0\"")
         .remedy("use an absolute path, beginning with /");
-    section.reading.add(problem);
     None
 }

@@ -31,13 +31,11 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
     if text.get_ref().starts_with('/') && text.get_ref().len() > 1 && !text.get_ref().contains('\0') {
         return Some(Spanned::new(text.span(), PathBuf::from(text.into_inner())));
     }
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is not an absolute path", section.label(key)))
+    section
+        .report_value(Code::BadValue, key, "is not an absolute path")
         .found(format!("{:?}", text.get_ref()))
         .expected("a path that begins with `/`")
         .remedy("use an absolute path");
-    section.reading.add(problem);
     None
 }
 
@@ -48,17 +46,11 @@ pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     if !system.iter().any(|taken| mount_point.get_ref().as_path() == Path::new(taken)) {
         return Some(mount_point);
     }
-    let problem = section
-        .reading
-        .problem(
-            Code::BadValue,
-            &mount_point.span(),
-            format!("{} would hide a system directory", section.label("mount")),
-        )
+    section
+        .report_value(Code::BadValue, "mount", "would hide a system directory")
         .found(format!("`{}`", mount_point.get_ref().display()))
         .expected("a dedicated mount point")
         .remedy("use a dedicated directory, such as \"/srv\"");
-    section.reading.add(problem);
     None
 }
 
@@ -69,13 +61,11 @@ pub(crate) fn mount_options(section: &Section<'_>) -> Vec<String> {
     let bad =
         |option: &&Name| option.get_ref().contains([' ', ',', '\0', '\n']) || option.get_ref().is_empty();
     if let Some(option) = options.iter().find(bad) {
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &option.span(), "invalid mount option")
+        section
+            .report(Code::BadValue, &option.span(), "invalid mount option")
             .found(format!("{:?}", option.get_ref()))
             .expected(expected)
             .remedy("write each option as a separate list entry");
-        section.reading.add(problem);
         return Vec::new();
     }
     options.into_iter().map(Spanned::into_inner).collect()

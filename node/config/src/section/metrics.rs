@@ -27,12 +27,10 @@ pub(crate) fn read(mut section: Section<'_>, draft: &Draft) -> MetricsConfig {
     let is_api = draft.cluster.as_ref().is_some_and(|cluster| cluster.settings.port == port);
     if is_api || port == WEB_PORT {
         let user = if is_api { "the cluster API" } else { "the web manager" };
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &section.value_span("port"), format!("port {port} is taken by {user}"))
+        section
+            .report(Code::BadValue, &section.value_span("port"), format!("port {port} is taken by {user}"))
             .expected("a port that nothing else uses")
             .remedy("set another `port` in [metrics]");
-        section.reading.add(problem);
     }
     let names = draft.networks.iter().filter_map(|network| Some(network.name.as_ref()?.get_ref().as_str()));
     let networks: Vec<(&str, &str)> = names.map(|name| (name, name)).collect();

@@ -179,13 +179,11 @@ fn acknowledge(section: &Section<'_>, mount_options: &[String]) -> Option<Acknow
     };
     if let Some((found, expected)) = conflict.filter(|_| *acknowledge.get_ref() == Acknowledge::Flush) {
         let message = format!("{} would lose committed data at a failover", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &acknowledge.span(), message)
+        section
+            .report(Code::BadValue, &acknowledge.span(), message)
             .found(format!("`acknowledge = \"flush\"` with {found}"))
             .expected(expected)
             .remedy("remove one of the two");
-        section.reading.add(problem);
     }
     Some(acknowledge.into_inner())
 }
@@ -196,17 +194,11 @@ fn device(section: &Section<'_>) -> Option<PathBuf> {
     if name.is_some_and(|name| !name.starts_with("tasuki") && name.components().count() > 0) {
         return Some(device_path.into_inner());
     }
-    let problem = section
-        .reading
-        .problem(
-            Code::BadValue,
-            &device_path.span(),
-            format!("{} is not a valid device name", section.label("device")),
-        )
+    section
+        .report_value(Code::BadValue, "device", "is not a valid device name")
         .found(format!("`{}`", device_path.get_ref().display()))
         .expected("a path under /dev, such as \"/dev/NMP1\"")
         .remedy("choose an unused name under /dev; /dev/tasuki is created automatically");
-    section.reading.add(problem);
     None
 }
 
@@ -222,17 +214,11 @@ fn sector_size(section: &Section<'_>) -> Option<u32> {
     if size.get_ref().is_power_of_two() {
         return Some(size.into_inner());
     }
-    let problem = section
-        .reading
-        .problem(
-            Code::BadValue,
-            &size.span(),
-            format!("{} is not a sector size", section.label("sector_size")),
-        )
+    section
+        .report_value(Code::BadValue, "sector_size", "is not a sector size")
         .found(format!("`{}`", size.get_ref()))
         .expected("a power of two")
         .remedy("use 512 or 4096");
-    section.reading.add(problem);
     None
 }
 
@@ -259,13 +245,11 @@ fn initial_copy(section: &Section<'_>) -> InitialCopy {
     if section.has_key("initial_mkfs") && !matches!(mkfs, None | Some(InitialCopy::Copy)) {
         let message =
             format!("{} cannot both have identical replicas and get a new file system", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &equal.span(), message)
+        section
+            .report(Code::BadValue, &equal.span(), message)
             .found("`known_equal = true` with `initial_mkfs`")
             .expected("one of the two")
             .remedy("remove `initial_mkfs` if the replicas are identical; otherwise remove `known_equal`");
-        section.reading.add(problem);
     }
     InitialCopy::KnownEqual
 }
@@ -276,9 +260,8 @@ fn size_of(section: &Section<'_>) -> Option<u64> {
     if bytes >= MIN_VOLUME_BYTES && bytes.is_multiple_of(MIN_EXTENT_BYTES) {
         return Some(bytes);
     }
-    let problem = section
-        .reading
-        .problem(Code::BadSize, &size.span(), format!("{} is not a valid volume size", section.label("size")))
+    section
+        .report_value(Code::BadSize, "size", "is not a valid volume size")
         .found(format!("{bytes} bytes"))
         .expected(format!(
             "at least {}, and a multiple of {MIN_EXTENT_BYTES} bytes",
@@ -288,7 +271,6 @@ fn size_of(section: &Section<'_>) -> Option<u64> {
             "use \"{}\"",
             format_size((bytes / MIN_EXTENT_BYTES * MIN_EXTENT_BYTES).max(MIN_VOLUME_BYTES))
         ));
-    section.reading.add(problem);
     None
 }
 
@@ -301,13 +283,9 @@ fn resync(section: &Section<'_>) -> (Option<u64>, Option<u64>) {
         && *ceiling.get_ref() != 0
         && floor.get_ref() > ceiling.get_ref()
     {
-        let problem = section
-            .reading
-            .problem(
-                Code::BadSize,
-                &ceiling.span(),
-                format!("{} has a ceiling below its floor", section.label("resync")),
-            )
+        let message = format!("{} has a ceiling below its floor", section.label("resync"));
+        section
+            .report(Code::BadSize, &ceiling.span(), message)
             .found(format!(
                 "floor {}, ceiling {}",
                 format_size(*floor.get_ref()),
@@ -315,7 +293,6 @@ fn resync(section: &Section<'_>) -> (Option<u64>, Option<u64>) {
             ))
             .expected("a `ceiling` of at least `floor`; \"0 B\" for none")
             .remedy("raise `ceiling`, or lower `floor`");
-        section.reading.add(problem);
     }
     table.finish();
     (floor.map(Spanned::into_inner), ceiling.map(Spanned::into_inner))

@@ -280,13 +280,11 @@ fn read_probe_keys(section: &Section<'_>, probe: &ProbeType) -> Option<MonitorKi
     let Err(fault) = (probe.check)(&what) else { return Some(MonitorKindDraft::Probe(what, spans)) };
     let span = spans.get(fault.key).cloned().unwrap_or_else(|| section.span.clone());
     let found = section.reading.source.slice(&span).unwrap_or_default();
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &span, format!("{} {}", section.label(fault.key), fault.why))
+    section
+        .report(Code::BadValue, &span, format!("{} {}", section.label(fault.key), fault.why))
         .found(format!("`{found}`"))
         .expected(fault.expected)
         .remedy(format!("use {}", fault.expected));
-    section.reading.add(problem);
     None
 }
 
@@ -317,13 +315,11 @@ fn addresses(section: &Section<'_>) -> Option<Vec<std::net::IpAddr>> {
         _ => section.wrong_type(value, &label, "a list of addresses in quotes, such as [\"10.1.0.1\"]"),
     };
     if found.as_ref().is_some_and(Vec::is_empty) {
-        let problem = section
-            .reading
-            .problem(crate::problem::Code::Missing, &value.span(), format!("{label} is empty"))
+        section
+            .report(crate::problem::Code::Missing, &value.span(), format!("{label} is empty"))
             .found("an empty list")
             .expected("at least one address")
             .remedy("list the addresses to ping");
-        section.reading.add(problem);
         return None;
     }
     found

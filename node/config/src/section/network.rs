@@ -49,13 +49,11 @@ pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
                 Err(error) => error,
             };
             let message = format!("{} is not a valid subnet", section.label("subnet"));
-            let problem = section
-                .reading
-                .problem(Code::BadAddress, &text.span(), message)
+            section
+                .report(Code::BadAddress, &text.span(), message)
                 .found(format!("`{}`", text.get_ref()))
                 .expected("a subnet such as \"10.1.0.0/24\" or \"fd00:1::/64\"")
                 .remedy(error);
-            section.reading.add(problem);
             None
         }),
         uses: uses(&section),
@@ -70,9 +68,8 @@ fn reject_link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
     if !address.is_unicast_link_local() {
         return;
     }
-    let problem = section
-        .reading
-        .problem(
+    section
+        .report(
             Code::LinkLocal,
             &text.span(),
             format!("{} is link-local: servers cannot reach each other on it", section.label("subnet")),
@@ -80,7 +77,6 @@ fn reject_link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
         .found(format!("`{subnet}`, which exists on every interface"))
         .expected("a subnet specific to this network")
         .remedy("give the servers addresses in a private subnet, such as \"fd00:1::/64\", and use that");
-    section.reading.add(problem);
 }
 
 fn uses(section: &Section<'_>) -> Vec<NetworkUse> {

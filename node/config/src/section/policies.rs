@@ -145,13 +145,11 @@ fn start_failure(section: &Section<'_>, policy: &mut StartFailurePolicy) {
         && section.has_key("restart_attempts")
     {
         let message = format!("{} sets the number of start retries twice", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &attempts.span(), message)
+        section
+            .report(Code::BadValue, &attempts.span(), message)
             .found(format!("restart_attempts = {}, retries = {}", attempts.get_ref(), policy.retries))
             .expected("one of the two: they are equivalent")
             .remedy("remove one of them");
-        section.reading.add(problem);
     }
     table.finish();
 }

@@ -119,13 +119,11 @@ pub(crate) fn read_type<'a>(
 }
 
 pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, remedy: &str) {
-    let problem = section
-        .reading
-        .problem(Code::BadType, &name.span(), message)
+    section
+        .report(Code::BadType, &name.span(), message)
         .found(format!("`{}`", name.get_ref()))
         .expected("a resource type that is allowed here")
         .remedy(remedy);
-    section.reading.add(problem);
 }
 
 /// Reads the keys that members and standalone resources share. Without a valid type, only the common keys are

@@ -125,13 +125,11 @@ fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
             };
             let own = Section::new(section.reading, what, attribute.span(), own);
             if keys::is_extra(attribute.get_ref()) {
-                let problem = section
-                    .reading
-                    .problem(Code::BadName, &attribute.span(), format!("{} has a reserved name", own.what))
+                section
+                    .report(Code::BadName, &attribute.span(), format!("{} has a reserved name", own.what))
                     .found(format!("`{}`", attribute.get_ref()))
                     .expected("a name that is not already a resource key")
                     .remedy("rename it");
-                section.reading.add(problem);
                 continue;
             }
             if let (Some(name), Some(default)) = (&name, own.get("default")) {
@@ -156,13 +154,11 @@ fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
     let default = value(&section, "default", config.kind, None);
     if let Some(default) = default.as_ref().filter(|_| config.required) {
         let message = format!("{} is required, so its default is never used", section.what);
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &default.span(), message)
+        section
+            .report(Code::BadValue, &default.span(), message)
             .found("`required = true` with a `default`")
             .expected("one of the two")
             .remedy("remove one of the two");
-        section.reading.add(problem);
     }
     let draft = AttributeDraft {
         name,
@@ -226,12 +222,10 @@ pub(crate) fn within_bounds(
         (i64::MIN, high) => format!("at most {}", shown(high)),
         (low, high) => format!("{} to {}", shown(low), shown(high)),
     };
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &span.span(), format!("{} is out of range", section.label(key)))
+    section
+        .report_value(Code::BadValue, key, "is out of range")
         .found(format!("`{}`", format_duration(*span.get_ref())))
         .expected(&expected)
         .remedy(format!("use {expected}"));
-    section.reading.add(problem);
     false
 }

@@ -46,13 +46,11 @@ pub(crate) fn read_of_group(section: &Section<'_>) -> RulesDraft {
         section.names(HEALTHY, "a list of monitor names, such as [\"proxy-answers\"]").unwrap_or_default();
     if draft.healthy.len() > MAX_CONDITIONS {
         let message = format!("{} names too many monitors", section.label(HEALTHY));
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &section.value_span(HEALTHY), message)
+        section
+            .report(Code::BadValue, &section.value_span(HEALTHY), message)
             .found(format!("{} monitors", draft.healthy.len()))
             .expected(format!("at most {MAX_CONDITIONS}"))
             .remedy("combine some in a monitor of type \"multi\"");
-        section.reading.add(problem);
     }
     draft.rules.healthy = draft.healthy.iter().map(|name| name.get_ref().as_str().into()).collect();
     draft
@@ -69,13 +67,11 @@ fn conditions(section: &Section<'_>, key: &str) -> Option<Vec<Condition>> {
     // Offsets in the text are offsets in the file, unless the text has escapes or triple quotes.
     let is_verbatim = whole.len() == text.len() + 2;
     let span = if is_verbatim { whole.start + 1 + range.start..whole.start + 1 + range.end } else { whole };
-    let problem = section
-        .reading
-        .problem(Code::BadRule, &span, format!("{}: {message}", section.label(key)))
+    section
+        .report(Code::BadRule, &span, format!("{}: {message}", section.label(key)))
         .found(format!("`{}`", text.get(range).unwrap_or_default()))
         .expected("`defined NAME`, `not_defined NAME`, or a name, one of `== != < <= > >=` and a value")
         .remedy(remedy);
-    section.reading.add(problem);
     None
 }
 

@@ -79,13 +79,11 @@ pub(crate) fn read(section: Section<'_>) -> ServerDraft {
         && table.is_empty()
     {
         let message = format!("{} has no address", section.what);
-        let problem = section
-            .reading
-            .problem(Code::Missing, &section.key_span("addresses"), message)
+        section
+            .report(Code::Missing, &section.key_span("addresses"), message)
             .found("an empty table")
             .expected("an address on each network that carries heartbeats")
             .remedy("add NETWORK = \"ADDRESS\" for each network that the server is on");
-        section.reading.add(problem);
     }
     section.finish();
     draft
@@ -126,11 +124,9 @@ pub(crate) fn address(
 
 /// Reports an invalid address.
 pub(crate) fn bad_address(section: &Section<'_>, text: &Name, label: &str, remedy: String) {
-    let problem = section
-        .reading
-        .problem(Code::BadAddress, &text.span(), format!("{label} is not a valid address"))
+    section
+        .report(Code::BadAddress, &text.span(), format!("{label} is not a valid address"))
         .found(format!("`{}`", text.get_ref()))
         .expected("an IPv4 address such as \"10.1.0.85\" or an IPv6 address such as \"fd00::85\"")
         .remedy(remedy);
-    section.reading.add(problem);
 }

@@ -20,14 +20,12 @@ pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
     if has_url && !is_plain_url(&config.url) {
         // The value is not repeated, because it may contain a password.
         let message = format!("{} is not a plain HTTP or HTTPS URL", section.label("url"));
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &section.value_span("url"), message)
+        section
+            .report(Code::BadValue, &section.value_span("url"), message)
             .expected(
                 "\"http://HOST:PORT\" or \"https://HOST:PORT\" with an optional path, and without a login",
             )
             .remedy("name a collector's OTLP/HTTP port; a login goes into /etc/tasuki/traces.headers");
-        section.reading.add(problem);
     }
     section.finish();
     has_url.then_some(config)

@@ -134,13 +134,11 @@ fn parameters(section: &Section<'_>, key: &str, of: &str) -> Vec<(String, Value)
             found.push((format!("{PARAMETER}{parameter}"), value));
             continue;
         };
-        let problem = section
-            .reading
-            .problem(Code::BadValue, &name.span(), format!("{label} cannot be passed to an agent"))
+        section
+            .report(Code::BadValue, &name.span(), format!("{label} cannot be passed to an agent"))
             .found(format!("`{parameter}`"))
             .expected(wanted)
             .remedy("remove or correct it: `tasuki type show` with the resource's type lists the parameters");
-        section.reading.add(problem);
     }
     found
 }

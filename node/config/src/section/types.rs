@@ -266,10 +266,9 @@ fn report(
         None => format!("[[type]] {name}"),
     };
     let found = reading.source.slice(&span).unwrap_or_default().trim_matches('"');
-    let problem = reading
-        .problem(Code::BadType, &span, format!("{subject}: {fault}"))
+    reading
+        .report(Code::BadType, &span, format!("{subject}: {fault}"))
         .found(format!("`{found}`"))
         .expected(expected)
         .remedy(fault.remedy());
-    reading.add(problem);
 }

@@ -50,12 +50,11 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
         let (span, reading) = (section.span.clone(), section.reading);
         let read = read(section);
         if found.is_some() {
-            let problem = reading
-                .problem(Code::DuplicateName, &span, "there are two monitors of type `user_space`")
+            reading
+                .report(Code::DuplicateName, &span, "there are two monitors of type `user_space`")
                 .found("a second one")
                 .expected("one, for all servers")
                 .remedy("remove one of the two");
-            reading.add(problem);
         }
         found.get_or_insert(read);
     }
@@ -65,13 +64,11 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
 fn read(section: Section<'_>) -> UserSpace {
     table::declare(&section, &KEYS);
     if let Some(name) = section.string("name").filter(|name| name.get_ref() != NAME) {
-        let problem = section
-            .reading
-            .problem(Code::BadMonitor, &name.span(), "the monitor of type `user_space` has a fixed name")
+        section
+            .report(Code::BadMonitor, &name.span(), "the monitor of type `user_space` has a fixed name")
             .found(format!("`{}`", name.get_ref()))
             .expected(format!("name = \"{NAME}\""))
             .remedy(format!("name it `{NAME}`"));
-        section.reading.add(problem);
     }
     section.comment();
     let (action, watchdog) = (section.choice("action", &ON_HANG), section.positive_duration("timeout"));
@@ -89,13 +86,11 @@ pub(super) fn cluster_or_monitor<T>(
     let span: Option<Span> = own.as_ref().and(theirs.as_ref()).map(Spanned::span);
     if let Some(span) = span {
         let message = format!("the monitor `{NAME}` and `{key}` of {} set the same value", cluster.what);
-        let problem = cluster
-            .reading
-            .problem(Code::DuplicateName, &span, message)
+        cluster
+            .report(Code::DuplicateName, &span, message)
             .found("both")
             .expected("one of the two")
             .remedy("remove one of the two");
-        cluster.reading.add(problem);
     }
     own.or(theirs.map(Spanned::into_inner))
 }

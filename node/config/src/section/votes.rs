@@ -99,13 +99,11 @@ fn absolute_path(section: &Section<'_>, key: &str, file: Spanned<String>) -> Opt
     if Path::new(file.get_ref()).is_absolute() {
         return Some(Spanned::new(file.span(), PathBuf::from(file.into_inner())));
     }
-    let problem = section
-        .reading
-        .problem(Code::BadVotingFile, &file.span(), format!("{} is not an absolute path", section.label(key)))
+    section
+        .report(Code::BadVotingFile, &file.span(), format!("{} is not an absolute path", section.label(key)))
         .found(format!("`{}`", file.get_ref()))
         .expected("an absolute path, such as \"/dev/sdc1\" or \"/shared/vote\"")
         .remedy("use an absolute path, beginning with /");
-    section.reading.add(problem);
     None
 }
 

@@ -79,9 +79,8 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
         return (Vec::new(), false);
     };
     if let Some(other) = other {
-        let problem = section
-            .reading
-            .problem(
+        section
+            .report(
                 Code::BadWitness,
                 &other.span(),
                 format!("{} has `address` and `addresses`", section.what),
@@ -89,7 +88,6 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
             .found("both keys")
             .expected("one of them")
             .remedy("list all addresses in `addresses`, and remove `address`");
-        section.reading.add(problem);
     }
     if texts.is_empty() {
         report_no_address(section, &section.key_span(key), "an empty list");
@@ -106,13 +104,11 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
 }
 
 fn report_no_address(section: &Section<'_>, span: &crate::source::Span, found: &str) {
-    let problem = section
-        .reading
-        .problem(Code::Missing, span, format!("{} has no address", section.what))
+    section
+        .report(Code::Missing, span, format!("{} has no address", section.what))
         .found(found)
         .expected("the address at which every server reaches it")
         .remedy("add address = \"10.1.0.10\", or addresses = [\"…\", \"…\"] when it has several");
-    section.reading.add(problem);
 }
 
 /// `witness = "ADDRESS:PORT"` of `[cluster]`.

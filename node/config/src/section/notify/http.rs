@@ -155,16 +155,9 @@ fn template(section: &Section<'_>, key: &str) -> Option<String> {
     let Err(why) = check(template.get_ref()) else {
         return Some(template.into_inner());
     };
-    let problem = section
-        .reading
-        .problem(
-            Code::BadTemplate,
-            &section.key_span(key),
-            format!("{} {why}", section.label(key)),
-        )
+    section.report(Code::BadTemplate, &section.key_span(key), format!("{} {why}", section.label(key)))
         .found("`template`")
         .expected("a template such as '{\"content\": {{ subject }}}'")
         .remedy("write each {{ value }} without quotes around it; docs/observe/notifications.md lists the variables");
-    section.reading.add(problem);
     None
 }

@@ -43,18 +43,19 @@ pub(super) fn validated(
     if is_right(text.get_ref()) {
         return Some(text.into_inner());
     }
-    let problem = section
-        .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is invalid", section.label(key)))
+    section
+        .report(Code::BadValue, &text.span(), format!("{} is invalid", section.label(key)))
         .found(format!("{:?}", text.get_ref()))
         .expected(expected)
         .remedy(format!("write {expected}"));
-    section.reading.add(problem);
     None
 }
 
 pub(super) fn refuse(section: &Section<'_>, key: &str, why: &str, expected: &str, remedy: &str) {
     let message = format!("{} {why}", section.label(key));
-    let problem = section.reading.problem(Code::BadValue, &section.key_span(key), message);
-    section.reading.add(problem.found(format!("`{key}`")).expected(expected).remedy(remedy));
+    section
+        .report(Code::BadValue, &section.key_span(key), message)
+        .found(format!("`{key}`"))
+        .expected(expected)
+        .remedy(remedy);
 }
