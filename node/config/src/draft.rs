@@ -1,22 +1,21 @@
-//! The parsed file before checks across sections: values with their spans. `None` stands for a value that is
-//! absent or was reported as invalid.
+//! The parsed file before checks across sections: values with their spans. A key that was reported as invalid counts as
+//! absent.
 
-use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use tasuki_core::{
     config::{
-        AddressExtras, AttributeConfig, ClusterSettings, ExecConfig, FenceConfig, FenceKind, FinalAction,
-        FloatingIpConfig, GroupConfig, MirrorDiskConfig, MonitorConfig, MonitorTiming, NetworkUse, Notify,
+        AttributeConfig, ClusterSettings, ExecConfig, FenceConfig, FenceKind, FloatingIpConfig, GroupConfig,
+        HeartbeatPath, MirrorAreas, MirrorDiskConfig, MonitorConfig, MonitorKind, Network, Notify,
         PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
         TypeConfig, TypedConfig, Value, Votes,
     },
-    internal::added_keys::GroupKeys,
     timing::Timing,
-    types::{self, EXEC, FLOATING_IP, MIRROR_DISK, Rank, ResourceType},
+    types::{self, EXEC, FLOATING_IP, MIRROR_DISK, NETWORK, Rank, ResourceType},
 };
 use toml::Spanned;
 
-use crate::{net::Subnet, section::rules::RulesDraft, source::Span};
+use crate::{net::Subnet, section::group::GroupKeys, source::Span};
 
 pub(crate) type Name = Spanned<String>;
 
@@ -26,6 +25,73 @@ pub(crate) type WithSpan<T> = (T, Span);
 /// The name, or a placeholder.
 pub(crate) fn label(name: Option<&Name>) -> &str {
     name.map_or("(unnamed)", |name| name.get_ref())
+}
+
+pub(crate) fn typed_names<N: for<'a> From<&'a str>>(names: &[Name]) -> Vec<N> {
+    names.iter().map(|name| name.get_ref().as_str().into()).collect()
+}
+
+/// One section, as the rows of its table have read it.
+pub(crate) struct SectionDraft<T, P = ()> {
+    pub(crate) name: Option<Name>,
+    /// Its header.
+    pub(crate) span: Span,
+    /// The valid values, and the defaults of the other keys.
+    pub(crate) config: T,
+    /// The values that `config` cannot hold yet, such as a table of which some entries are invalid.
+    pub(crate) parts: P,
+    /// The keys that have a valid value.
+    pub(crate) given: BTreeMap<&'static str, Given>,
+}
+
+/// A key that has a valid value, in its section or as a default of a user type.
+#[derive(Default)]
+pub(crate) struct Given {
+    pub(crate) key_span: Span,
+    pub(crate) value_span: Span,
+    /// The value, if it is a string.
+    pub(crate) text: Option<Name>,
+    /// The entries of a list, or the words of a string.
+    pub(crate) names: Vec<Name>,
+}
+
+impl<T, P> SectionDraft<T, P> {
+    pub(crate) fn new(span: Span, config: T, parts: P) -> Self {
+        Self { name: None, span, config, parts, given: BTreeMap::new() }
+    }
+
+    pub(crate) fn label(&self) -> &str {
+        label(self.name.as_ref())
+    }
+
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        self.name.as_ref().is_some_and(|own| own.get_ref() == name)
+    }
+
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.given.contains_key(key)
+    }
+
+    pub(crate) fn text(&self, key: &str) -> Option<&Name> {
+        self.given.get(key)?.text.as_ref()
+    }
+
+    pub(crate) fn path(&self, key: &str) -> Option<Spanned<PathBuf>> {
+        self.text(key).map(|text| Spanned::new(text.span(), text.get_ref().into()))
+    }
+
+    pub(crate) fn names(&self, key: &str) -> &[Name] {
+        self.given.get(key).map_or(&[], |given| &given.names)
+    }
+
+    pub(crate) fn key_span(&self, key: &str) -> Option<Span> {
+        Some(self.given.get(key)?.key_span.clone())
+    }
+
+    /// The header's span if the key is absent.
+    pub(crate) fn value_span(&self, key: &str) -> Span {
+        self.given.get(key).map_or(&self.span, |given| &given.value_span).clone()
+    }
 }
 
 #[derive(Default)]
@@ -50,7 +116,7 @@ impl Draft {
     /// The servers' numbers: as given, else one more than the server's before it in the file.
     pub(crate) fn server_numbers(&self) -> Vec<u32> {
         let next = |last: &mut u32, server: &ServerDraft| {
-            *last = server.number.as_ref().map_or(last.saturating_add(1), |number| *number.get_ref());
+            *last = if server.has("number") { server.config.number } else { last.saturating_add(1) };
             Some(*last)
         };
         self.servers.iter().scan(0, next).collect()
@@ -76,33 +142,53 @@ impl Draft {
 
     /// Every resource, in a group or standalone, with its server pools.
     pub(crate) fn resources(&self) -> impl Iterator<Item = (&[Name], &ResourceDraft)> {
-        let groups = self.groups.iter();
-        let members =
-            groups.flat_map(|group| group.resources.iter().map(|member| (&group.pools[..], member)));
-        let alone = self.definitions.iter().map(|alone| (&alone.server_pools[..], &alone.resource));
-        members.chain(alone)
+        let members = self.groups.iter().flat_map(|group| {
+            group.parts.resources.iter().map(|member| (group.names("server_pools"), member))
+        });
+        members
+            .chain(self.definitions.iter().map(|alone| (alone.names("server_pools"), &alone.parts.resource)))
     }
 }
 
-pub(crate) struct ClusterDraft {
-    pub(crate) name: Option<Name>,
+pub(crate) type AreasDraft = SectionDraft<MirrorAreas>;
+pub(crate) type AttributeDraft = SectionDraft<AttributeConfig>;
+pub(crate) type ClusterDraft = SectionDraft<ClusterSettings, ClusterParts>;
+/// A standalone resource.
+pub(crate) type DefinitionDraft = SectionDraft<ResourceDefinition, DefinitionParts>;
+pub(crate) type ExecDraft = SectionDraft<ExecConfig>;
+/// With the servers in `ports`.
+pub(crate) type FenceDraft = SectionDraft<FenceConfig, Vec<Name>>;
+pub(crate) type FloatingIpDraft = SectionDraft<FloatingIpConfig, FloatingIpParts>;
+pub(crate) type GroupDraft = SectionDraft<GroupConfig, GroupParts>;
+pub(crate) type HeartbeatDraft = SectionDraft<HeartbeatPath, HeartbeatParts>;
+/// With the entries of `per_server`.
+pub(crate) type MirrorDraft = SectionDraft<MirrorDiskConfig, Vec<(Name, AreasDraft)>>;
+pub(crate) type MonitorDraft = SectionDraft<MonitorConfig, MonitorParts>;
+pub(crate) type NetworkDraft = SectionDraft<Network>;
+pub(crate) type PoolDraft = SectionDraft<PoolConfig>;
+pub(crate) type ResourceDraft = SectionDraft<ResourceConfig, ResourceParts>;
+pub(crate) type ServerDraft = SectionDraft<ServerConfig, ServerParts>;
+pub(crate) type TypeDraft = SectionDraft<TypeConfig, TypeParts>;
+/// A resource of a table-driven type, or a probe.
+pub(crate) type TypedDraft = SectionDraft<TypedConfig, TypedParts>;
+pub(crate) type VotesDraft = SectionDraft<Votes, VotesParts>;
+/// A member that runs no groups.
+pub(crate) type WitnessDraft = SectionDraft<ServerConfig, WitnessParts>;
+
+#[derive(Default)]
+pub(crate) struct ClusterParts {
+    /// Unless it is automatic.
+    pub(crate) detect: Option<Duration>,
     pub(crate) timing: Option<Timing>,
-    /// The values of all other keys that have a field there.
-    pub(crate) settings: ClusterSettings,
     /// The short form of a `[[witness]]`.
     pub(crate) witness: Option<WitnessDraft>,
-    /// The short form of `files` in `[votes]`.
-    pub(crate) voting_file: Option<Spanned<PathBuf>>,
-    /// The fencing device of every server that names none.
-    pub(crate) fence: Option<Name>,
 }
 
-pub(crate) struct VotesDraft {
-    /// The values that need no span.
-    pub(crate) config: Votes,
+#[derive(Default)]
+pub(crate) struct VotesParts {
     pub(crate) files: Vec<Spanned<PathBuf>>,
     pub(crate) tie_break: Option<Spanned<TieBreakKeyword>>,
-    pub(crate) addresses: Vec<Spanned<IpAddr>>,
+    pub(crate) addresses: Vec<IpAddr>,
 }
 
 /// The values of `tie_break`.
@@ -115,49 +201,38 @@ pub(crate) enum TieBreakKeyword {
     UnsafePing,
 }
 
-pub(crate) struct FenceDraft {
-    /// The values that need no span.
-    pub(crate) config: FenceConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) kind: Option<FenceKind>,
-    pub(crate) program: Option<Span>,
-    pub(crate) ports: Vec<(Name, String)>,
+impl FenceDraft {
+    /// `None` if a key that the kind requires is missing.
+    pub(crate) fn kind(&self) -> Option<&FenceKind> {
+        let required = match self.config.kind {
+            FenceKind::Agent { .. } | FenceKind::Script { .. } => "program",
+            FenceKind::Reservation { .. } => "devices",
+            FenceKind::Watchdog => "kind",
+        };
+        self.has(required).then_some(&self.config.kind)
+    }
 }
 
-pub(crate) struct NetworkDraft {
-    pub(crate) name: Option<Name>,
-    pub(crate) span: Span,
-    pub(crate) subnet: Option<Subnet>,
-    pub(crate) uses: Vec<NetworkUse>,
+impl NetworkDraft {
+    pub(crate) fn subnet(&self) -> Option<Subnet> {
+        self.has("subnet").then_some(Subnet { address: self.config.subnet, prefix: self.config.prefix })
+    }
 }
 
-pub(crate) struct ServerDraft {
-    /// The values that need no span.
-    pub(crate) config: ServerConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) span: Span,
-    /// Its position in the file when not given.
-    pub(crate) number: Option<Spanned<u32>>,
-    pub(crate) domain: Option<Name>,
+#[derive(Default)]
+pub(crate) struct ServerParts {
     /// The address on each network.
     pub(crate) addresses: Vec<(Name, Option<Spanned<IpAddr>>)>,
-    pub(crate) attributes: BTreeMap<String, String>,
     /// Levels of fencing devices.
     pub(crate) fencing: Vec<Vec<Name>>,
-    pub(crate) fence_span: Option<Span>,
 }
 
-/// A member that runs no groups.
-pub(crate) struct WitnessDraft {
-    pub(crate) name: Option<Name>,
-    pub(crate) span: Span,
-    pub(crate) comment: String,
+#[derive(Default)]
+pub(crate) struct WitnessParts {
     pub(crate) addresses: Vec<Spanned<IpAddr>>,
     /// It has addresses, and all of them are valid.
     pub(crate) complete: bool,
-    pub(crate) port: u16,
-    pub(crate) kind: Option<Spanned<WitnessKind>>,
-    pub(crate) domain: Option<String>,
+    pub(crate) kind: Option<WitnessKind>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,75 +248,43 @@ pub(crate) enum HeartbeatKind {
     Disk,
 }
 
-pub(crate) struct HeartbeatDraft {
+#[derive(Default)]
+pub(crate) struct HeartbeatParts {
     pub(crate) kind: Option<HeartbeatKind>,
-    pub(crate) network: Option<Name>,
+    /// A default has the span of the header.
     pub(crate) device: Option<Spanned<PathBuf>>,
-    pub(crate) span: Span,
 }
 
-pub(crate) struct GroupDraft {
-    /// The values that need no span.
-    pub(crate) config: GroupConfig,
+#[derive(Default)]
+pub(crate) struct GroupParts {
     pub(crate) added: GroupKeys,
-    pub(crate) quorum_loss_span: Span,
-    pub(crate) name: Option<Name>,
-    pub(crate) servers: Vec<Name>,
-    pub(crate) pools: Vec<Name>,
-    pub(crate) rules: RulesDraft,
     pub(crate) start: Vec<WithSpan<StartDependency>>,
     pub(crate) stop: Vec<WithSpan<StopDependency>>,
     pub(crate) resources: Vec<ResourceDraft>,
 }
 
-impl GroupDraft {
-    pub(crate) fn label(&self) -> &str {
-        label(self.name.as_ref())
-    }
-}
-
-pub(crate) struct TypeDraft {
-    /// The values that need no span.
-    pub(crate) config: TypeConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) base: Option<Name>,
+#[derive(Default)]
+pub(crate) struct TypeParts {
     pub(crate) attributes: Vec<AttributeDraft>,
     /// Some attributes failed to parse, so the valid keys of its resources are unknown.
     pub(crate) has_invalid_attributes: bool,
 }
 
-pub(crate) struct AttributeDraft {
-    pub(crate) name: Name,
-    pub(crate) default: Option<Span>,
-    pub(crate) config: AttributeConfig,
-}
-
-pub(crate) struct PoolDraft {
-    /// The values that need no span.
-    pub(crate) config: PoolConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) min: Option<Spanned<u32>>,
-    pub(crate) max: Option<Spanned<u32>>,
-    pub(crate) servers: Vec<Name>,
-}
-
-/// A standalone resource.
-pub(crate) struct DefinitionDraft {
-    /// The values that need no span.
-    pub(crate) config: ResourceDefinition,
+pub(crate) struct DefinitionParts {
     pub(crate) resource: ResourceDraft,
-    pub(crate) hosting_members: Vec<Name>,
-    pub(crate) server_pools: Vec<Name>,
-    pub(crate) rules: RulesDraft,
     pub(crate) start: Vec<WithSpan<StartDependency>>,
     pub(crate) stop: Vec<WithSpan<StopDependency>>,
 }
 
-pub(crate) struct ResourceDraft {
-    /// The values that need no span.
-    pub(crate) config: ResourceConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) depends_on: Option<Vec<Name>>,
+impl DefinitionDraft {
+    /// A `vip` has its home server in their place.
+    pub(crate) fn hosting_members(&self) -> &[Name] {
+        self.parts.resource.home().map_or(self.names("hosting_members"), std::slice::from_ref)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct ResourceParts {
     pub(crate) type_name: Option<Name>,
     /// The nearest built-in type in its chain of bases.
     pub(crate) root_type: Option<&'static ResourceType>,
@@ -253,19 +296,19 @@ pub(crate) struct ResourceDraft {
 impl ResourceDraft {
     /// The home server of a `vip`.
     pub(crate) fn home(&self) -> Option<&Name> {
-        match &self.kind {
-            Some(KindDraft::FloatingIp(address)) => address.home.as_ref(),
+        match &self.parts.kind {
+            Some(KindDraft::FloatingIp(address)) => address.text("home"),
             _ => None,
         }
     }
 
     /// Its implicit dependencies, each with the span of the key that implies it.
     pub(crate) fn implicit_dependencies(&self) -> Vec<WithSpan<(Vec<StartDependency>, Vec<StopDependency>)>> {
-        let by_type =
-            self.root_type.zip(self.type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
-        let of_address = match &self.kind {
+        let ResourceParts { root_type, type_name, kind, .. } = &self.parts;
+        let by_type = root_type.zip(type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
+        let of_address = match kind {
             Some(KindDraft::FloatingIp(address)) => {
-                address.network.as_ref().map(|network| (address.extras().brings(), network.span()))
+                address.text(NETWORK).map(|network| (address.config.extras.brings(), network.span()))
             }
             _ => None,
         };
@@ -277,7 +320,7 @@ pub(crate) enum KindDraft {
     Exec(Box<ExecDraft>),
     FloatingIp(Box<FloatingIpDraft>),
     MirrorDisk(Box<MirrorDraft>),
-    Typed(TypedDraft),
+    Typed(Box<TypedDraft>),
 }
 
 impl KindDraft {
@@ -295,110 +338,46 @@ impl KindDraft {
     /// The servers in `per_server`, for types that only need them to exist.
     pub(crate) fn servers_named(&self) -> Vec<&Name> {
         match self {
-            Self::FloatingIp(floating) => floating.per_server.iter().map(|(server, _)| server).collect(),
-            Self::Typed(typed) => typed.servers.iter().collect(),
+            Self::FloatingIp(floating) => {
+                floating.parts.per_server.iter().map(|(server, _)| server).collect()
+            }
+            Self::Typed(typed) => typed.parts.servers.iter().collect(),
             Self::Exec(_) | Self::MirrorDisk(_) => Vec::new(),
         }
     }
 }
 
-/// A resource of a table-driven type.
-pub(crate) struct TypedDraft {
-    pub(crate) config: TypedConfig,
+#[derive(Default)]
+pub(crate) struct TypedParts {
     /// The servers in `per_server`.
     pub(crate) servers: Vec<Name>,
-    /// The span of each value; the resource's header for an absent one.
+    /// The span of each attribute's value; the section's header for an absent one.
     pub(crate) spans: BTreeMap<&'static str, Span>,
     /// Every required key has a valid value.
     pub(crate) complete: bool,
 }
 
-pub(crate) struct ExecDraft {
-    pub(crate) config: ExecConfig,
-    pub(crate) start: Span,
-    pub(crate) stop: Option<Span>,
-    pub(crate) check: Option<Span>,
-    pub(crate) recover: Option<Span>,
-}
-
-pub(crate) struct FloatingIpDraft {
-    /// The values that need no span.
-    pub(crate) config: FloatingIpConfig,
-    pub(crate) home: Option<Name>,
-    pub(crate) network: Option<Name>,
+#[derive(Default)]
+pub(crate) struct FloatingIpParts {
     pub(crate) address: Option<Spanned<IpAddr>>,
-    /// Per-server interfaces.
-    pub(crate) devices: Vec<(Name, String)>,
     pub(crate) prefix: Option<Spanned<u8>>,
     /// It may be outside every network.
     pub(crate) routed: bool,
     pub(crate) per_server: Vec<(Name, Option<Spanned<IpAddr>>)>,
 }
 
-impl FloatingIpDraft {
-    /// The settings of `vip` and `scan_vip`, and per-server interfaces.
-    pub(crate) fn extras(&self) -> AddressExtras {
-        AddressExtras {
-            home: self.home.as_ref().map(|home| home.get_ref().as_str().into()),
-            network: self.network.as_ref().map(|network| network.get_ref().as_str().into()),
-            devices: self
-                .devices
-                .iter()
-                .map(|(server, device)| (server.get_ref().as_str().into(), device.clone()))
-                .collect(),
-        }
+#[derive(Default)]
+pub(crate) struct MonitorParts {
+    /// Its type and the keys that the type requires are valid.
+    pub(crate) complete: bool,
+    /// The span of each value of a probe.
+    pub(crate) probe_spans: BTreeMap<&'static str, Span>,
+    /// Only the whole file tells whether it is a group or a resource.
+    pub(crate) recovery_target: Option<Name>,
+}
+
+impl MonitorDraft {
+    pub(crate) fn kind(&self) -> Option<&MonitorKind> {
+        self.parts.complete.then_some(&self.config.kind)
     }
-}
-
-pub(crate) struct MirrorDraft {
-    /// The values that need no span.
-    pub(crate) config: MirrorDiskConfig,
-    pub(crate) data: Option<Spanned<PathBuf>>,
-    pub(crate) metadata: Option<Spanned<PathBuf>>,
-    pub(crate) per_server: Vec<(Name, AreasDraft)>,
-    pub(crate) mount: Option<Spanned<PathBuf>>,
-    pub(crate) network: Option<Name>,
-    pub(crate) port: Spanned<u16>,
-    pub(crate) export_port: Option<Spanned<u16>>,
-    pub(crate) span: Span,
-}
-
-/// One server's overrides of the areas.
-pub(crate) struct AreasDraft {
-    pub(crate) data: Option<Spanned<PathBuf>>,
-    pub(crate) metadata: Option<Spanned<PathBuf>>,
-}
-
-pub(crate) struct MonitorDraft {
-    /// The values that need no span.
-    pub(crate) config: MonitorConfig,
-    pub(crate) name: Option<Name>,
-    pub(crate) timing: Spanned<MonitorTiming>,
-    pub(crate) target: Option<Name>,
-    pub(crate) servers: Vec<Name>,
-    pub(crate) recovery: Option<RecoveryDraft>,
-    pub(crate) kind: Option<MonitorKindDraft>,
-}
-
-pub(crate) enum MonitorKindDraft {
-    Pid,
-    Mirror,
-    MirrorLink,
-    Ip(Vec<IpAddr>),
-    IpAny(Vec<IpAddr>),
-    Exec {
-        command: Vec<String>,
-        user: Option<String>,
-        directory: Option<PathBuf>,
-        span: Span,
-    },
-    /// With the span of each value.
-    Probe(TypedConfig, BTreeMap<&'static str, Span>),
-}
-
-pub(crate) struct RecoveryDraft {
-    pub(crate) target: Name,
-    pub(crate) restarts: u32,
-    pub(crate) failovers: u32,
-    pub(crate) final_action: FinalAction,
 }

@@ -13,6 +13,7 @@ use toml::{
 };
 
 use crate::{
+    draft::Given,
     problem::{Code, Problem},
     source::{Reading, Report, Span},
     spell::{did_you_mean, nearest, one_of},
@@ -130,6 +131,20 @@ impl<'a> Section<'a> {
         self.table.get(key).or_else(|| self.defaults.get(key).copied())
     }
 
+    /// The place and the strings of a key that was read and found valid; `None` if it is absent.
+    pub(crate) fn given(&self, key: &str) -> Option<Given> {
+        let value = self.get(key)?;
+        let text_of = |value: &Spanned<DeValue<'_>>| {
+            Some(Spanned::new(value.span(), value.get_ref().as_str()?.to_owned()))
+        };
+        let text = text_of(value);
+        let names = match value.get_ref().as_array() {
+            Some(list) => list.iter().filter_map(text_of).collect(),
+            None => text.iter().flat_map(values::split_names).collect(),
+        };
+        Some(Given { key_span: self.key_span(key), value_span: value.span(), text, names })
+    }
+
     /// Puts these keys first where an error lists the valid ones.
     pub(crate) fn list_first(&self, keys: &[&str]) {
         for key in keys {
@@ -182,6 +197,21 @@ impl<'a> Section<'a> {
             }
             _ => self.wrong_type(value, &self.label(key), example),
         }
+    }
+
+    /// The tables in this one, under names that the user chose. Reports the entries that are not tables.
+    pub(crate) fn named_tables(
+        &self,
+        expected: &str,
+    ) -> impl Iterator<Item = (Spanned<String>, Section<'a>)> {
+        self.entries().filter_map(move |(name, value)| {
+            let what = self.entry_label(&name);
+            let DeValue::Table(table) = value.get_ref() else {
+                return self.wrong_type(value, &what, expected);
+            };
+            let section = Section::new(self.reading, what, name.span(), table);
+            Some((name, section))
+        })
     }
 
     /// The sections `[[key]]`, named after their number until their name is known.

@@ -15,7 +15,7 @@ use tasuki_core::config::{ClusterConfig, NetworkUse};
 
 use crate::{
     check::{fences, votes, witnesses},
-    draft::{Draft, HeartbeatKind, KindDraft, Name, label},
+    draft::{Draft, HeartbeatKind, KindDraft, Name},
     problem::{Code, Problem},
     source::{Reading, Span},
     units::format_duration,
@@ -23,7 +23,8 @@ use crate::{
 
 pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let mut warnings = Vec::new();
-    let lans: Vec<_> = draft.heartbeats.iter().filter(|path| path.kind == Some(HeartbeatKind::Lan)).collect();
+    let lans: Vec<_> =
+        draft.heartbeats.iter().filter(|path| path.parts.kind == Some(HeartbeatKind::Lan)).collect();
     if let [only] = &lans[..]
         && draft.servers.len() > 1
     {
@@ -54,7 +55,7 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
 fn no_interconnect(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let first = draft.networks.first()?;
     let several = draft.servers.len() > 1;
-    let apart = draft.networks.iter().any(|network| network.uses.contains(&NetworkUse::Interconnect));
+    let apart = draft.networks.iter().any(|network| network.config.uses.contains(&NetworkUse::Interconnect));
     (several && !apart).then(|| {
         reading
             .problem(
@@ -79,9 +80,9 @@ fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     };
     let mut warnings = Vec::new();
     for (pools, resource) in draft.resources().filter(|(pools, _)| !pools.is_empty()) {
-        let Some(KindDraft::FloatingIp(floating)) = &resource.kind else { continue };
-        let Some((server, _)) = floating.per_server.first() else { continue };
-        let name = label(resource.name.as_ref());
+        let Some(KindDraft::FloatingIp(floating)) = &resource.parts.kind else { continue };
+        let Some((server, _)) = floating.parts.per_server.first() else { continue };
+        let name = resource.label();
         let message = format!(
             "{name} has a server-specific address on `{}`, but its servers come from pool `{}` and may change",
             server.get_ref(),
@@ -90,13 +91,13 @@ fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
         let remedy = "use one address on all servers, or remove `server_pools`";
         warnings.push(warning(server, message, "`per_server` with `server_pools`", remedy));
     }
-    for definition in draft.definitions.iter().filter(|one| !one.server_pools.is_empty()) {
-        let Some(server) = definition.hosting_members.first() else { continue };
-        let name = label(definition.resource.name.as_ref());
+    for definition in draft.definitions.iter().filter(|one| !one.names("server_pools").is_empty()) {
+        let Some(server) = definition.hosting_members().first() else { continue };
+        let name = definition.label();
         let message = format!(
             "{name} prefers `{}`, but runs only on the servers of pool `{}`",
             server.get_ref(),
-            definition.server_pools[0].get_ref()
+            definition.names("server_pools")[0].get_ref()
         );
         let remedy = "remove one of the two, or add these servers to the pool";
         warnings.push(warning(server, message, "`hosting_members` with `server_pools`", remedy));

@@ -228,3 +228,9 @@ fn agent_parameters_have_their_own_fields() {
     assert!(first.contains("parameters = { on = true }"), "{first}");
     assert_eq!(now(&first).set(section_ref, &Field::told("on"), ""), "[[resource]]\nname = \"x\"\n");
 }
+
+#[test]
+fn the_default_of_a_list_of_names_is_shown_as_it_is_typed() {
+    let status = field("[[monitor]]\ntype = \"http\"\n", "monitor/0".parse().unwrap(), "status");
+    assert_eq!(status.default, "`200-399`");
+}

@@ -6,7 +6,7 @@ use tasuki_core::config::NetworkUse;
 use toml::Spanned;
 
 use crate::{
-    draft::{Draft, FloatingIpDraft, KindDraft, NetworkDraft, label},
+    draft::{Draft, FloatingIpDraft, KindDraft},
     net::Subnet,
     problem::Code,
     source::{Reading, Span},
@@ -25,36 +25,32 @@ struct AddressOwner {
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let mut users: BTreeMap<IpAddr, AddressOwner> = BTreeMap::new();
     for server in &draft.servers {
-        let name = label(server.name.as_ref());
-        for (network, address) in &server.addresses {
+        let name = server.label();
+        for (network, address) in &server.parts.addresses {
             let Some(address) = address else { continue };
             let label = format!("server {name} (network {})", network.get_ref());
             claim(reading, &mut users, address, label, None);
-            let known = draft.networks.iter().find(|n| is_named(n, network.get_ref()));
-            if let Some(subnet) = known.and_then(|network| network.subnet) {
+            let known = draft.networks.iter().find(|n| n.is_named(network.get_ref()));
+            if let Some(subnet) = known.and_then(|network| network.subnet()) {
                 check_in_subnet(reading, address, subnet, network.get_ref());
             }
         }
     }
     for (number, (_, resource)) in draft.resources().enumerate() {
-        let Some(KindDraft::FloatingIp(floating)) = &resource.kind else { continue };
-        let name = label(resource.name.as_ref());
+        let Some(KindDraft::FloatingIp(floating)) = &resource.parts.kind else { continue };
+        let name = resource.label();
         for address in floating_addresses(floating) {
             claim(reading, &mut users, address, format!("floating address {name}"), Some(number));
             if check_same_family(reading, floating, address) {
-                check_in_public_network(reading, draft, address, floating.routed);
+                check_in_public_network(reading, draft, address, floating.parts.routed);
             }
         }
     }
 }
 
 fn floating_addresses(floating: &FloatingIpDraft) -> impl Iterator<Item = &Spanned<IpAddr>> {
-    let single = floating.per_server.iter().filter_map(|(_, address)| address.as_ref());
-    floating.address.iter().chain(single)
-}
-
-fn is_named(network: &NetworkDraft, name: &str) -> bool {
-    network.name.as_ref().is_some_and(|own| own.get_ref() == name)
+    let single = floating.parts.per_server.iter().filter_map(|(_, address)| address.as_ref());
+    floating.parts.address.iter().chain(single)
 }
 
 fn claim(
@@ -106,14 +102,14 @@ fn check_in_subnet(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet,
 fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>, routed: bool) {
     let ip = *address.get_ref();
     // The address might be in a network that failed to parse.
-    if draft.networks.is_empty() || draft.networks.iter().any(|network| network.subnet.is_none()) {
+    if draft.networks.is_empty() || draft.networks.iter().any(|network| network.subnet().is_none()) {
         return;
     }
     let public: Vec<(&str, Subnet)> = draft
         .networks
         .iter()
-        .filter(|network| network.uses.contains(&NetworkUse::Public))
-        .filter_map(|network| Some((network.name.as_ref()?.get_ref().as_str(), network.subnet?)))
+        .filter(|network| network.config.uses.contains(&NetworkUse::Public))
+        .filter_map(|network| Some((network.name.as_ref()?.get_ref().as_str(), network.subnet()?)))
         .collect();
     if let Some((name, subnet)) = public.iter().find(|(_, subnet)| subnet.contains(ip)) {
         check_in_subnet(reading, address, *subnet, name);
@@ -144,7 +140,7 @@ fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<I
 
 /// One resource has one prefix, so all its addresses are of one family.
 fn check_same_family(reading: &Reading, floating: &FloatingIpDraft, address: &Spanned<IpAddr>) -> bool {
-    let Some(main) = &floating.address else { return true };
+    let Some(main) = &floating.parts.address else { return true };
     if main.get_ref().is_ipv4() == address.get_ref().is_ipv4() {
         return true;
     }

@@ -40,19 +40,19 @@ impl ConfigSpans {
         for group in &draft.groups {
             let Some(name) = &group.name else { continue };
             let owner = Owner::Group(name.get_ref().as_str().into());
-            note(&owner, Side::Start, spans(&group.start));
-            note(&owner, Side::Stop, spans(&group.stop));
+            note(&owner, Side::Start, spans(&group.parts.start));
+            note(&owner, Side::Stop, spans(&group.parts.stop));
         }
         for definition in &draft.definitions {
-            let Some(name) = &definition.resource.name else { continue };
+            let Some(name) = &definition.name else { continue };
             let owner = Owner::Resource(name.get_ref().as_str().into());
-            note(&owner, Side::Start, spans(&definition.start));
-            note(&owner, Side::Stop, spans(&definition.stop));
+            note(&owner, Side::Start, spans(&definition.parts.start));
+            note(&owner, Side::Stop, spans(&definition.parts.stop));
         }
         let pool = |name: &Name, min: Option<Span>| (name.get_ref().clone(), (name.span(), min));
         let pools = draft.pools.iter();
         let pools = pools
-            .filter_map(|one| Some(pool(one.name.as_ref()?, one.min.as_ref().map(|min| min.span()))))
+            .filter_map(|one| Some(pool(one.name.as_ref()?, one.has("min").then(|| one.value_span("min")))))
             .collect();
         let (typed, counted) = (typed::value_spans(draft), monitors::multi_spans(draft));
         Self {

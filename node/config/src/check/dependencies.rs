@@ -18,7 +18,7 @@ struct Node<'a> {
 pub(crate) fn check(reading: &Reading, group: &GroupDraft) {
     let nodes = nodes(group);
     let mut done: Vec<&str> = Vec::new();
-    for start in group.resources.iter().filter_map(|resource| resource.name.as_ref()) {
+    for start in group.parts.resources.iter().filter_map(|resource| resource.name.as_ref()) {
         let mut path = Vec::new();
         visit(reading, &nodes, start.get_ref(), &mut path, &mut done);
     }
@@ -26,20 +26,19 @@ pub(crate) fn check(reading: &Reading, group: &GroupDraft) {
 
 fn nodes(group: &GroupDraft) -> BTreeMap<&str, Node<'_>> {
     // As at run time, a resource with `depends_on` takes no part in the default order.
-    let rank = |resource: &ResourceDraft| resource.kind.as_ref().and_then(KindDraft::rank);
+    let rank = |resource: &ResourceDraft| resource.parts.kind.as_ref().and_then(KindDraft::rank);
     let mut nodes = BTreeMap::new();
-    for resource in &group.resources {
+    for resource in &group.parts.resources {
         let Some(name) = &resource.name else { continue };
-        let edges = if resource.depends_on.is_none() {
+        let edges = if resource.config.depends_on.is_none() {
             let own = rank(resource);
-            let earlier = group
-                .resources
-                .iter()
-                .filter(|other| other.depends_on.is_none() && rank(other).is_some() && rank(other) < own);
+            let earlier = group.parts.resources.iter().filter(|other| {
+                other.config.depends_on.is_none() && rank(other).is_some() && rank(other) < own
+            });
             let earlier = earlier.filter_map(|other| other.name.as_ref());
             earlier.map(|other| (other.get_ref().as_str(), None)).collect()
         } else {
-            let list = resource.depends_on.iter().flatten();
+            let list = resource.names("depends_on").iter();
             list.map(|other| (other.get_ref().as_str(), Some(other))).collect()
         };
         nodes.entry(name.get_ref().as_str()).or_insert(Node { name, dependencies: edges });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::references::DefinedNames;
 use crate::{
-    draft::{Draft, FenceDraft, Name, ServerDraft, TieBreakKeyword, label},
+    draft::{Draft, FenceDraft, Name, ServerDraft, TieBreakKeyword},
     problem::{Code, Problem},
     source::{Reading, Span},
 };
@@ -14,8 +14,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let fences = DefinedNames::new("fencing device", draft.fences.iter().map(|fence| fence.name.as_ref()));
     let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()));
     for fence in &draft.fences {
-        for (server, _) in &fence.ports {
-            let user = format!("`ports` of fencing device {} names", label(fence.name.as_ref()));
+        for server in &fence.parts {
+            let user = format!("`ports` of fencing device {} names", fence.label());
             servers.check_defined(reading, server, &user);
         }
     }
@@ -36,12 +36,12 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             fences.check_defined(reading, name, user);
         }
     };
-    if let Some(name) = draft.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref()) {
+    if let Some(name) = draft.cluster.as_ref().and_then(|cluster| cluster.text("fence")) {
         look_up(name, "`fence` of [cluster] names");
     }
     for server in &draft.servers {
-        let user = format!("server {} names", label(server.name.as_ref()));
-        for name in server.fencing.iter().flatten() {
+        let user = format!("server {} names", server.label());
+        for name in server.parts.fencing.iter().flatten() {
             look_up(name, &user);
         }
         check_levels(reading, server);
@@ -51,16 +51,16 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 
 /// An empty level would confirm without fencing anything, and a repeated device acts only once.
 fn check_levels(reading: &Reading, server: &ServerDraft) {
-    let name = label(server.name.as_ref());
-    if server.fencing.iter().any(Vec::is_empty) {
-        let span = server.fence_span.clone().unwrap_or_else(|| server.span.clone());
+    let name = server.label();
+    if server.parts.fencing.iter().any(Vec::is_empty) {
+        let span = server.value_span("fence");
         reading
             .report(Code::BadFence, &span, format!("a level of `fence` of server {name} has no device"))
             .found("an empty list")
             .expected("at least one fencing device in each level")
             .remedy("remove the empty level, or add a device to it");
     }
-    for level in &server.fencing {
+    for level in &server.parts.fencing {
         let mut seen = BTreeSet::new();
         let Some(twice) = level.iter().find(|device| !seen.insert(device.get_ref())) else { continue };
         let device_name = twice.get_ref();
@@ -81,17 +81,12 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
     let Some(span) = fence_tie_break_span(draft) else { return };
     for server in &draft.servers {
         let named = draft.levels_of(server);
-        let fence = |name: &&Name| {
-            draft
-                .fences
-                .iter()
-                .find(|fence| fence.name.as_ref().is_some_and(|n| n.get_ref() == name.get_ref()))
-        };
+        let fence = |name: &&Name| draft.fences.iter().find(|fence| fence.is_named(name.get_ref()));
         let proves = |name: &&Name| fence(name).is_none_or(FenceDraft::may_prove_off);
         if named.iter().any(|level| level.iter().any(&proves)) {
             continue;
         }
-        let name = label(server.name.as_ref());
+        let name = server.label();
         let found = match named.first().and_then(|level| level.first()) {
             None => format!("server {name} without a fencing device"),
             Some(device) => {
@@ -118,10 +113,10 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
 
 /// The span of the key that makes fencing the tie-break.
 fn fence_tie_break_span(draft: &Draft) -> Option<Span> {
-    match draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
+    match draft.tie_break() {
         Some(keyword) => (*keyword.get_ref() == TieBreakKeyword::Fence).then(|| keyword.span()),
         None if draft.fence_is_tie_break() => {
-            draft.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref()).map(Name::span)
+            draft.cluster.as_ref().and_then(|cluster| cluster.text("fence")).map(Name::span)
         }
         None => None,
     }
@@ -151,29 +146,29 @@ pub(crate) fn unused_warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> 
 
 impl FenceDraft {
     fn is_watchdog(&self) -> bool {
-        matches!(self.kind, Some(tasuki_core::config::FenceKind::Watchdog))
+        matches!(self.kind(), Some(tasuki_core::config::FenceKind::Watchdog))
     }
 
     /// A device whose kind failed to parse gets the benefit of the doubt.
     fn may_prove_off(&self) -> bool {
-        self.kind.as_ref().is_none_or(tasuki_core::config::FenceKind::proves_off)
+        self.kind().is_none_or(tasuki_core::config::FenceKind::proves_off)
     }
 }
 
 impl Draft {
     /// The levels of a server: its own, or the one that `[cluster]` gives to all.
     pub(crate) fn levels_of<'a>(&'a self, server: &'a ServerDraft) -> Vec<Vec<&'a Name>> {
-        if !server.fencing.is_empty() {
-            return server.fencing.iter().map(|level| level.iter().collect()).collect();
+        if !server.parts.fencing.is_empty() {
+            return server.parts.fencing.iter().map(|level| level.iter().collect()).collect();
         }
-        let short = self.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref());
+        let short = self.cluster.as_ref().and_then(|cluster| cluster.text("fence"));
         short.into_iter().map(|name| vec![name]).collect()
     }
 
     /// Whether `fence` of `[cluster]` is the tie-break: there are two voters and no other tie-break.
     pub(crate) fn fence_is_tie_break(&self) -> bool {
-        let explicit = self.voting.as_ref().is_some_and(|votes| votes.tie_break.is_some());
-        let short = self.cluster.as_ref().is_some_and(|cluster| cluster.fence.is_some());
+        let explicit = self.tie_break().is_some();
+        let short = self.cluster.as_ref().is_some_and(|cluster| cluster.has("fence"));
         let other = self.register_witnesses().next().is_some() || !self.voting_files().is_empty();
         short && !explicit && !other && self.voter_count() == 2
     }

@@ -2,7 +2,7 @@
 //! programs.
 
 use crate::{
-    draft::{Draft, KindDraft, label},
+    draft::{Draft, KindDraft},
     handover::hands_over,
     problem::{Code, Problem},
     source::Reading,
@@ -10,7 +10,7 @@ use crate::{
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for (_, resource) in draft.resources() {
-        let Some(KindDraft::Exec(exec)) = &resource.kind else { continue };
+        let Some(KindDraft::Exec(exec)) = &resource.parts.kind else { continue };
         if exec.config.only_configures {
             continue;
         }
@@ -18,7 +18,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         let message = format!(
             "`start` of resource {} runs its program through {}, so Tasuki could not stop it: it \
              would keep running on an isolated server while another server starts it",
-            label(resource.name.as_ref()),
+            resource.label(),
             handover.to
         );
         let by_systemd = match handover.to {
@@ -28,7 +28,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             _ => "",
         };
         let problem = reading
-            .problem(Code::HandsOver, &exec.start, message)
+            .problem(Code::HandsOver, &exec.key_span("start").unwrap_or_default(), message)
             .found(format!("`{}`", handover.command))
             .expected("the program's own command, in the foreground, with `wait = false`")
             .remedy(format!(

@@ -11,7 +11,7 @@ use crate::{
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     check_has_network(reading, draft);
-    for path in draft.heartbeats.iter().filter(|path| path.kind == Some(HeartbeatKind::Com)) {
+    for path in draft.heartbeats.iter().filter(|path| path.parts.kind == Some(HeartbeatKind::Com)) {
         check_serial_line(reading, draft, path);
     }
     check_duplicate_devices(reading, draft);
@@ -21,7 +21,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 fn check_has_network(reading: &Reading, draft: &Draft) {
     let Some(first) = draft.heartbeats.first() else { return };
     // A path whose kind failed to parse has been reported, and might be a network.
-    if draft.heartbeats.iter().any(|path| matches!(path.kind, None | Some(HeartbeatKind::Lan))) {
+    if draft.heartbeats.iter().any(|path| matches!(path.parts.kind, None | Some(HeartbeatKind::Lan))) {
         return;
     }
     reading
@@ -41,7 +41,7 @@ fn check_serial_line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
     if servers == 2 {
         return;
     }
-    let span = path.device.as_ref().map_or(path.span.clone(), |device| device.span());
+    let span = path.parts.device.as_ref().map_or(path.span.clone(), |device| device.span());
     reading
         .report(Code::SerialLine, &span, "a serial heartbeat requires exactly two servers")
         .found(format!("{servers} servers"))
@@ -51,7 +51,7 @@ fn check_serial_line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
 
 fn check_duplicate_devices(reading: &Reading, draft: &Draft) {
     let mut seen = BTreeMap::new();
-    for device in draft.heartbeats.iter().filter_map(|path| path.device.as_ref()) {
+    for device in draft.heartbeats.iter().filter_map(|path| path.parts.device.as_ref()) {
         let Some(first) = seen.insert(device.get_ref().clone(), device) else { continue };
         let shown = device.get_ref().display();
         reading

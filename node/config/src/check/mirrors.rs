@@ -8,12 +8,11 @@ use std::{
 
 use toml::Spanned;
 
-use super::references::DefinedNames;
+use super::references::{DefinedNames, check_per_server};
 use crate::{
-    draft::{Draft, GroupDraft, KindDraft, MirrorDraft, Name, label},
+    draft::{Draft, GroupDraft, KindDraft, MirrorDraft, Name},
     problem::Code,
     source::{Reading, Span},
-    spell::one_of,
 };
 
 /// The wire format, dirty maps and data path allow four replicas. But with three, the two that survive a
@@ -37,16 +36,16 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 
 fn disks(draft: &Draft) -> impl Iterator<Item = (&GroupDraft, &str, &MirrorDraft)> {
     draft.groups.iter().flat_map(|group| {
-        let members = group.resources.iter();
-        members.filter_map(move |member| match &member.kind {
-            Some(KindDraft::MirrorDisk(disk)) => Some((group, label(member.name.as_ref()), &**disk)),
+        let members = group.parts.resources.iter();
+        members.filter_map(move |member| match &member.parts.kind {
+            Some(KindDraft::MirrorDisk(disk)) => Some((group, member.label(), &**disk)),
             _ => None,
         })
     })
 }
 
 fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
-    let servers = group.servers.len();
+    let servers = group.names("servers").len();
     if servers == 0 || servers == REPLICA_COUNT {
         return; // without servers at all: that has been reported
     }
@@ -79,14 +78,15 @@ fn check_areas(
     disk: &MirrorDraft,
     taken: &mut UsedAreas,
 ) {
-    check_per_server(reading, draft, group, name, disk);
+    let servers = DefinedNames::servers(draft);
+    for (server, _) in &disk.parts {
+        check_per_server(reading, &servers, group, name, server, "which has no replica of it");
+    }
     let mut reported: Vec<Span> = Vec::new();
-    for server in &group.servers {
-        let own = disk.per_server.iter().find(|(of, _)| of.get_ref() == server.get_ref()).map(|(_, own)| own);
-        let data = own.and_then(|own| own.data.as_ref()).or(disk.data.as_ref());
-        let metadata = own.and_then(|own| own.metadata.as_ref()).or(disk.metadata.as_ref());
-        for (area_kind, path) in [("data area", data), ("management area", metadata)] {
-            let Some(path) = path else { continue };
+    for server in group.names("servers") {
+        let own = disk.parts.iter().find(|(of, _)| of.get_ref() == server.get_ref()).map(|(_, own)| own);
+        for (area_kind, key) in [("data area", "data"), ("management area", "metadata")] {
+            let Some(path) = &own.and_then(|own| own.path(key)).or_else(|| disk.path(key)) else { continue };
             let this = format!("the {area_kind} of {name}");
             let key = (server.get_ref().clone(), path.get_ref().clone());
             if let Some(first) = taken.get(&key) {
@@ -96,12 +96,12 @@ fn check_areas(
                 }
                 continue;
             }
-            let below = disk.mount.as_ref().filter(|mount| path.get_ref().starts_with(mount.get_ref()));
+            let below = disk.config.mount.as_ref().filter(|mount| path.get_ref().starts_with(mount));
             if let Some(mount) = below
                 && !reported.contains(&path.span())
             {
                 reported.push(path.span());
-                report_area_on_own_mount(reading, path, &this, mount.get_ref());
+                report_area_on_own_mount(reading, path, &this, mount);
             }
             taken.insert(key, AreaUse { what: this, span: path.span() });
         }
@@ -135,44 +135,22 @@ fn report_area_on_own_mount(reading: &Reading, path: &Spanned<PathBuf>, this: &s
         .remedy("choose a path outside the mount point");
 }
 
-fn check_per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
-    let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
-        .ignoring(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
-    let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
-    for (server, _) in &disk.per_server {
-        servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
-        let server_name = server.get_ref().as_str();
-        if !servers.contains(server) || own.contains(&server_name) || own.is_empty() {
-            continue;
-        }
-        let message = format!("`per_server` of {name} names `{server_name}`, which has no replica of it");
-        reading
-            .report(Code::UnknownName, &server.span(), message)
-            .found(format!("`{server_name}`"))
-            .expected(one_of(own.iter().copied()))
-            .remedy(format!(
-                "add `{server_name}` to the servers of group {}, or remove it here",
-                group.label()
-            ));
-    }
-}
-
 /// The replication network must exist, and every server with a replica must have an address on it.
 fn check_network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
-    let Some(network) = &disk.network else { return };
+    let Some(network) = disk.text("network") else { return };
     let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
     networks.check_defined(reading, network, &format!("`network` of {name} names"));
     if !networks.contains(network) {
         return;
     }
     let lacks_address = |server: &&Name| {
-        let own = draft.servers.iter().find(|one| {
-            one.name.as_ref().is_some_and(|own| own.get_ref() == server.get_ref())
-                && !one.addresses.is_empty()
-        });
-        own.is_some_and(|own| own.addresses.iter().all(|(on, _)| on.get_ref() != network.get_ref()))
+        let own = draft
+            .servers
+            .iter()
+            .find(|one| one.is_named(server.get_ref()) && !one.parts.addresses.is_empty());
+        own.is_some_and(|own| own.parts.addresses.iter().all(|(on, _)| on.get_ref() != network.get_ref()))
     };
-    let Some(server) = group.servers.iter().find(lacks_address) else { return };
+    let Some(server) = group.names("servers").iter().find(lacks_address) else { return };
     let message = format!(
         "server {} has a replica of {name}, but no address on network {}",
         server.get_ref(),
@@ -187,11 +165,14 @@ fn check_network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &st
 
 /// Reports two disks with one mount point and a server in common.
 fn check_mounts(reading: &Reading, draft: &Draft) {
-    let mut seen: Vec<(&GroupDraft, &str, &Spanned<PathBuf>)> = Vec::new();
+    let mut seen: Vec<(&GroupDraft, &str, Spanned<PathBuf>)> = Vec::new();
     for (group, name, disk) in disks(draft) {
-        let Some(mount) = &disk.mount else { continue };
+        let Some(mount) = disk.path("mount") else { continue };
         let shares = |other: &&GroupDraft| {
-            other.servers.iter().any(|one| group.servers.iter().any(|own| own.get_ref() == one.get_ref()))
+            other
+                .names("servers")
+                .iter()
+                .any(|one| group.names("servers").iter().any(|own| own.get_ref() == one.get_ref()))
         };
         let first = seen.iter().find(|(other, _, at)| at.get_ref() == mount.get_ref() && shares(other));
         if let Some((_, first, at)) = first {
@@ -217,43 +198,43 @@ fn check_mounts(reading: &Reading, draft: &Draft) {
 fn check_ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
-        (cluster.settings.port, "the cluster API".to_owned()),
-        (cluster.settings.heartbeat_port, "heartbeats".to_owned()),
+        (cluster.config.port, "the cluster API".to_owned()),
+        (cluster.config.heartbeat_port, "heartbeats".to_owned()),
         (WEB_PORT, "the web manager".to_owned()),
     ]);
     used.extend(draft.telemetry.metrics.as_ref().map(|metrics| (metrics.port, "metrics".to_owned())));
     let mut common: Option<(u16, &str)> = None;
     for (_, name, disk) in disks(draft) {
-        let port = *disk.port.get_ref();
+        let port = disk.config.port;
         match common {
             Some((first, of)) if first != port => {
                 let message = format!("{name} and {of} have different replication ports");
                 reading
-                    .report(Code::MirrorPort, &disk.port.span(), message)
+                    .report(Code::MirrorPort, &disk.value_span("port"), message)
                     .found(format!("{port}, and {first} for {of}"))
                     .expected("one port for all mirrored disks")
                     .remedy(format!("set `port = {first}` on both, or remove the key"));
             }
             Some(_) => {}
             None => {
-                check_port_unused(reading, &used, &disk.port, name);
+                check_port_unused(reading, &used, port, &disk.value_span("port"), name);
                 common = Some((port, name));
                 used.insert(port, "replication".to_owned());
             }
         }
     }
     for (_, name, disk) in disks(draft) {
-        let Some(port) = &disk.export_port else { continue };
-        check_port_unused(reading, &used, port, name);
-        used.insert(*port.get_ref(), format!("the export of {name}"));
+        let Some(port) = disk.config.export_port else { continue };
+        check_port_unused(reading, &used, port, &disk.value_span("export_port"), name);
+        used.insert(port, format!("the export of {name}"));
     }
 }
 
-fn check_port_unused(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
-    let Some(by) = used.get(port.get_ref()) else { return };
+fn check_port_unused(reading: &Reading, used: &BTreeMap<u16, String>, port: u16, span: &Span, name: &str) {
+    let Some(by) = used.get(&port) else { return };
     reading
-        .report(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
-        .found(format!("`{}`", port.get_ref()))
+        .report(Code::MirrorPort, span, format!("a port of {name} is already used by {by}"))
+        .found(format!("`{port}`"))
         .expected("an unused port")
         .remedy("choose another port; the default for replication is 29051");
 }
@@ -263,12 +244,12 @@ fn check_voting_files(reading: &Reading, draft: &Draft) {
     for file in draft.voting_files() {
         let path = file.get_ref();
         let on = disks(draft).find_map(|(_, name, disk)| {
-            let areas = disk.per_server.iter().flat_map(|(_, own)| own.data.iter().chain(&own.metadata));
-            let areas = areas.chain(&disk.data).chain(&disk.metadata);
+            let own = disk.parts.iter().flat_map(|(_, own)| [own.path("data"), own.path("metadata")]);
+            let mut areas = own.chain([disk.path("data"), disk.path("metadata")]).flatten();
             let device = disk.config.device.as_ref().is_some_and(|device| device == path);
             let named = path.strip_prefix("/dev/tasuki").is_ok_and(|rest| rest == Path::new(name));
-            let mounted = disk.mount.as_ref().is_some_and(|mount| path.starts_with(mount.get_ref()));
-            let is_area = areas.into_iter().any(|area| area.get_ref() == path);
+            let mounted = disk.config.mount.as_ref().is_some_and(|mount| path.starts_with(mount));
+            let is_area = areas.any(|area| area.get_ref() == path);
             (device || named || mounted || is_area).then_some(name)
         });
         let Some(name) = on else { continue };

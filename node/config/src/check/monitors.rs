@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tasuki_core::{
-    config::{ClusterConfig, MonitorTiming},
+    config::{ClusterConfig, MonitorKind, MonitorTiming},
     ids::MonitorName,
     monitor::counted,
     types::FLOATING_IP,
@@ -13,7 +13,7 @@ use toml::Spanned;
 use super::references::DefinedNames;
 use crate::{
     assemble::CLUSTER_TARGET,
-    draft::{Draft, KindDraft, MonitorDraft, MonitorKindDraft, Name, RecoveryDraft, ResourceDraft, label},
+    draft::{Draft, KindDraft, MonitorDraft, Name},
     problem::Code,
     source::{Reading, Span},
 };
@@ -22,109 +22,80 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let resources =
         DefinedNames::new("resource", draft.resources().map(|(_, resource)| resource.name.as_ref()));
     for monitor in &draft.monitors {
-        let name = label(monitor.name.as_ref());
-        if let Some(target) = &monitor.target {
+        let name = monitor.label();
+        if let Some(target) = monitor.text("target") {
             resources.check_defined(reading, target, &format!("monitor {name} watches"));
-            if matches!(monitor.kind, Some(MonitorKindDraft::Pid)) {
-                check_process_target(reading, draft, name, target);
+            let resource = draft.resources().find(|(_, resource)| resource.is_named(target.get_ref()));
+            if let Some((monitor, resource)) =
+                monitor.kind().zip(resource.and_then(|(_, it)| it.parts.kind.as_ref()))
+            {
+                check_target(reading, name, monitor, target, resource);
             }
         }
-        if let (Some(target), Some(MonitorKindDraft::Mirror | MonitorKindDraft::MirrorLink)) =
-            (&monitor.target, &monitor.kind)
-        {
-            check_disk_target(reading, draft, name, target);
-        }
-        if let (Some(target), Some(MonitorKindDraft::Probe(what, _))) = (&monitor.target, &monitor.kind)
-            && what.name.as_str() == FLOATING_IP
-            && what.text("address").is_empty()
-        {
-            check_address_target(reading, draft, name, target);
-        }
         check_timing(reading, monitor);
-        if let Some(recovery) = &monitor.recovery {
-            check_recovery_target(reading, draft, name, recovery);
+        if let Some(target) = &monitor.parts.recovery_target {
+            check_recovery_target(reading, draft, name, target);
         }
     }
 }
 
-/// A `pid` monitor watches a process, so there must be one.
-fn check_process_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let target_name = target.get_ref().as_str();
-    let named =
-        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
-    let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
-    let (why, remedy) = match &resource.kind {
-        Some(KindDraft::Exec(exec)) if exec.config.wait => (
-            "is synchronous: its start command exits and leaves no process to watch",
-            "set `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
-        ),
-        Some(KindDraft::FloatingIp(_)) => {
-            ("is an address, which has no process", "watch an exec resource with `wait = false`")
+/// The target must be of the kind that the monitor can check.
+fn check_target(reading: &Reading, name: &str, monitor: &MonitorKind, target: &Name, resource: &KindDraft) {
+    let (checks, why, expected, remedy) = match (monitor, resource) {
+        (MonitorKind::Pid, _) => {
+            let Some((why, remedy)) = why_no_process(resource) else { return };
+            ("watches a process", why, "an exec resource with `wait = false`", remedy)
         }
-        Some(KindDraft::MirrorDisk(_)) => (
-            "is a mirrored disk, which has no process",
-            "use a monitor of type \"mirror\"; one is added automatically",
+        (MonitorKind::Mirror | MonitorKind::MirrorLink, KindDraft::MirrorDisk(_)) => return,
+        (MonitorKind::Mirror | MonitorKind::MirrorLink, _) => (
+            "watches a mirrored disk",
+            "is not one",
+            "a resource with type = \"mirror_disk\"",
+            "set `target` to a mirrored disk, or use another monitor type",
         ),
-        Some(KindDraft::Typed(_)) => ("has no process", "watch an exec resource with `wait = false`"),
+        (MonitorKind::Look(_), KindDraft::FloatingIp(_)) => return,
+        // Without `address`, a `floating_ip` monitor checks the address of its target.
+        (MonitorKind::Look(probe), _)
+            if probe.name.as_str() == FLOATING_IP && probe.text("address").is_empty() =>
+        {
+            (
+                "checks a floating address",
+                "is not one",
+                "a resource with type = \"floating_ip\"",
+                "set `target` to a floating address, or set `address`",
+            )
+        }
         _ => return,
     };
+    let target_name = target.get_ref();
     reading
-        .report(
-            Code::BadMonitor,
-            &target.span(),
-            format!("monitor {monitor} watches a process, but {target_name} {why}"),
-        )
+        .report(Code::BadMonitor, &target.span(), format!("monitor {name} {checks}, but {target_name} {why}"))
         .found(format!("`{target_name}`"))
-        .expected("an exec resource with `wait = false`")
+        .expected(expected)
         .remedy(remedy);
 }
 
-fn check_disk_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let target_name = target.get_ref().as_str();
-    let named =
-        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
-    let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
-    if !matches!(resource.kind, Some(KindDraft::Exec(_) | KindDraft::FloatingIp(_) | KindDraft::Typed(_))) {
-        return;
+/// The reason and the remedy, if a resource leaves a `pid` monitor nothing to watch.
+fn why_no_process(resource: &KindDraft) -> Option<(&'static str, &'static str)> {
+    let watch_exec = "watch an exec resource with `wait = false`";
+    match resource {
+        KindDraft::Exec(exec) => exec.config.wait.then_some((
+            "is synchronous: its start command exits and leaves no process to watch",
+            "set `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
+        )),
+        KindDraft::FloatingIp(_) => Some(("is an address, which has no process", watch_exec)),
+        KindDraft::MirrorDisk(_) => Some((
+            "is a mirrored disk, which has no process",
+            "use a monitor of type \"mirror\"; one is added automatically",
+        )),
+        KindDraft::Typed(_) => Some(("has no process", watch_exec)),
     }
-    reading
-        .report(
-            Code::BadMonitor,
-            &target.span(),
-            format!("monitor {monitor} watches a mirrored disk, but {target_name} is not one"),
-        )
-        .found(format!("`{target_name}`"))
-        .expected("a resource with type = \"mirror_disk\"")
-        .remedy("set `target` to a mirrored disk, or use another monitor type");
-}
-
-/// Without `address`, a `floating_ip` monitor checks the address of its target.
-fn check_address_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let target_name = target.get_ref().as_str();
-    let named =
-        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
-    let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
-    if matches!(resource.kind, None | Some(KindDraft::FloatingIp(_))) {
-        return;
-    }
-    reading
-        .report(
-            Code::BadMonitor,
-            &target.span(),
-            format!("monitor {monitor} checks a floating address, but {target_name} is not one"),
-        )
-        .found(format!("`{target_name}`"))
-        .expected("a resource with type = \"floating_ip\"")
-        .remedy("set `target` to a floating address, or set `address`");
 }
 
 /// The span of `monitors` in each `multi` monitor.
 pub(crate) fn multi_spans(draft: &Draft) -> BTreeMap<String, Span> {
-    let span_of = |monitor: &MonitorDraft| match &monitor.kind {
-        Some(MonitorKindDraft::Probe(_, spans)) => {
-            Some((monitor.name.as_ref()?.get_ref().clone(), spans.get("monitors")?.clone()))
-        }
-        _ => None,
+    let span_of = |monitor: &MonitorDraft| {
+        Some((monitor.name.as_ref()?.get_ref().clone(), monitor.parts.probe_spans.get("monitors")?.clone()))
     };
     draft.monitors.iter().filter_map(span_of).collect()
 }
@@ -147,17 +118,17 @@ pub(crate) fn check_multi(reading: &Reading, spans: &BTreeMap<String, Span>, con
 }
 
 fn check_timing(reading: &Reading, monitor: &MonitorDraft) {
-    let name = label(monitor.name.as_ref());
-    let active = *monitor.timing.get_ref() == MonitorTiming::WhileActive;
-    let (message, found, remedy) = match (&monitor.kind, &monitor.target) {
-        (Some(MonitorKindDraft::Pid), _) if !active => (
+    let name = monitor.label();
+    let active = monitor.config.timing == MonitorTiming::WhileActive;
+    let (message, found, remedy) = match (monitor.kind(), monitor.text("target")) {
+        (Some(MonitorKind::Pid), _) if !active => (
             format!(
                 "monitor {name} can run only while its target is active: there is no process to check before that"
             ),
             "`always` with type \"pid\"",
             "remove `timing`",
         ),
-        (Some(MonitorKindDraft::Pid), _) => return, // without a target: that has been reported
+        (Some(MonitorKind::Pid), _) => return, // without a target: that has been reported
         (_, None) if active => (
             format!("monitor {name} runs only while its target is active, but has no target"),
             "`while_active` without `target`",
@@ -166,23 +137,22 @@ fn check_timing(reading: &Reading, monitor: &MonitorDraft) {
         _ => return,
     };
     reading
-        .report(Code::BadMonitor, &monitor.timing.span(), message)
+        .report(Code::BadMonitor, &monitor.value_span("timing"), message)
         .found(found)
         .expected("`while_active` with a target, or `always`")
         .remedy(remedy);
 }
 
-fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &RecoveryDraft) {
-    let target_name = recovery.target.get_ref().as_str();
-    let is = |name: Option<&Name>| name.is_some_and(|name| name.get_ref() == target_name);
-    let group = draft.groups.iter().any(|group| is(group.name.as_ref()));
-    let resource = draft.resources().any(|(_, resource)| is(resource.name.as_ref()));
+fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
+    let target_name = target.get_ref().as_str();
+    let group = draft.groups.iter().any(|group| group.is_named(target_name));
+    let resource = draft.resources().any(|(_, resource)| resource.is_named(target_name));
     let meanings = usize::from(group) + usize::from(resource) + usize::from(target_name == CLUSTER_TARGET);
     if meanings > 1 {
         reading
             .report(
                 Code::BadMonitor,
-                &recovery.target.span(),
+                &target.span(),
                 format!("the recovery target `{target_name}` of monitor {monitor} is ambiguous"),
             )
             .found(format!("several definitions named `{target_name}`"))
@@ -194,6 +164,6 @@ fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recove
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
         let known = DefinedNames::new("resource or group", groups.chain(resources)).with(CLUSTER_TARGET);
-        known.check_defined(reading, &recovery.target, &format!("monitor {monitor} recovers"));
+        known.check_defined(reading, target, &format!("monitor {monitor} recovers"));
     }
 }

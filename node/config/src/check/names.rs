@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::MOST_SERVERS;
 use crate::{
-    draft::{Draft, Name, label},
+    draft::{Draft, Name},
     problem::Code,
     source::Reading,
 };
@@ -50,48 +50,52 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let servers = draft.servers.iter().filter_map(|s| s.name.as_ref()).chain(witnesses);
     check_names(reading, "server", Rule::HostName, servers);
     check_names(reading, "group", Rule::Word, draft.groups.iter().filter_map(|g| g.name.as_ref()));
-    let members = draft.groups.iter().flat_map(|group| &group.resources);
+    let members = draft.groups.iter().flat_map(|group| &group.parts.resources);
     let members = members.filter_map(|member| Some((Rule::Word, member.name.as_ref()?)));
     let alone = draft.definitions.iter();
-    let alone = alone.filter_map(|alone| Some((Rule::Dotted, alone.resource.name.as_ref()?)));
+    let alone = alone.filter_map(|alone| Some((Rule::Dotted, alone.name.as_ref()?)));
     check_names_with_rules(reading, "resource", members.chain(alone));
     check_names(reading, "type", Rule::Dotted, draft.types.iter().filter_map(|t| t.name.as_ref()));
     check_names(reading, "server pool", Rule::Word, draft.pools.iter().filter_map(|p| p.name.as_ref()));
     check_names(reading, "fencing device", Rule::Word, draft.fences.iter().filter_map(|f| f.name.as_ref()));
     check_names(reading, "monitor", Rule::Word, draft.monitors.iter().filter_map(|m| m.name.as_ref()));
     for group in &draft.groups {
-        check_no_repeats(reading, &group.servers, &format!("group {} names server", group.label()));
-        check_no_repeats(reading, &group.pools, &format!("group {} names server pool", group.label()));
-        for resource in &group.resources {
-            let name = label(resource.name.as_ref());
-            let others = resource.depends_on.iter().flatten();
+        check_no_repeats(reading, group.names("servers"), &format!("group {} names server", group.label()));
+        check_no_repeats(
+            reading,
+            group.names("server_pools"),
+            &format!("group {} names server pool", group.label()),
+        );
+        for resource in &group.parts.resources {
+            let name = resource.label();
+            let others = resource.names("depends_on");
             check_no_repeats(reading, others, &format!("`depends_on` of {name} names resource"));
         }
     }
     for definition in &draft.definitions {
-        let name = label(definition.resource.name.as_ref());
+        let name = definition.label();
         check_no_repeats(
             reading,
-            &definition.hosting_members,
+            definition.hosting_members(),
             &format!("`hosting_members` of {name} names server"),
         );
         check_no_repeats(
             reading,
-            &definition.server_pools,
+            definition.names("server_pools"),
             &format!("`server_pools` of {name} names server pool"),
         );
     }
     for pool in &draft.pools {
-        check_no_repeats(reading, &pool.servers, &format!("pool {} names server", label(pool.name.as_ref())));
+        check_no_repeats(reading, pool.names("servers"), &format!("pool {} names server", pool.label()));
     }
     for monitor in &draft.monitors {
         check_no_repeats(
             reading,
-            &monitor.servers,
-            &format!("monitor {} names server", label(monitor.name.as_ref())),
+            monitor.names("servers"),
+            &format!("monitor {} names server", monitor.label()),
         );
     }
-    let networks = draft.heartbeats.iter().filter_map(|heartbeat| heartbeat.network.as_ref());
+    let networks = draft.heartbeats.iter().filter_map(|heartbeat| heartbeat.text("network"));
     check_no_repeats(reading, networks, "a heartbeat is configured on network");
     check_server_numbers(reading, draft);
     if let Some(server) = draft.servers.get(MOST_SERVERS) {
@@ -114,9 +118,9 @@ fn check_server_numbers(reading: &Reading, draft: &Draft) {
     let numbers = draft.server_numbers();
     let highest = numbers.iter().max().copied().unwrap_or_default();
     for (number, server) in numbers.into_iter().zip(&draft.servers) {
-        let name = label(server.name.as_ref());
+        let name = server.label();
         let Some(first) = seen.insert(number, name) else { continue };
-        let span = server.number.as_ref().map_or_else(|| server.span.clone(), |number| number.span());
+        let span = server.value_span("number");
         reading
             .report(
                 Code::DuplicateName,

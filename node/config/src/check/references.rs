@@ -3,7 +3,7 @@
 use tasuki_core::config::pool::{FREE, GENERIC};
 
 use crate::{
-    draft::{DefinitionDraft, Draft, GroupDraft, KindDraft, Name, label},
+    draft::{DefinitionDraft, Draft, GroupDraft, KindDraft, Name},
     problem::Code,
     source::Reading,
     spell::{did_you_mean, nearest, one_of},
@@ -11,22 +11,16 @@ use crate::{
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
-    // A witness in place of a server is reported by `witnesses`.
-    let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
-        .ignoring(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
+    let servers = DefinedNames::servers(draft);
     let pools = draft.pools.iter().map(|pool| pool.name.as_ref());
     let pools = DefinedNames::new("server pool", pools).with(FREE).with(GENERIC);
     for server in &draft.servers {
-        for (network, _) in &server.addresses {
-            networks.check_defined(
-                reading,
-                network,
-                &format!("server {} has an address on", label(server.name.as_ref())),
-            );
+        for (network, _) in &server.parts.addresses {
+            networks.check_defined(reading, network, &format!("server {} has an address on", server.label()));
         }
     }
     for heartbeat in &draft.heartbeats {
-        let Some(network) = &heartbeat.network else { continue };
+        let Some(network) = heartbeat.text("network") else { continue };
         networks.check_defined(reading, network, "this heartbeat names");
         if networks.contains(network) {
             check_heartbeat_addresses(reading, draft, &networks, network);
@@ -34,29 +28,25 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     }
     for group in &draft.groups {
         let user = format!("group {} names", group.label());
-        for server in &group.servers {
+        for server in group.names("servers") {
             servers.check_defined(reading, server, &user);
         }
-        for pool in &group.pools {
+        for pool in group.names("server_pools") {
             pools.check_defined(reading, pool, &user);
         }
         check_group(reading, &servers, group);
     }
     for pool in &draft.pools {
-        for server in &pool.servers {
-            servers.check_defined(reading, server, &format!("pool {} names", label(pool.name.as_ref())));
+        for server in pool.names("servers") {
+            servers.check_defined(reading, server, &format!("pool {} names", pool.label()));
         }
     }
     for definition in &draft.definitions {
         check_standalone(reading, &servers, &pools, definition);
     }
     for monitor in &draft.monitors {
-        for server in &monitor.servers {
-            servers.check_defined(
-                reading,
-                server,
-                &format!("monitor {} names", label(monitor.name.as_ref())),
-            );
+        for server in monitor.names("servers") {
+            servers.check_defined(reading, server, &format!("monitor {} names", monitor.label()));
         }
     }
 }
@@ -67,45 +57,55 @@ fn check_standalone(
     pools: &DefinedNames<'_>,
     definition: &DefinitionDraft,
 ) {
-    let name = label(definition.resource.name.as_ref());
-    let key = definition.resource.home().map_or("hosting_members", |_| "home");
-    for server in &definition.hosting_members {
+    let name = definition.label();
+    let key = definition.parts.resource.home().map_or("hosting_members", |_| "home");
+    for server in definition.hosting_members() {
         servers.check_defined(reading, server, &format!("`{key}` of {name} names"));
     }
-    for pool in &definition.server_pools {
+    for pool in definition.names("server_pools") {
         pools.check_defined(reading, pool, &format!("`server_pools` of {name} names"));
     }
-    for server in definition.resource.kind.iter().flat_map(KindDraft::servers_named) {
+    for server in definition.parts.resource.parts.kind.iter().flat_map(KindDraft::servers_named) {
         servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
     }
 }
 
 fn check_group(reading: &Reading, servers: &DefinedNames<'_>, group: &GroupDraft) {
-    let names = group.resources.iter().map(|resource| resource.name.as_ref());
+    let names = group.parts.resources.iter().map(|resource| resource.name.as_ref());
     let resources = DefinedNames::new("resource in its group", names);
-    let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
-    for resource in &group.resources {
-        let name = label(resource.name.as_ref());
-        for other in resource.depends_on.iter().flatten() {
+
+    for resource in &group.parts.resources {
+        let name = resource.label();
+        for other in resource.names("depends_on") {
             resources.check_defined(reading, other, &format!("`depends_on` of {name} names"));
         }
-        for server in resource.kind.iter().flat_map(KindDraft::servers_named) {
-            let server_name = server.get_ref().as_str();
-            servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
-            if !servers.contains(server) || own.contains(&server_name) || own.is_empty() {
-                continue;
-            }
-            let message = format!("`per_server` of {name} names `{server_name}`, where its group never runs");
-            reading
-                .report(Code::UnknownName, &server.span(), message)
-                .found(format!("`{server_name}`"))
-                .expected(one_of(own.iter().copied()))
-                .remedy(format!(
-                    "add `{server_name}` to the servers of group {}, or remove it here",
-                    group.label()
-                ));
+        for server in resource.parts.kind.iter().flat_map(KindDraft::servers_named) {
+            check_per_server(reading, servers, group, name, server, "where its group never runs");
         }
     }
+}
+
+/// A server in `per_server` of the member `name` must be one of its group's. `otherwise` ends the message.
+pub(super) fn check_per_server(
+    reading: &Reading,
+    servers: &DefinedNames<'_>,
+    group: &GroupDraft,
+    name: &str,
+    server: &Name,
+    otherwise: &str,
+) {
+    servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
+    let own: Vec<&str> = group.names("servers").iter().map(|server| server.get_ref().as_str()).collect();
+    let server_name = server.get_ref().as_str();
+    if !servers.contains(server) || own.contains(&server_name) || own.is_empty() {
+        return;
+    }
+    let message = format!("`per_server` of {name} names `{server_name}`, {otherwise}");
+    reading
+        .report(Code::UnknownName, &server.span(), message)
+        .found(format!("`{server_name}`"))
+        .expected(one_of(own))
+        .remedy(format!("add `{server_name}` to the servers of group {}, or remove it here", group.label()));
 }
 
 /// The defined names of one kind.
@@ -132,10 +132,11 @@ impl<'a> DefinedNames<'a> {
         Self { kind, names: names.collect(), complete: true, ignored: Vec::new() }
     }
 
-    /// Suppresses reports for these names.
-    pub(super) fn ignoring(mut self, others: impl Iterator<Item = &'a Name>) -> Self {
-        self.ignored = others.map(|name| name.get_ref().as_str()).collect();
-        self
+    /// A witness in place of a server is reported by `witnesses`.
+    pub(super) fn servers(draft: &'a Draft) -> Self {
+        let witnesses = draft.witnesses.iter().filter_map(|witness| witness.name.as_ref());
+        let ignored = witnesses.map(|name| name.get_ref().as_str()).collect();
+        Self { ignored, ..Self::new("server", draft.servers.iter().map(|server| server.name.as_ref())) }
     }
 
     /// Adds a predefined name.
@@ -169,12 +170,12 @@ fn check_heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &Define
     for server in &draft.servers {
         let Some(name) = &server.name else { continue };
         // No address at all, or one on a misspelt network: that has been reported.
-        let misspelt = server.addresses.iter().any(|(on, _)| !networks.contains(on));
-        let heard = server.addresses.iter().any(|(on, _)| on.get_ref() == network_name);
-        if heard || misspelt || server.addresses.is_empty() {
+        let misspelt = server.parts.addresses.iter().any(|(on, _)| !networks.contains(on));
+        let heard = server.parts.addresses.iter().any(|(on, _)| on.get_ref() == network_name);
+        if heard || misspelt || server.parts.addresses.is_empty() {
             continue;
         }
-        let on: Vec<&str> = server.addresses.iter().map(|(on, _)| on.get_ref().as_str()).collect();
+        let on: Vec<&str> = server.parts.addresses.iter().map(|(on, _)| on.get_ref().as_str()).collect();
         let message = format!(
             "server {} has no address on network {network_name}, which carries heartbeats",
             name.get_ref()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tasuki_core::{
     config::{
         Cardinality, FinalAction, MonitorTiming, PlacementPolicy,
-        rules::{self, Condition},
+        rules::{self, Condition, PlacementRules},
     },
     types::OcfAgent,
 };
@@ -13,9 +13,8 @@ use tasuki_core::{
 use super::references::DefinedNames;
 use crate::{
     assemble::CLUSTER_TARGET,
-    draft::{Draft, GroupDraft, KindDraft, MonitorDraft, Name, ServerDraft, label},
+    draft::{Draft, GroupDraft, KindDraft, MonitorDraft, Name, SectionDraft, ServerDraft, label},
     problem::Code,
-    section::rules::RulesDraft,
     source::{Reading, Span},
     spell::{did_you_mean, nearest},
 };
@@ -24,19 +23,19 @@ pub(super) fn check(reading: &Reading, draft: &Draft) {
     let checker = Checker {
         reading,
         servers: &draft.servers,
-        configured: draft.servers.iter().flat_map(|server| server.attributes.keys()).map(String::as_str).collect(),
+        configured: draft.servers.iter().flat_map(|server| server.config.attributes.keys()).map(String::as_str).collect(),
         has_agents: draft.resources().any(|(_, resource)| {
-            matches!(&resource.kind, Some(KindDraft::Typed(typed)) if OcfAgent::of(typed.config.name.as_str()).is_some())
+            matches!(&resource.parts.kind, Some(KindDraft::Typed(typed)) if OcfAgent::of(typed.config.name.as_str()).is_some())
         }),
     };
     for group in &draft.groups {
-        checker.check(group.label(), &group.rules, Some(&group.servers));
+        checker.check(group, &group.config.rules, Some(group.names("servers")));
         check_healthy(reading, draft, group);
     }
     for alone in &draft.definitions {
         let listed =
-            (alone.config.placement == PlacementPolicy::Restricted).then_some(&alone.hosting_members);
-        checker.check(label(alone.resource.name.as_ref()), &alone.rules, listed);
+            (alone.config.placement == PlacementPolicy::Restricted).then_some(alone.hosting_members());
+        checker.check(alone, &alone.config.rules, listed);
     }
 }
 
@@ -46,10 +45,10 @@ fn check_healthy(reading: &Reading, draft: &Draft, group: &GroupDraft) {
         true => DefinedNames::new_complete("monitor", std::iter::empty()),
         false => DefinedNames::new("monitor", draft.monitors.iter().map(|monitor| monitor.name.as_ref())),
     };
-    for name in &group.rules.healthy {
+    for name in group.names("prefer_healthy") {
         let user = format!("`prefer_healthy` of group {} names", group.label());
         known.check_defined(reading, name, &user);
-        let monitor = draft.monitors.iter().find(|monitor| label(monitor.name.as_ref()) == name.get_ref());
+        let monitor = draft.monitors.iter().find(|monitor| monitor.label() == name.get_ref());
         let (why, expected, remedy) = match monitor {
             Some(monitor) if !checks_every_server(draft, monitor) => (
                 "which runs only on the server of its target",
@@ -77,16 +76,16 @@ fn checks_every_server(draft: &Draft, monitor: &MonitorDraft) -> bool {
         .definitions
         .iter()
         .filter(|one| matches!(one.config.cardinality, Cardinality::Uniform | Cardinality::Local));
-    *monitor.timing.get_ref() == MonitorTiming::Always
-        || everywhere.any(|one| label(one.resource.name.as_ref()) == label(monitor.target.as_ref()))
+    monitor.config.timing == MonitorTiming::Always
+        || everywhere.any(|one| one.label() == label(monitor.text("target")))
 }
 
 fn recovers(monitor: &MonitorDraft, group: &GroupDraft) -> bool {
-    monitor.recovery.as_ref().is_some_and(|recovery| {
-        let members = group.resources.iter().map(|member| label(member.name.as_ref()));
-        let acts =
-            recovery.restarts > 0 || recovery.failovers > 0 || recovery.final_action != FinalAction::None;
-        acts && members.chain([group.label(), CLUSTER_TARGET]).any(|name| name == recovery.target.get_ref())
+    let recovery = &monitor.config.recovery;
+    monitor.parts.recovery_target.as_ref().is_some_and(|target| {
+        let members = group.parts.resources.iter().map(|member| member.label());
+        let acts = recovery.restarts > 0 || recovery.failovers > 0 || recovery.last != FinalAction::None;
+        acts && members.chain([group.label(), CLUSTER_TARGET]).any(|name| name == target.get_ref())
     })
 }
 
@@ -100,23 +99,23 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     /// `listed`: the servers that may run it, unless all may.
-    fn check(&self, owner: &str, draft: &RulesDraft, listed: Option<&Vec<Name>>) {
-        self.check_names(owner, &draft.rules.require, &draft.require_span);
-        self.check_names(owner, &draft.rules.prefer, &draft.prefer_span);
+    fn check<T, P>(&self, section: &SectionDraft<T, P>, own: &PlacementRules, listed: Option<&[Name]>) {
+        let (owner, require_span) = (section.label(), section.value_span("require_attributes"));
+        self.check_names(owner, &own.require, &require_span);
+        self.check_names(owner, &own.prefer, &section.value_span("prefer_attributes"));
         let is_configured = |one: &&Condition| self.configured.contains(one.attribute.as_str());
-        let fixed: Vec<Condition> = draft.rules.require.iter().filter(is_configured).cloned().collect();
+        let fixed: Vec<Condition> = own.require.iter().filter(is_configured).cloned().collect();
         if fixed.is_empty() {
             return;
         }
         let is_listed = |server: &&ServerDraft| {
-            listed
-                .is_none_or(|listed| listed.iter().any(|name| name.get_ref() == label(server.name.as_ref())))
+            listed.is_none_or(|listed| listed.iter().any(|name| name.get_ref() == server.label()))
         };
         let mut found = Vec::new();
         for server in self.servers.iter().filter(is_listed) {
-            let value = |one: &Condition| server.attributes.get(&one.attribute).map(String::as_str);
+            let value = |one: &Condition| server.config.attributes.get(&one.attribute).map(String::as_str);
             let Some(unmet) = fixed.iter().find(|one| !one.holds(value(one))) else { return };
-            let name = label(server.name.as_ref());
+            let name = server.label();
             found.push(format!("{} is {} on {name}", unmet.attribute, value(unmet).unwrap_or("not set")));
         }
         // A list without a known server is reported elsewhere.
@@ -124,7 +123,7 @@ impl Checker<'_> {
             let message =
                 format!("{owner} could never start: none of its servers has the attributes that it requires");
             self.reading
-                .report(Code::RuleNeverMet, &draft.require_span, message)
+                .report(Code::RuleNeverMet, &require_span, message)
                 .found(found.join(", "))
                 .expected(format!("a server with `{}`", rules::format(&fixed)))
                 .remedy("correct the rule, or the `attributes` of a [[server]]");

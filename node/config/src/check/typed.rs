@@ -26,17 +26,17 @@ pub(crate) fn value_spans(draft: &Draft) -> ValueSpans {
     let mut values = ValueSpans::new();
     for (_, resource) in draft.resources() {
         let Some(name) = &resource.name else { continue };
-        let own: Vec<(&'static str, Span)> = match &resource.kind {
+        let own: Vec<(&'static str, Span)> = match &resource.parts.kind {
             Some(KindDraft::Typed(typed)) => {
-                typed.spans.iter().map(|(attribute, span)| (*attribute, span.clone())).collect()
+                typed.parts.spans.iter().map(|(attribute, span)| (*attribute, span.clone())).collect()
             }
             Some(KindDraft::FloatingIp(address)) => {
-                let named = [("home", &address.home), (NETWORK, &address.network)];
-                named.into_iter().filter_map(|(key, name)| Some((key, name.as_ref()?.span()))).collect()
+                let named = ["home", NETWORK];
+                named.into_iter().filter_map(|key| Some((key, address.text(key)?.span()))).collect()
             }
             Some(KindDraft::Exec(_)) => {
                 let named = [END_POINTS_TEMPLATE, END_POINTS_FILE, END_POINTS_RELOAD]
-                    .map(|key| (key, resource.attributes.get(key)));
+                    .map(|key| (key, resource.parts.attributes.get(key)));
                 named.into_iter().filter_map(|(key, value)| Some((key, value?.span()))).collect()
             }
             _ => Vec::new(),

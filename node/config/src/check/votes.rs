@@ -22,8 +22,9 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 }
 
 fn check_single_form(reading: &Reading, draft: &Draft) {
-    let short = draft.cluster.as_ref().and_then(|cluster| cluster.voting_file.as_ref());
-    let Some(short) = short.filter(|_| draft.voting.as_ref().is_some_and(|votes| !votes.files.is_empty()))
+    let short = draft.cluster.as_ref().and_then(|cluster| cluster.text("voting_file"));
+    let Some(short) =
+        short.filter(|_| draft.voting.as_ref().is_some_and(|votes| !votes.parts.files.is_empty()))
     else {
         return;
     };
@@ -80,7 +81,9 @@ fn check_files(reading: &Reading, draft: &Draft) {
 }
 
 fn check_tie_break(reading: &Reading, draft: &Draft) {
-    let Some(keyword) = draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) else { return };
+    let Some(keyword) = draft.tie_break() else {
+        return;
+    };
     let (missing, remedy) = match keyword.get_ref() {
         TieBreakKeyword::Witness if draft.register_witnesses().next().is_none() => (
             "a [[witness]] that stores the tie-break record",
@@ -105,7 +108,7 @@ fn check_tie_break(reading: &Reading, draft: &Draft) {
 
 /// Warns that `unsafe_ping` allows split brain.
 pub(crate) fn unsafe_ping_warning(reading: &Reading, draft: &Draft) -> Option<Problem> {
-    let keyword = draft.voting.as_ref()?.tie_break.as_ref()?;
+    let keyword = draft.tie_break()?;
     if *keyword.get_ref() != TieBreakKeyword::UnsafePing {
         return None;
     }
@@ -125,14 +128,19 @@ pub(crate) fn unsafe_ping_warning(reading: &Reading, draft: &Draft) -> Option<Pr
 impl Draft {
     /// The voting files of `[cluster]` and `[votes]`.
     pub(crate) fn voting_files(&self) -> Vec<Spanned<PathBuf>> {
-        let long = self.voting.iter().flat_map(|votes| votes.files.iter().cloned());
-        let short = self.cluster.iter().filter_map(|cluster| cluster.voting_file.clone());
+        let long = self.voting.iter().flat_map(|votes| votes.parts.files.iter().cloned());
+        let short = self.cluster.iter().filter_map(|cluster| cluster.path("voting_file"));
         short.chain(long).collect()
+    }
+
+    /// `tie_break` of `[votes]`.
+    pub(crate) fn tie_break(&self) -> Option<&Spanned<TieBreakKeyword>> {
+        self.voting.as_ref()?.parts.tie_break.as_ref()
     }
 
     /// Whether one of two partitioned servers can continue.
     pub(crate) fn has_tie_break(&self) -> bool {
-        match self.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
+        match self.tie_break() {
             Some(keyword) => *keyword.get_ref() != TieBreakKeyword::None,
             None => {
                 let record = self.register_witnesses().next().is_some() || !self.voting_files().is_empty();

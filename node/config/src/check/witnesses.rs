@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use tasuki_core::config::ClusterConfig;
 
 use crate::{
-    draft::{Draft, Name, WitnessDraft, WitnessKind, label},
+    draft::{Draft, Name, WitnessDraft, WitnessKind},
     problem::{Code, Problem},
     source::{Reading, Span},
 };
@@ -19,8 +19,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for second in registers {
         let message = format!(
             "two witnesses would store the tie-break record: {} and {}",
-            label(first.name.as_ref()),
-            label(second.name.as_ref())
+            first.label(),
+            second.label()
         );
         reading
             .report(Code::BadWitness, &second.span, message)
@@ -35,7 +35,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 /// The name and span of the first voting witness.
 pub(super) fn first_voter(draft: &Draft) -> Option<(String, Span)> {
     let witness = draft.witnesses.iter().find(|witness| draft.kind_of(witness) == WitnessKind::Voter)?;
-    Some((label(witness.name.as_ref()).to_owned(), witness.span.clone()))
+    Some((witness.label().to_owned(), witness.span.clone()))
 }
 
 /// A voter stores the registry, including every password in the configuration.
@@ -76,14 +76,14 @@ pub(super) fn secrets_warning(
 fn check_addresses(reading: &Reading, draft: &Draft) {
     let mut users: BTreeMap<IpAddr, (String, std::ops::Range<usize>)> = BTreeMap::new();
     for server in &draft.servers {
-        for address in server.addresses.iter().filter_map(|(_, address)| address.as_ref()) {
-            let user = (format!("server {}", label(server.name.as_ref())), address.span());
+        for address in server.parts.addresses.iter().filter_map(|(_, address)| address.as_ref()) {
+            let user = (format!("server {}", server.label()), address.span());
             users.insert(*address.get_ref(), user);
         }
     }
     for witness in &draft.witnesses {
-        let name = format!("witness {}", label(witness.name.as_ref()));
-        for address in &witness.addresses {
+        let name = format!("witness {}", witness.label());
+        for address in &witness.parts.addresses {
             let ip = *address.get_ref();
             let Some((first, span)) = users.get(&ip) else {
                 users.insert(ip, (name.clone(), address.span()));
@@ -104,15 +104,17 @@ fn check_addresses(reading: &Reading, draft: &Draft) {
 
 /// Reports witnesses in lists of servers.
 fn check_not_in_server_lists(reading: &Reading, draft: &Draft) {
-    let groups = draft.groups.iter().map(|group| (format!("group {}", group.label()), &group.servers));
-    let pools = draft.pools.iter().map(|pool| (format!("pool {}", label(pool.name.as_ref())), &pool.servers));
-    let resources = draft.definitions.iter().map(|alone| {
-        (format!("`hosting_members` of {}", label(alone.resource.name.as_ref())), &alone.hosting_members)
-    });
+    let groups =
+        draft.groups.iter().map(|group| (format!("group {}", group.label()), group.names("servers")));
+    let pools = draft.pools.iter().map(|pool| (format!("pool {}", pool.label()), pool.names("servers")));
+    let resources = draft
+        .definitions
+        .iter()
+        .map(|alone| (format!("`hosting_members` of {}", alone.label()), alone.hosting_members()));
     let monitors = draft
         .monitors
         .iter()
-        .map(|monitor| (format!("monitor {}", label(monitor.name.as_ref())), &monitor.servers));
+        .map(|monitor| (format!("monitor {}", monitor.label()), monitor.names("servers")));
     for (user, names) in groups.chain(pools).chain(resources).chain(monitors) {
         for name in names.iter().filter(|name| is_witness(draft, name)) {
             let message =
@@ -128,9 +130,8 @@ fn check_not_in_server_lists(reading: &Reading, draft: &Draft) {
 
 /// Whether a name is that of a witness and of no server.
 pub(super) fn is_witness(draft: &Draft, name: &Name) -> bool {
-    let called = |one: Option<&Name>| one.is_some_and(|one| one.get_ref() == name.get_ref());
-    !draft.servers.iter().any(|server| called(server.name.as_ref()))
-        && draft.witnesses.iter().any(|witness| called(witness.name.as_ref()))
+    !draft.servers.iter().any(|server| server.is_named(name.get_ref()))
+        && draft.witnesses.iter().any(|witness| witness.is_named(name.get_ref()))
 }
 
 /// Warns of a witness whose tie-break record is never used.
@@ -142,7 +143,7 @@ pub(crate) fn unused_warning(reading: &Reading, draft: &Draft) -> Option<Problem
     }
     let message = format!(
         "witness {} is unused: its tie-break record applies to two voters, and the cluster has {votes}",
-        label(register.name.as_ref())
+        register.label()
     );
     Some(
         reading
@@ -157,7 +158,7 @@ impl Draft {
     /// The configured kind of a witness, or its default.
     pub(crate) fn kind_of(&self, witness: &WitnessDraft) -> WitnessKind {
         let by_count = if self.servers.len() <= 2 { WitnessKind::Register } else { WitnessKind::Voter };
-        witness.kind.as_ref().map_or(by_count, |kind| *kind.get_ref())
+        witness.parts.kind.unwrap_or(by_count)
     }
 
     /// The witnesses that keep the tie-break record.

@@ -99,7 +99,7 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
 }
 
 /// `None` for a text, or a key that the table lacks.
-fn shape_in<T>(keys: &[Key<T>], name: &str) -> Option<Shape> {
+fn shape_in<T, P>(keys: &[Key<T, P>], name: &str) -> Option<Shape> {
     match keys.iter().find(|key| key.name == name)?.input {
         Input::Number => Some(Shape::Integer),
         Input::Flag => Some(Shape::Boolean),

@@ -1,23 +1,48 @@
 //! The options of form fields: the values of a key, and the types of resources and monitors.
 
 use tasuki_core::{
-    config::type_tree::{Scope, TypeTree},
-    types::{ALL_TYPES, LSB, OCF, VIP},
+    config::{
+        ValueKind,
+        type_tree::{Scope, TypeTree},
+    },
+    types::{ALL_TYPES, AttributeKind, LSB, OCF, VIP},
 };
 use tasuki_probes::PROBE_TYPES;
 
-use super::{Choice, Input};
+use super::{Choice, Input, SectionKind};
 
 pub(crate) fn keywords<T>(all: &[(&str, T)]) -> Vec<String> {
     all.iter().map(|(keyword, _)| (*keyword).to_owned()).collect()
 }
 
-pub(super) fn choices(keywords: impl IntoIterator<Item = String>) -> Vec<Choice> {
+pub(crate) fn choices(keywords: impl IntoIterator<Item = String>) -> Vec<Choice> {
     keywords.into_iter().map(|word| Choice { word, about: String::new() }).collect()
 }
 
 pub(crate) fn one_of<T>(all: &[(&str, T)]) -> Input {
     Input::Word(choices(keywords(all)))
+}
+
+/// The input for an attribute, and the sections whose names it offers.
+pub(crate) fn attribute_input(kind: AttributeKind) -> (Input, &'static [SectionKind]) {
+    let input = match kind {
+        AttributeKind::Names("servers") => return (Input::Names(Vec::new()), &[SectionKind::Server]),
+        AttributeKind::Names("server pools") => return (Input::Several(Vec::new()), &[SectionKind::Pool]),
+        AttributeKind::Names("monitors") => return (Input::Several(Vec::new()), &[SectionKind::Monitor]),
+        AttributeKind::Names(_) => Input::Names(Vec::new()),
+        AttributeKind::Value(ValueKind::Integer) | AttributeKind::NumberOr(_) => Input::Number,
+        AttributeKind::Value(ValueKind::Boolean) => Input::Flag,
+        AttributeKind::Value(ValueKind::Duration) => Input::Time,
+        AttributeKind::Value(ValueKind::String)
+        | AttributeKind::Address
+        | AttributeKind::Path
+        | AttributeKind::Size => Input::Text,
+        AttributeKind::Word(keywords) => Input::Word(choices(keywords.iter().map(ToString::to_string))),
+        AttributeKind::Command => Input::Command,
+        AttributeKind::Parameters => Input::Pairs,
+        AttributeKind::Dependencies(_) | AttributeKind::Table => Input::Any,
+    };
+    (input, &[])
 }
 
 /// The types for a group member, or for a standalone resource.
@@ -51,9 +76,9 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
 }
 
 pub(crate) fn monitor_types() -> Vec<Choice> {
-    let mut names = keywords(&crate::section::monitor::types());
-    names.sort();
-    names.into_iter().map(|word| Choice { about: monitor_description(&word), word }).collect()
+    let mut names = crate::section::monitor::types();
+    names.sort_unstable();
+    names.into_iter().map(|name| Choice { about: monitor_description(name), word: name.to_owned() }).collect()
 }
 
 /// The condition that a monitor of this type checks.

@@ -7,18 +7,18 @@ use tasuki_core::{
     },
     ids::TypeName,
     registry::Level,
-    types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType, VIP},
+    types::{self, AttributeKind, MIRROR_DISK, ROOT, ResourceType, VIP},
 };
 use tasuki_probes::probe_type;
 
 use super::{
     FormDocument, Input, SectionKind, SectionRef,
-    choices::{choices, one_of, type_choices},
+    choices::{attribute_input, choices, type_choices},
 };
 use crate::{
     section::{
-        cluster, definition, exec, fence, floating_ip, group, heartbeat, monitor, network, policies, pool,
-        resource, server, table::Key, votes, web, witness,
+        cluster, definition, exec, fence, floating_ip, group, heartbeat, mirror_disk, monitor, network,
+        policies, pool, resource, server, table::Key, typed, votes, web, witness,
     },
     write::text::value,
 };
@@ -36,6 +36,12 @@ pub enum FieldGroup {
     Times,
     /// Rarely changed.
     More,
+}
+
+impl FieldGroup {
+    pub(crate) fn of_attribute(name: &str, is_required: bool) -> Self {
+        if is_required || ALWAYS_VISIBLE_KEYS.contains(&name) { Self::Front } else { Self::More }
+    }
 }
 
 /// One field of a form.
@@ -110,19 +116,14 @@ impl FormDocument<'_> {
     }
 
     /// The fields of keys, with the names that this file offers for them.
-    fn table_fields<'k, T: 'k>(
+    fn table_fields<'k, T: 'k, P: 'k>(
         &self,
-        keys: impl Iterator<Item = &'k Key<T>>,
+        keys: impl Iterator<Item = &'k Key<T, P>>,
         defaults: Option<&T>,
     ) -> Vec<Field> {
-        let field = |key: &Key<T>| {
+        let field = |key: &Key<T, P>| {
             let mut field = key_field("", key, defaults);
-            let offered = key.offers.iter().flat_map(|kind| self.names(*kind));
-            match &mut field.input {
-                Input::Names(names) | Input::Several(names) => names.extend(offered),
-                Input::Word(options) | Input::Proposed(options) => options.extend(choices(offered)),
-                _ => {}
-            }
+            field.input = self.with_names(field.input, key.offers);
             // A key that only some kinds require names them in place of a default.
             if field.default.starts_with("required") {
                 field.needed = std::mem::take(&mut field.default) == "required";
@@ -181,10 +182,7 @@ impl FormDocument<'_> {
         for attribute in &attributes {
             match (attribute.name.as_str(), attribute.kind) {
                 ("resync", AttributeKind::Table) => {
-                    for (key, about) in [("resync.floor", "minimum"), ("resync.ceiling", "maximum")] {
-                        let about = format!("The {about} resync rate per second, such as `10 MiB`.");
-                        fields.push(field(key, Input::Text, &about).in_group(FieldGroup::More));
-                    }
+                    fields.extend(key_fields("resync.", &mirror_disk::RESYNC_KEYS, None));
                 }
                 _ => fields.push(self.attribute_field(root, attribute)),
             }
@@ -235,18 +233,17 @@ impl FormDocument<'_> {
         let name = attribute.name.as_str();
         let field_group = match name {
             name if FAILURE_KEYS.contains(&name) => FieldGroup::Failure,
-            _ if attribute.required || ALWAYS_VISIBLE_KEYS.contains(&name) => FieldGroup::Front,
             "prefix" | "mount_options" | "promotable" if own => FieldGroup::Front,
-            _ => FieldGroup::More,
+            _ => FieldGroup::of_attribute(name, attribute.required),
         };
         let nested = name == "per_server" && root.name == MIRROR_DISK;
-        let input = match attribute.kind {
-            AttributeKind::Table if !nested => Input::Pairs,
-            kind => self.input(kind),
+        let (input, offers) = match attribute.kind {
+            AttributeKind::Table if !nested => (Input::Pairs, &[][..]),
+            kind => attribute_input(kind),
         };
         Field {
             key: name.to_owned(),
-            input,
+            input: self.with_names(input, offers),
             about: attribute.doc.clone(),
             default: attribute.default.as_ref().map(format_default).unwrap_or_default(),
             needed: attribute.required,
@@ -256,70 +253,38 @@ impl FormDocument<'_> {
 
     fn monitor_fields(&self, section_ref: SectionRef) -> Vec<Field> {
         let type_name = self.text_of(section_ref, "type");
-        let resources = [self.names(SectionKind::Member), self.names(SectionKind::Resource)].concat();
-        let recovery_targets =
-            [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources].concat();
+
         let defaults = monitor::defaults(false);
         let keys = monitor::KEYS.iter().filter(|key| key.applies_to(&type_name));
         let (front, more): (Vec<_>, Vec<_>) = self
             .table_fields(keys, Some(&defaults))
             .into_iter()
             .partition(|field| field.shelf == FieldGroup::Front);
-        let rows = probe_type(&type_name).map(|probe| probe.keys).unwrap_or_default();
-        let of_probes =
-            monitor::KEYS.iter().filter(|key| !rows.is_empty() && key.kinds == [monitor::ANY_PROBE]);
-        let own = rows
-            .iter()
-            .map(|row| row_field(row, self.input(row.kind)))
-            .chain(self.table_fields(of_probes, Some(&defaults)));
-        let recovery = [
-            (
-                "recovery.target",
-                Input::Proposed(choices(recovery_targets)),
-                "",
-                "The resource or group to restart and then fail over, or `cluster` for every group on \
-                 the server where the check failed.",
-            ),
-            ("recovery.restarts", Input::Number, "`0`", "The number of restarts on the same server."),
-            (
-                "recovery.failovers",
-                Input::Number,
-                "`1`",
-                "The number of failovers once the restarts are used up.",
-            ),
-            (
-                "recovery.final",
-                one_of(&policies::FINAL_ACTIONS),
-                "`none`",
-                "The final action once the failovers are used up.",
-            ),
-        ];
-        let recovery = recovery.into_iter().map(|(key, input, default, about)| Field {
-            default: default.to_owned(),
-            ..field(key, input, about).in_group(FieldGroup::Failure)
-        });
+        let of_probe = typed::keys(probe_type(&type_name).map(|probe| probe.keys).unwrap_or_default());
+        let of_probes = monitor::keys_only_of(monitor::ANY_PROBE).filter(|_| !of_probe.is_empty());
+        let own = [self.table_fields(of_probe.iter(), None), self.table_fields(of_probes, Some(&defaults))]
+            .concat();
+        // Monitors of mirrored disks need no recovery.
+        let recovery = self
+            .table_fields(monitor::RECOVERY_KEYS.iter(), Some(&defaults.recovery))
+            .into_iter()
+            .map(|field| Field {
+                key: format!("recovery.{}", field.key),
+                needed: false,
+                ..field.in_group(FieldGroup::Failure)
+            });
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
     }
 
-    fn input(&self, kind: AttributeKind) -> Input {
-        use tasuki_core::config::ValueKind;
-        match kind {
-            AttributeKind::Value(ValueKind::Integer) | AttributeKind::NumberOr(_) => Input::Number,
-            AttributeKind::Value(ValueKind::Boolean) => Input::Flag,
-            AttributeKind::Value(ValueKind::Duration) => Input::Time,
-            AttributeKind::Value(ValueKind::String)
-            | AttributeKind::Address
-            | AttributeKind::Path
-            | AttributeKind::Size => Input::Text,
-            AttributeKind::Word(keywords) => Input::Word(choices(keywords.iter().map(ToString::to_string))),
-            AttributeKind::Names("servers") => Input::Names(self.names(SectionKind::Server)),
-            AttributeKind::Names("server pools") => Input::Several(self.names(SectionKind::Pool)),
-            AttributeKind::Names("monitors") => Input::Several(self.names(SectionKind::Monitor)),
-            AttributeKind::Names(_) => Input::Names(Vec::new()),
-            AttributeKind::Command => Input::Command,
-            AttributeKind::Parameters => Input::Pairs,
-            AttributeKind::Dependencies(_) | AttributeKind::Table => Input::Any,
+    /// The input, with the names of these sections as its options.
+    fn with_names(&self, mut input: Input, sections: &[SectionKind]) -> Input {
+        let offered = sections.iter().flat_map(|kind| self.names(*kind));
+        match &mut input {
+            Input::Names(names) | Input::Several(names) => names.extend(offered),
+            Input::Word(options) | Input::Proposed(options) => options.extend(choices(offered)),
+            _ => {}
         }
+        input
     }
 }
 
@@ -353,10 +318,9 @@ pub fn cluster_fields() -> Vec<Field> {
 #[must_use]
 pub fn exec_fields() -> Vec<Field> {
     let defaults = exec::defaults();
-    let fields = exec::KEYS.iter().flat_map(|key| match exec::attribute(key.name) {
-        Some(row) => vec![row_field(row, key.input.clone())],
-        None if key.name == "limits" => key_fields("limits.", &exec::LIMIT_KEYS, Some(&defaults.limits)),
-        None => vec![key_field("", key, Some(&defaults))],
+    let fields = exec::KEYS.iter().flat_map(|key| match key.name {
+        "limits" => key_fields("limits.", &exec::LIMIT_KEYS, Some(&defaults.limits)),
+        _ => vec![key_field("", key, Some(&defaults))],
     });
     fields.collect()
 }
@@ -376,15 +340,17 @@ pub(super) fn policy_fields() -> Vec<Field> {
     fields.map(|field| field.in_group(FieldGroup::Failure)).collect()
 }
 
-pub(super) fn key_fields<T>(prefix: &str, keys: &[Key<T>], defaults: Option<&T>) -> Vec<Field> {
+pub(super) fn key_fields<T, P>(prefix: &str, keys: &[Key<T, P>], defaults: Option<&T>) -> Vec<Field> {
     keys.iter().map(|key| key_field(prefix, key, defaults)).collect()
 }
 
-fn key_field<T>(prefix: &str, key: &Key<T>, defaults: Option<&T>) -> Field {
+fn key_field<T, P>(prefix: &str, key: &Key<T, P>, defaults: Option<&T>) -> Field {
     let needed = key.required.is_some();
-    let default = match defaults {
-        Some(defaults) if key.default.is_empty() && !needed => as_code(&key.literal(defaults)),
-        _ => key.default.to_owned(),
+    let default = match key.attribute {
+        // A list of names has no brackets.
+        Some(attribute) => attribute.default.value().as_ref().map(format_default).unwrap_or_default(),
+        None if key.default.is_empty() && !needed => as_code(&key.default_literal(defaults)),
+        None => key.default.to_owned(),
     };
     let about = match key.level {
         Level::BASE => key.doc.to_owned(),
@@ -395,16 +361,6 @@ fn key_field<T>(prefix: &str, key: &Key<T>, defaults: Option<&T>) -> Field {
         needed,
         ..field(&format!("{prefix}{}", key.name), key.input.clone(), &about).in_group(key.group)
     }
-}
-
-fn row_field(row: &BuiltIn, input: Input) -> Field {
-    let field_group = if row.required || ALWAYS_VISIBLE_KEYS.contains(&row.name) {
-        FieldGroup::Front
-    } else {
-        FieldGroup::More
-    };
-    let default = row.default.value().as_ref().map(format_default).unwrap_or_default();
-    Field { default, needed: row.required, ..field(row.name, input, row.doc).in_group(field_group) }
 }
 
 /// A default as the manual writes it.

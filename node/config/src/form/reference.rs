@@ -15,7 +15,7 @@ use crate::section::{
 #[doc(hidden)]
 #[must_use]
 pub fn reference_fields(module: &str) -> Vec<Field> {
-    fn rows<T>(keys: &[Key<T>], defaults: Option<T>) -> Vec<Field> {
+    fn rows<T, P>(keys: &[Key<T, P>], defaults: Option<T>) -> Vec<Field> {
         key_fields("", keys, defaults.as_ref())
     }
     match module {

@@ -18,10 +18,6 @@ impl Section<'_> {
         self.as_string(value, &self.label(key), "text in quotes")
     }
 
-    pub(crate) fn comment(&self) -> String {
-        self.string("comment").map(Spanned::into_inner).unwrap_or_default()
-    }
-
     pub(crate) fn boolean(&self, key: &str) -> Option<Spanned<bool>> {
         let value = self.get(key)?;
         match value.get_ref() {
@@ -148,13 +144,11 @@ impl Section<'_> {
     /// Names: a list of them, or one text with blanks or commas between them.
     pub(crate) fn names(&self, key: &str, expected: &str) -> Option<Vec<Spanned<String>>> {
         let names = self.string_list(key, expected)?;
-        let is_text = self.get(key)?.get_ref().is_str();
-        let [text] = &names[..] else { return Some(names) };
-        if !is_text {
-            return Some(names);
-        }
-        let parts = text.get_ref().split([' ', ',']).filter(|part| !part.is_empty());
-        Some(parts.map(|part| Spanned::new(text.span(), part.to_owned())).collect())
+        Some(if self.get(key)?.get_ref().is_str() {
+            names.iter().flat_map(split_names).collect()
+        } else {
+            names
+        })
     }
 
     /// One text, or a list of texts.
@@ -167,6 +161,11 @@ impl Section<'_> {
 
     pub(crate) fn label(&self, key: &str) -> String {
         format!("`{key}` of {}", self.what)
+    }
+
+    /// The label of one of [`Self::entries`].
+    pub(crate) fn entry_label(&self, name: &Spanned<String>) -> String {
+        format!("`{}` in {}", name.get_ref(), self.what)
     }
 
     pub(crate) fn as_string(
@@ -211,6 +210,12 @@ impl Section<'_> {
             .remedy(did_you_mean(nearest(keyword.get_ref(), known()), format!("use {}", one_of(known()))));
         None
     }
+}
+
+/// The names in one text, each with the span of the whole.
+pub(super) fn split_names(text: &Spanned<String>) -> impl Iterator<Item = Spanned<String>> {
+    let parts = text.get_ref().split([' ', ',']).filter(|part| !part.is_empty());
+    parts.map(|part| Spanned::new(text.span(), part.to_owned()))
 }
 
 /// A remedy with the corrected value, if only its quoting is wrong.

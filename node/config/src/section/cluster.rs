@@ -24,11 +24,11 @@ use tasuki_core::{
 use toml::Spanned;
 
 use super::{
-    table::{self, Key, PORT, POSITIVE_TIME, TEXT, TIME, choice, key},
+    table::{self, Codec, Key, PATH, PORT, POSITIVE_TIME, TEXT, TIME, choice, key},
     user_space::{UserSpace, cluster_or_monitor},
 };
 use crate::{
-    draft::ClusterDraft,
+    draft::{ClusterDraft, ClusterParts},
     form::Input,
     problem::Code,
     reader::Section,
@@ -40,12 +40,14 @@ use crate::{
     },
 };
 
+type Row = Key<ClusterSettings, ClusterParts>;
+
 /// The keys of `[cluster]`, in the order in which they are written. Defaults come from [`ClusterSettings::new`].
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| vec![
-    Key::special("name", Input::Text, "The cluster's name.").required("name = \"…\""),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::name("The cluster's name.").required("name = \"…\""),
     key!(ClusterSettings.comment, TEXT, "Free text.").front(),
-    Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
+    Row::stored("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.", fixed_detect, |to, detect| to.parts.detect = Some(detect))
         .default("`auto`").front().always_written().with_writer(detect),
     key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `1m`. With a tie-break the bound is at least `1s`.").since(Level::ADAPTIVE_DETECT)
         .default("`500ms`"),
@@ -53,9 +55,9 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| v
     key!(ClusterSettings.probe_interval, TIME, "The interval at which servers probe the resources that they do not own, to find strays; `0s` turns these probes off.").since(Level::MAINTENANCE)
         .default("`1m`"),
     key!(ClusterSettings.on_hang, choice!(ON_HANG), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
-    Key::special("witness", Input::Text, "Shorthand for a `[[witness]]`: `\"ADDRESS:PORT\"`."),
-    Key::special("voting_file", Input::Text, "Shorthand for `files` in `[votes]`, with one file."),
-    Key::special("fence", Input::Text, "The default fencing device of all servers. With two servers it is also the tie-break."),
+    Row::stored("witness", Input::Text, "Shorthand for a `[[witness]]`: `\"ADDRESS:PORT\"`.", super::witness::read_shorthand, |to, witness| to.parts.witness = Some(witness)),
+    Row::validated("voting_file", Codec { read: super::votes::read_shorthand, ..PATH }, "Shorthand for `files` in `[votes]`, with one file."),
+    Row::validated("fence", TEXT, "The default fencing device of all servers. With two servers it is also the tie-break."),
     key!(ClusterSettings.port, PORT, "The TCP port for the API and for calls between servers."),
     key!(ClusterSettings.heartbeat_port, PORT, "The UDP port for heartbeats."),
 ]);
@@ -89,22 +91,15 @@ fn detect(settings: &ClusterSettings) -> Option<Item> {
 
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
-    let mut settings = ClusterSettings::new("");
-    let given = table::read(&section, KEYS.iter(), &mut settings);
-    let timing = read_timing(&section, user_space.watchdog);
+    let mut draft = table::read(&section, KEYS.iter(), ClusterSettings::new(""));
+    let timing = read_timing(&section, draft.parts.detect, user_space.watchdog);
+    let own = draft.has("on_hang").then_some(draft.config.on_hang);
+    let settings = &mut draft.config;
     settings.least_detect =
         settings.least_detect.filter(|least| check_least_detect(&section, *least, timing.as_ref()));
-    let own = given.contains(&"on_hang").then_some(settings.on_hang);
     settings.on_hang =
         cluster_or_monitor(&section, own, "on_hang", user_space.action).unwrap_or(settings.on_hang);
-    let draft = ClusterDraft {
-        name: section.string("name"),
-        timing,
-        settings,
-        witness: super::witness::short(&section),
-        voting_file: super::votes::read_shorthand(&section),
-        fence: section.string("fence"),
-    };
+    draft.parts.timing = timing;
     section.finish();
     draft
 }
@@ -120,18 +115,31 @@ pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
     [cluster, overrides].into_iter().filter(|section| !section.lines.is_empty()).collect()
 }
 
-fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Option<Timing> {
+fn fixed_detect(section: &Section<'_>, key: &str) -> Option<Duration> {
+    if section.get(key)?.get_ref().as_str() == Some(AUTOMATIC) {
+        None
+    } else {
+        (POSITIVE_TIME.read)(section, key)
+    }
+}
+
+fn read_timing(
+    section: &Section<'_>,
+    detect: Option<Duration>,
+    watchdog: Option<Spanned<Duration>>,
+) -> Option<Timing> {
     let written = section.get("detect");
     let automatic = written.is_some_and(|value| value.get_ref().as_str() == Some(AUTOMATIC));
-    let detect = if automatic { None } else { (POSITIVE_TIME.read)(section, "detect") };
+
     let mut timing = Timing::from_detect(detect.unwrap_or(DEFAULT_DETECT));
     let mut overrides = Vec::new();
     let table = section.table("timing", "a table [cluster.timing]");
     let has_overrides = table.is_some() || watchdog.is_some();
     if let Some(table) = table {
-        let given = table::read(&table, TIMING_KEYS.iter(), &mut timing);
-        overrides.extend(given.into_iter().map(|key| (key, table.value_span(key))));
-        table.finish();
+        let own = table::read_all(table, &TIMING_KEYS, timing);
+        let given = TIMING_KEYS.iter().filter(|key| own.has(key.name));
+        overrides.extend(given.map(|key| (key.name, own.value_span(key.name))));
+        timing = own.config;
     }
     let overridden = |name: &str| overrides.iter().any(|(key, _)| *key == name);
     let own = overridden("watchdog").then_some(timing.watchdog);

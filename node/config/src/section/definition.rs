@@ -19,13 +19,14 @@ use toml::{Spanned, de::DeValue};
 
 use super::{
     dependencies,
-    group::{AUTOMATIC, EXPECTED_POOLS, MAX_LOAD},
+    group::{AUTOMATIC, MAX_LOAD},
     policies, resource,
-    table::{self, Codec, FLAG, Key, choice, key, number, plain, text, texts},
+    rules::CONDITIONS,
+    table::{self, Codec, FLAG, Key, POOLS, SERVERS, choice, key, number, plain, text},
     types::Types,
 };
 use crate::{
-    draft::DefinitionDraft,
+    draft::{DefinitionDraft, DefinitionParts, typed_names},
     form::Input,
     problem::Code,
     reader::Section,
@@ -49,29 +50,30 @@ const MAX_INSTANCES: u32 = 1000;
 const PLACED: &str = "placed";
 const MOVABLE: &[&str] = &[PLACED, VIP];
 
-type Row = Key<ResourceDefinition>;
+type Row = Key<ResourceDefinition, DefinitionParts>;
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("type", Input::Text, "`exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server.").default("required"),
+    // By `resource::read_type`, before the type decides which other keys apply.
+    Row::read_elsewhere("type", Input::Text, "`exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server.").default("required"),
     key!(ResourceDefinition.cardinality, CARDINALITY, "The number of instances, 1 to 1000, or `uniform` for one on every allowed server.").only_for(MOVABLE),
     key!(ResourceDefinition.placement, choice!(PLACEMENT), "`balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only.").only_for(&[PLACED]),
-    Row::special("hosting_members", Input::Names(Vec::new()), "The servers for `placement`, in order of preference.")
-        .only_for(&[PLACED]).with_writer(|definition| texts(&definition.hosting_members)),
-    Row::special("server_pools", Input::Several(Vec::new()), "Restricts the resource to servers in these pools.")
-        .only_for(&[PLACED]).default("any").with_writer(|definition| texts(&definition.server_pools)),
-    Row::special("require_attributes", Input::Text, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
+    key!(ResourceDefinition.hosting_members, SERVERS, "The servers for `placement`, in order of preference.").input(Input::Names(Vec::new()))
+        .only_for(&[PLACED]),
+    key!(ResourceDefinition.server_pools, POOLS, "Restricts the resource to servers in these pools.")
+        .only_for(&[PLACED]).default("any"),
+    key!(ResourceDefinition.rules.require as "require_attributes", CONDITIONS, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
         .only_for(MOVABLE).since(Level::MAINTENANCE).with_writer(|definition| rule(&definition.rules.require)),
-    Row::special("prefer_attributes", Input::Text, "Conditions that make a server the better choice at a start, the most important first.")
+    key!(ResourceDefinition.rules.prefer as "prefer_attributes", CONDITIONS, "Conditions that make a server the better choice at a start, the most important first.")
         .only_for(MOVABLE).since(Level::MAINTENANCE).with_writer(|definition| rule(&definition.rules.prefer)),
     key!(ResourceDefinition.failover, choice!(AUTOMATIC), "Whether it moves to another server after a failure: `auto` or `manual`.").only_for(MOVABLE),
     key!(ResourceDefinition.failback, choice!(AUTOMATIC), "Whether it returns to a preferred server: `auto` or `manual`.").only_for(MOVABLE),
     key!(ResourceDefinition.load, number::<0, MAX_LOAD>(), "The weight of one instance in load balancing, 0 to 1000000."),
     key!(ResourceDefinition.auto_start, choice!(AUTO_START), "When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator."),
     key!(ResourceDefinition.enabled, FLAG, "If `false`, the resource is never started."),
-    Row::special("start_dependencies", Input::Any, "See `dependencies`."),
-    Row::special("stop_dependencies", Input::Any, "See `dependencies`."),
+    Row::stored("start_dependencies", Input::Any, "See `dependencies`.", dependencies::start, |to, start| to.parts.start = start),
+    Row::stored("stop_dependencies", Input::Any, "See `dependencies`.", dependencies::stop, |to, stop| to.parts.stop = stop),
 ]);
 
 const CARDINALITY: Codec<Cardinality> = Codec {
@@ -135,7 +137,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         !disk
     });
     let common = resource::read_common(&section, known.as_ref());
-    let keys_unknown = known.as_ref().is_some_and(|known| known.keys_unknown);
+
     let local = known.as_ref().is_some_and(|known| known.local);
     let is_address = known.as_ref().is_some_and(|known| known.built_in.is_address());
     let at_home = known.as_ref().is_some_and(|known| known.built_in.name == VIP);
@@ -146,40 +148,26 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         "`start_dependencies`",
         "write start_dependencies = \"hard(…)\"",
     );
-    let servers = "a list of server names, such as [\"kiki\", \"lala\"]";
-    let mut config = defaults(local, at_home);
-    let given = table::read(&section, keys(local, at_home), &mut config);
-    if is_address && !local && config.cardinality != Cardinality::Number(1) {
+    let parts = DefinitionParts { resource: common, start: Vec::new(), stop: Vec::new() };
+    let mut draft = DefinitionDraft::new(section.span.clone(), defaults(local, at_home), parts);
+    draft.name.clone_from(&draft.parts.resource.name);
+    let last = ["require_attributes", "prefer_attributes", "hosting_members", "server_pools"];
+    table::read_into(&section, table::ending_with(keys(local, at_home), &last), &mut draft);
+    if is_address && !local && draft.config.cardinality != Cardinality::Number(1) {
         refuse_several_instances(&section);
     }
-    let mut draft = DefinitionDraft {
-        config,
-        resource: common,
-        hosting_members: Vec::new(),
-        server_pools: Vec::new(),
-        rules: if local { Default::default() } else { super::rules::read(&section) },
-        start: dependencies::start(&section),
-        stop: dependencies::stop(&section),
-    };
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {
             let message = format!("{} runs on its home server and fails over to any other", section.what);
             section.refuse(key, message, "`home`", "remove it; `home` sets the server");
         }
-        draft.hosting_members = draft.resource.home().cloned().into_iter().collect();
-    } else if !local {
-        draft.hosting_members = section.names("hosting_members", servers).unwrap_or_default();
-        draft.server_pools = section.names("server_pools", EXPECTED_POOLS).unwrap_or_default();
-        if section.get("placement").is_none() || given.contains(&"placement") {
-            check_placement(&section, &draft);
-        }
+        draft.config.hosting_members = typed_names(draft.hosting_members());
+    } else if !local && (section.get("placement").is_none() || draft.has("placement")) {
+        check_placement(&section, &draft);
     }
-    dependencies::add_implicit(&mut draft.start, &mut draft.stop, [&draft.resource]);
-    match known {
-        None => section.finish_missing(),
-        Some(_) if keys_unknown => section.finish_missing(),
-        Some(_) => section.finish(),
-    }
+    let DefinitionParts { resource, start, stop } = &mut draft.parts;
+    dependencies::add_implicit(start, stop, [&*resource]);
+    resource::finish(section, known.as_ref());
     draft
 }
 
@@ -209,7 +197,7 @@ fn refuse_several_instances(section: &Section<'_>) {
 /// `hosting_members` requires placement `favored` or `restricted`, and the reverse.
 fn check_placement(section: &Section<'_>, draft: &DefinitionDraft) {
     let balanced = draft.config.placement == PlacementPolicy::Balanced;
-    let (key, message, found, remedy) = match (balanced, draft.hosting_members.is_empty()) {
+    let (key, message, found, remedy) = match (balanced, draft.hosting_members().is_empty()) {
         (true, false) => (
             "hosting_members",
             "lists servers that its placement ignores",
@@ -224,9 +212,9 @@ fn check_placement(section: &Section<'_>, draft: &DefinitionDraft) {
         ),
         _ => return,
     };
-    let span = section.get(key).map_or_else(|| section.span.clone(), Spanned::span);
+
     section
-        .report(Code::BadValue, &span, format!("{} {message}", section.what))
+        .report(Code::BadValue, &section.value_span(key), format!("{} {message}", section.what))
         .found(found)
         .expected("`hosting_members` with placement `favored` or `restricted`, or neither")
         .remedy(remedy);

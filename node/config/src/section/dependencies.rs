@@ -37,8 +37,7 @@ const STOP_KINDS: [(&str, &[&str]); 1] = [("hard", &["intermediate", "global", "
 const EXPECTED_SYNTAX: &str =
     "one line such as \"hard(db) pullup(db)\", or a list of tables such as { hard = \"db\" }";
 
-pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
-    let key = "start_dependencies";
+pub(crate) fn start(section: &Section<'_>, key: &str) -> Option<Vec<WithSpan<StartDependency>>> {
     let found = match line_form(section, key) {
         Some(text) => from_line(section, key, &text, parse_start(text.get_ref())),
         None => entries(section, key, &START_KINDS, |entry, kind, on| {
@@ -61,11 +60,10 @@ pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
             StartDependency { on, kind }
         }),
     };
-    normalised(found, normalise_start)
+    Some(normalised(found, normalise_start))
 }
 
-pub(crate) fn stop(section: &Section<'_>) -> Vec<WithSpan<StopDependency>> {
-    let key = "stop_dependencies";
+pub(crate) fn stop(section: &Section<'_>, key: &str) -> Option<Vec<WithSpan<StopDependency>>> {
     let found = match line_form(section, key) {
         Some(text) => from_line(section, key, &text, parse_stop(text.get_ref())),
         None => entries(section, key, &STOP_KINDS, |entry, _, on| {
@@ -74,7 +72,7 @@ pub(crate) fn stop(section: &Section<'_>) -> Vec<WithSpan<StopDependency>> {
             StopDependency { on, intermediate, global, shutdown: has("shutdown") }
         }),
     };
-    normalised(found, normalise_stop)
+    Some(normalised(found, normalise_stop))
 }
 
 /// Adds the implicit dependencies of resources, each with the span of the key that implies it.

@@ -26,15 +26,17 @@ use crate::{
     shell,
     units::format_size,
     write::{
-        text::{quoted, quoted_key, string_list, value},
+        text::{quoted, quoted_key, string_list},
         toml_section::{Item, TomlSection},
     },
 };
 
+type Row = Key<ExecConfig>;
+
 /// The keys of a program, in the order in which they are written. A key without a description is an [`attribute`].
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
-    key!(ExecConfig.start, COMMAND),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| with_attributes(vec![
+    key!(ExecConfig.start, COMMAND).required("start = \"PROGRAM ARGUMENT…\""),
     key!(ExecConfig.stop, COMMAND),
     key!(ExecConfig.wait, FLAG),
     key!(ExecConfig.watch, FLAG).with_writer(|exec| (!exec.wait).then(|| plain(&exec.watch))),
@@ -44,15 +46,16 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
     key!(ExecConfig.environment_file, PATH, "A file on each server with more variables, one `NAME=value` per line. It keeps passwords out of the configuration and the registry.").since(Level::ACCESS),
     key!(ExecConfig.start_timeout, TIMEOUT),
     key!(ExecConfig.stop_timeout, TIMEOUT),
-    Key::special("script_timeout", Input::Time, ""),
-    Key::<ExecConfig>::special("check", Input::Command, "").with_writer(|exec| Some((COMMAND.write)(&exec.check.as_ref()?.command))),
-    Key::<ExecConfig>::special("check_interval", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
-    Key::<ExecConfig>::special("check_timeout", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
+    // By `TIMEOUT`, as the default of each of the other timeouts.
+    Row::read_elsewhere("script_timeout", Input::Time, ""),
+    Row::new("check", Input::Command, "", check).with_writer(|exec| Some((COMMAND.write)(&exec.check.as_ref()?.command))),
+    Row::new("check_interval", Input::Time, "", check_interval).with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
+    Row::new("check_timeout", Input::Time, "", check_timeout).with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
     key!(ExecConfig.limits, LIMITS),
     key!(ExecConfig.recover, COMMAND, "A command that runs, with `CLP_EVENT` = `RECOVER`, on a server that returns after a failure while another server runs the resource.").since(Level::SET_ASIDE),
     key!(ExecConfig.read_only, FLAG, "The resource only reads. In a group with `on_quorum_loss = \"read_only\"` it keeps running without a lease."),
     key!(ExecConfig.only_configures, FLAG, "`start` leaves no process running (it sets a route, for example). Without this, a `start` that calls another service manager is rejected.").since(Level::PATIENCE),
-]);
+]));
 
 /// The keys of `limits`. They apply to `start` and to the processes that it leaves running.
 #[rustfmt::skip]
@@ -98,8 +101,16 @@ const MIN_MEMORY_BYTES: u64 = 1 << 20;
 
 /// The attribute of the root type behind a key that user types can give another default. It holds the key's
 /// description, default and range.
-pub(crate) fn attribute(key: &str) -> Option<&'static BuiltIn> {
+fn attribute(key: &str) -> Option<&'static BuiltIn> {
     types::find(ROOT)?.attributes.iter().find(|row| row.name == key)
+}
+
+fn with_attributes(keys: Vec<Row>) -> Vec<Row> {
+    let describe = |key: Row| match attribute(key.name) {
+        Some(attribute) => key.of_attribute(attribute),
+        None => key,
+    };
+    keys.into_iter().map(describe).collect()
 }
 
 fn default_time(key: &str) -> Duration {
@@ -130,11 +141,8 @@ pub(crate) fn defaults() -> ExecConfig {
 }
 
 pub(crate) fn read(section: &Section<'_>) -> Option<ExecDraft> {
-    section.require("start", "start = \"PROGRAM ARGUMENT…\"");
-    let mut config = defaults();
-    let given = table::read(section, KEYS.iter(), &mut config);
-    config.check = check(section);
-    if config.wait && config.watch && given.contains(&"watch") && section.has_key("watch") {
+    let mut draft = table::read(section, KEYS.iter(), defaults());
+    if draft.config.wait && draft.config.watch && draft.has("watch") && section.has_key("watch") {
         let message = format!("{} has no process to watch: its start command exits", section.what);
         section
             .report(Code::BadValue, &section.value_span("watch"), message)
@@ -142,10 +150,8 @@ pub(crate) fn read(section: &Section<'_>) -> Option<ExecDraft> {
             .expected("`watch = true` only together with `wait = false`")
             .remedy("set wait = false if the start command keeps running; otherwise remove `watch`");
     }
-    config.watch &= !config.wait;
-    let span = |key| given.contains(&key).then(|| section.key_span(key));
-    let check = config.check.as_ref().map(|_| section.key_span("check"));
-    Some(ExecDraft { config, start: span("start")?, stop: span("stop"), check, recover: span("recover") })
+    draft.config.watch &= !draft.config.wait;
+    draft.has("start").then_some(draft)
 }
 
 pub(crate) fn write(section: &mut TomlSection, exec: &ExecConfig) {
@@ -154,21 +160,14 @@ pub(crate) fn write(section: &mut TomlSection, exec: &ExecConfig) {
         // A user type's `script_timeout` is the default of every timeout.
         let inherited =
             section.presets.get("script_timeout").filter(|_| key.name.ends_with("_timeout")).cloned();
-        let default = inherited.unwrap_or_else(|| match attribute(key.name) {
-            Some(row) => row.default.value().as_ref().map(value).unwrap_or_default(),
-            None => key.literal(&defaults),
-        });
-        key.add(section, exec, &default);
+        key.add(section, exec, &inherited.unwrap_or_else(|| key.default_literal(Some(&defaults))));
     }
 }
 
 fn limits(section: &Section<'_>, key: &str) -> Option<ProgramLimits> {
     let table =
         section.table(key, "a table { open_files = 65536, memory = \"2 GiB\", cpu_percent = 150 }")?;
-    let mut limits = ProgramLimits::default();
-    table::read(&table, LIMIT_KEYS.iter(), &mut limits);
-    table.finish();
-    Some(limits)
+    Some(table::read_all(table, &LIMIT_KEYS, ProgramLimits::default()).config)
 }
 
 fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
@@ -184,31 +183,35 @@ fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
     None
 }
 
-fn check(section: &Section<'_>) -> Option<CheckConfig> {
-    let command = command(section, "check");
-    let interval =
-        keys::time(section, "check_interval").map_or(default_time("check_interval"), Spanned::into_inner);
-    let timeout = timeout(section, "check_timeout").unwrap_or(default_time("check_timeout"));
-    for key in ["check_interval", "check_timeout"] {
-        if section.has_key(key) && section.get("check").is_none() {
-            section
-                .report(
-                    Code::BadValue,
-                    &section.key_span(key),
-                    format!("{} has no check command", section.what),
-                )
-                .found(format!("`{key}` without `check`"))
-                .expected("`check = \"PROGRAM ARGUMENT…\"` in the same section")
-                .remedy("add `check`, or remove the key");
-        }
+fn check(section: &Section<'_>, key: &str, to: &mut ExecDraft) -> Option<()> {
+    let (interval, timeout) = (default_time("check_interval"), default_time("check_timeout"));
+    to.config.check = Some(CheckConfig { command: command(section, key)?, interval, timeout });
+    Some(())
+}
+
+fn check_interval(section: &Section<'_>, key: &str, to: &mut ExecDraft) -> Option<()> {
+    refuse_without_check(section, key);
+    keys::time(section, key).zip(to.config.check.as_mut()).map(|(interval, check)| check.interval = interval)
+}
+
+fn check_timeout(section: &Section<'_>, key: &str, to: &mut ExecDraft) -> Option<()> {
+    refuse_without_check(section, key);
+    timeout(section, key).zip(to.config.check.as_mut()).map(|(timeout, check)| check.timeout = timeout)
+}
+
+fn refuse_without_check(section: &Section<'_>, key: &str) {
+    if section.has_key(key) && section.get("check").is_none() {
+        section
+            .report(Code::BadValue, &section.key_span(key), format!("{} has no check command", section.what))
+            .found(format!("`{key}` without `check`"))
+            .expected("`check = \"PROGRAM ARGUMENT…\"` in the same section")
+            .remedy("add `check`, or remove the key");
     }
-    Some(CheckConfig { command: command?, interval, timeout })
 }
 
 /// The key's own value, or else `script_timeout`.
 fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
-    let (own, all) = (keys::time(section, key), keys::time(section, "script_timeout"));
-    own.or(all).map(Spanned::into_inner)
+    keys::time(section, key).or(keys::time(section, "script_timeout"))
 }
 
 /// A command line: a string, split as a shell would, or a list of arguments.
@@ -286,7 +289,7 @@ fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, Stri
     let table = section.table(key, "a table { NAME = \"value\", … }")?;
     let mut environment = BTreeMap::new();
     for (name, value) in table.entries() {
-        let label = format!("`{}` in {}", name.get_ref(), table.what);
+        let label = table.entry_label(&name);
         let Some(value) = table.as_string(value, &label, "text in quotes") else { continue };
         let key = name.get_ref();
         let reserved = key.starts_with("CLP_") || key.starts_with("_CRS_");

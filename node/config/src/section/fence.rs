@@ -4,7 +4,7 @@
 //! levels, which are tried in order; all devices of a level must confirm. In `[cluster]`, `fence = "ipmi"` is the default
 //! for all servers, and the tie-break of two.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
+use std::{collections::BTreeMap, mem::discriminant, path::PathBuf, sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{FenceConfig, FenceKind, HIDDEN, RESERVED_FENCE_PARAMETERS, is_secret},
@@ -12,57 +12,55 @@ use tasuki_core::{
 };
 use toml::{Spanned, de::DeValue};
 
-use super::table::{self, Key, POSITIVE_TIME, TEXT, TIME, key, keyword, number, pairs, path, plain, texts};
+use super::table::{
+    self, FLAG, Key, POSITIVE_TIME, TEXT, TIME, key, number, pairs, path, plain, text, texts,
+};
 use crate::{
     draft::{FenceDraft, Name},
     form::{Input, choices::one_of},
     problem::Code,
     reader::Section,
-    write::text::keyword_for,
 };
 
 const MAX_RETRIES: u32 = 10;
 
-/// The values of `kind`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FenceKeyword {
-    Agent,
-    Script,
-    Reservation,
-    Watchdog,
-}
+/// Makes a device of one kind, which the other keys then fill in.
+type EmptyKind = fn() -> FenceKind;
 
-pub(crate) const FENCE_KINDS: [(&str, FenceKeyword); 4] = [
-    ("agent", FenceKeyword::Agent),
-    ("script", FenceKeyword::Script),
-    ("reservation", FenceKeyword::Reservation),
-    ("watchdog", FenceKeyword::Watchdog),
+const KINDS: [(&str, EmptyKind); 4] = [
+    ("agent", || FenceKind::Agent { program: PathBuf::new(), parameters: BTreeMap::new(), fabric: false }),
+    ("script", || FenceKind::Script { program: PathBuf::new() }),
+    ("reservation", || FenceKind::Reservation { devices: Vec::new() }),
+    ("watchdog", || FenceKind::Watchdog),
 ];
 
-type Row = Key<FenceConfig>;
+type Row = Key<FenceConfig, Vec<Name>>;
 
 /// The keys, in the order in which they are written. Secrets are written too, so a caller that shows the text
 /// must redact them first.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("name", Input::Text, "The device's name.").required("name = \"…\""),
+    Row::name("The device's name.").required("name = \"…\""),
     key!(FenceConfig.comment, TEXT, "Free text.").front(),
-    Row::special("kind", one_of(&FENCE_KINDS), "One of `agent`, `script`, `reservation` and `watchdog`.")
+    Row::stored("kind", one_of(&KINDS), "One of `agent`, `script`, `reservation` and `watchdog`.", |section, key| section.choice(key, &KINDS), |to, kind| to.config.kind = kind.get_ref()())
         .required("kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"")
-        .with_writer(|fence| Some(keyword(&FENCE_KINDS, keyword_of(&fence.kind)))),
-    Row::special("program", Input::Text, "For `agent` and `script`: a name in `PATH`, or an absolute path.")
+        .with_writer(|fence| text(keyword_of(&fence.kind))),
+    Row::stored("program", Input::Text, "For `agent` and `script`: a name in `PATH`, or an absolute path.", program,
+        |to, path| if let FenceKind::Agent { program, .. } | FenceKind::Script { program } = &mut to.config.kind { *program = path })
         .default("required for these").only_for(&["agent", "script"]).front()
         .with_writer(|fence| match &fence.kind { FenceKind::Agent { program, .. } | FenceKind::Script { program } => path(program), _ => None }),
-    Row::special("parameters", Input::Pairs, "For `agent`: the parameters to pass, besides the action.")
+    Row::stored("parameters", Input::Pairs, "For `agent`: the parameters to pass, besides the action.", parameters,
+        |to, all| if let FenceKind::Agent { parameters, .. } = &mut to.config.kind { *parameters = all })
         .only_for(&["agent"]).front()
         .with_writer(|fence| match &fence.kind { FenceKind::Agent { parameters, .. } => pairs(parameters), _ => None }),
-    Row::special("fabric", Input::Flag, "For `agent`: it cuts a server's I/O instead of its power, so it breaks no tie.")
+    Row::stored("fabric", Input::Flag, "For `agent`: it cuts a server's I/O instead of its power, so it breaks no tie.", FLAG.read,
+        |to, is_fabric| if let FenceKind::Agent { fabric, .. } = &mut to.config.kind { *fabric = is_fabric })
         .only_for(&["agent"]).since(Level::MAINTENANCE).front()
         .with_writer(|fence| Some(plain(&matches!(fence.kind, FenceKind::Agent { fabric: true, .. })))),
-    Row::special("devices", Input::Names(Vec::new()), "For `reservation`: the shared disks.")
+    Row::stored("devices", Input::Names(Vec::new()), "For `reservation`: the shared disks.", devices, |to, devices| to.config.kind = FenceKind::Reservation { devices })
         .default("required for `reservation`").front().only_for(&["reservation"])
         .with_writer(|fence| match &fence.kind { FenceKind::Reservation { devices } => texts(devices.iter().map(|device| device.display())), _ => None }),
-    Row::special("ports", Input::Pairs, "The device's name for each server: a plug, a machine or a key.")
+    Row::new("ports", Input::Pairs, "The device's name for each server: a plug, a machine or a key.", ports)
         .default("the server's name").front().with_writer(|fence| pairs(&fence.ports)),
     key!(FenceConfig.timeout, POSITIVE_TIME, "The timeout of one attempt.").front(),
     key!(FenceConfig.retries, number::<0, MAX_RETRIES>(), "The number of attempts after the first.").front(),
@@ -80,79 +78,38 @@ pub(crate) fn defaults() -> FenceConfig {
     }
 }
 
-fn keyword_of(kind: &FenceKind) -> FenceKeyword {
-    match kind {
-        FenceKind::Agent { .. } => FenceKeyword::Agent,
-        FenceKind::Script { .. } => FenceKeyword::Script,
-        FenceKind::Reservation { .. } => FenceKeyword::Reservation,
-        FenceKind::Watchdog => FenceKeyword::Watchdog,
-    }
+fn keyword_of(kind: &FenceKind) -> &'static str {
+    KINDS
+        .iter()
+        .find(|(_, empty)| discriminant(&empty()) == discriminant(kind))
+        .map_or("", |(keyword, _)| keyword)
 }
 
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
-    let mut config = defaults();
-    table::read(&section, KEYS.iter(), &mut config);
-    let name = section.string("name");
-    let kind = section.choice("kind", &FENCE_KINDS).map(Spanned::into_inner);
-    let of = |key| only_for_kinds(&section, key, kind);
-    let program = of("program").and_then(|section| {
-        section.require(
-            "program",
-            "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path",
-        );
-        section.string("program")
-    });
-    let parameters = of("parameters").map(parameters);
-    let fabric = of("fabric").and_then(|section| section.boolean("fabric"));
-    let devices = of("devices").and_then(devices);
-    let draft = FenceDraft {
-        config,
-        kind: kind.and_then(|kind| match kind {
-            FenceKeyword::Agent => Some(FenceKind::Agent {
-                program: PathBuf::from(program.as_ref()?.get_ref()),
-                parameters: parameters?,
-                fabric: fabric.is_some_and(Spanned::into_inner),
-            }),
-            FenceKeyword::Script => {
-                Some(FenceKind::Script { program: PathBuf::from(program.as_ref()?.get_ref()) })
-            }
-            FenceKeyword::Reservation => Some(FenceKind::Reservation { devices: devices? }),
-            FenceKeyword::Watchdog => Some(FenceKind::Watchdog),
-        }),
-        program: program.map(|program| program.span()),
-        ports: ports(&section),
-        name,
-    };
+    let mut draft = table::read(&section, KEYS.iter().filter(|key| key.is_common()), defaults());
+    for key in KEYS.iter().filter(|key| !key.is_common()) {
+        if !draft.has("kind") {
+            section.get(key.name); // with an unknown kind, any key might be valid
+        } else if key.applies_to(keyword_of(&draft.config.kind)) {
+            table::read_into(&section, [key], &mut draft);
+        } else {
+            let message = format!("{} has `{}`, which does not apply to its kind", section.what, key.name);
+            let expected = format!("`{}` only with the kind {}", key.name, key.kinds.join(" or "));
+            section.refuse(key.name, message, &expected, "remove the key, or correct `kind`");
+        }
+    }
     section.finish();
     draft
 }
 
-/// The section, if its kind has this key; otherwise reports the key if it is set.
-fn only_for_kinds<'a, 's>(
-    section: &'s Section<'a>,
-    key: &str,
-    kind: Option<FenceKeyword>,
-) -> Option<&'s Section<'a>> {
-    let Some(kind) = kind else {
-        section.get(key); // with an unknown kind, any key might be valid
-        return None;
-    };
-    let kinds = KEYS.iter().find(|row| row.name == key)?.kinds;
-    if kinds.contains(&keyword_for(&FENCE_KINDS, kind)) {
-        return Some(section);
-    }
-    let kind_names = kinds.join(" or ");
-    let message = format!("{} has `{key}`, which does not apply to its kind", section.what);
-    let expected = format!("`{key}` only with the kind {kind_names}");
-    section.refuse(key, message, &expected, "remove the key, or correct `kind`");
-    None
+fn program(section: &Section<'_>, key: &str) -> Option<PathBuf> {
+    section.require(key, "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path");
+    Some(section.string(key)?.into_inner().into())
 }
 
 /// The agent's parameters, with numbers and booleans in the form that agents expect.
-fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
-    let Some(table) = section.table("parameters", "a table { ip = \"…\", username = \"…\", … }") else {
-        return BTreeMap::new();
-    };
+fn parameters(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, String>> {
+    let table = section.table(key, "a table { ip = \"…\", username = \"…\", … }")?;
     let mut parameters = BTreeMap::new();
     for (name, value) in table.entries() {
         let text = match value.get_ref() {
@@ -161,7 +118,7 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
             DeValue::Boolean(true) => "1".to_owned(),
             DeValue::Boolean(false) => "0".to_owned(),
             _ => {
-                let label = format!("`{}` in {}", name.get_ref(), table.what);
+                let label = table.entry_label(&name);
                 let _: Option<()> = table.wrong_type(value, &label, "text in quotes, or a number");
                 continue;
             }
@@ -202,19 +159,19 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
             .expected(expected)
             .remedy(remedy);
     }
-    parameters
+    Some(parameters)
 }
 
 fn has_control(text: &str) -> bool {
     text.chars().any(char::is_control)
 }
 
-fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
-    section.require("devices", "devices = [\"/dev/disk/by-id/…\"]: the disks that the servers share");
-    let disks = section.string_list("devices", "a path in quotes, or a list of them")?;
+fn devices(section: &Section<'_>, key: &str) -> Option<Vec<PathBuf>> {
+    section.require(key, "devices = [\"/dev/disk/by-id/…\"]: the disks that the servers share");
+    let disks = section.string_list(key, "a path in quotes, or a list of them")?;
     let relative = disks.iter().find(|disk| !disk.get_ref().starts_with('/'));
     if disks.is_empty() || relative.is_some() {
-        let span = relative.map_or_else(|| section.key_span("devices"), Spanned::span);
+        let span = relative.map_or_else(|| section.key_span(key), Spanned::span);
         let found = relative.map_or("an empty list".to_owned(), |disk| format!("`{}`", disk.get_ref()));
         section
             .report(Code::BadFence, &span, format!("{} must list disks by absolute path", section.what))
@@ -226,11 +183,10 @@ fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
     Some(disks.into_iter().map(|disk| PathBuf::from(disk.into_inner())).collect())
 }
 
-fn ports(section: &Section<'_>) -> Vec<(Name, String)> {
-    let Some(table) = section.table("ports", "a table { SERVER = \"PLUG\", … }") else { return Vec::new() };
-    let mut ports = Vec::new();
+fn ports(section: &Section<'_>, key: &str, to: &mut FenceDraft) -> Option<()> {
+    let table = section.table(key, "a table { SERVER = \"PLUG\", … }")?;
     for (server, value) in table.entries() {
-        let label = format!("`{}` in {}", server.get_ref(), table.what);
+        let label = table.entry_label(&server);
         let text = match value.get_ref() {
             DeValue::Integer(number) => Some(number.to_string()),
             _ => table.as_string(value, &label, "text in quotes").map(Spanned::into_inner),
@@ -244,25 +200,22 @@ fn ports(section: &Section<'_>) -> Vec<(Name, String)> {
                 .remedy("write the plug, machine or key as the device shows it");
             continue;
         }
-        ports.push((server, text));
+        to.config.ports.insert(server.get_ref().as_str().into(), text);
+        to.parts.push(server);
     }
-    ports
+    Some(())
 }
 
 /// `fence` of a server: a name, names in order, or levels of names.
-pub(crate) fn levels(section: &Section<'_>) -> Vec<Vec<Name>> {
-    let Some(value) = section.get("fence") else { return Vec::new() };
+pub(crate) fn levels(section: &Section<'_>, key: &str) -> Option<Vec<Vec<Name>>> {
+    let value = section.get(key)?;
     let expected = "a name in quotes, a list of names, or a list of lists of names";
-    let label = section.label("fence");
+    let label = section.label(key);
     let name = |value| section.as_string(value, &label, expected);
-    match value.get_ref() {
-        DeValue::Array(levels) => levels
-            .iter()
-            .map(|level| match level.get_ref() {
-                DeValue::Array(names) => names.iter().filter_map(name).collect(),
-                _ => name(level).into_iter().collect(),
-            })
-            .collect(),
-        _ => name(value).map(|name| vec![vec![name]]).unwrap_or_default(),
-    }
+    let Some(levels) = value.get_ref().as_array() else { return Some(vec![vec![name(value)?]]) };
+    let devices = levels.iter().map(|level| match level.get_ref() {
+        DeValue::Array(names) => names.iter().filter_map(name).collect(),
+        _ => name(level).into_iter().collect(),
+    });
+    Some(devices.collect())
 }

@@ -6,19 +6,20 @@ use std::{
 };
 
 use tasuki_core::{
-    config::{AddressExtras, ClusterSettings, FloatingIpConfig},
+    config::{ClusterSettings, FloatingIpConfig},
+    ids::{ResourceName, ServerName},
     registry::Level,
-    types::{NETWORK, ResourceType},
+    types::{NETWORK, ResourceType, SCAN_VIP, VIP},
 };
 use toml::Spanned;
 
 use super::{
     server::bad_address,
-    table::{self, Key},
+    table::{self, FLAG, Key, key, reference},
 };
 use crate::{
     assemble::network_prefix,
-    draft::{FloatingIpDraft, Name},
+    draft::{FloatingIpDraft, FloatingIpParts},
     form::Input,
     net::{max_prefix, parse_address},
     problem::Code,
@@ -36,16 +37,27 @@ const MAX_INTERFACE_NAME_LEN: usize = 15;
 const ROUTED_DEVICE: &str = "lo";
 const ROUTED: &str = "routed";
 
-/// The keys. These depend on each other, so [`read`] and [`write()`] handle them.
+type Row = Key<FloatingIpConfig, FloatingIpParts>;
+
+/// The keys. How each is written depends on the others and on the networks, so [`write()`] does that.
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<FloatingIpConfig>>> = LazyLock::new(|| vec![
-    Key::special("address", Input::Text, "`ADDRESS`, or `ADDRESS%DEVICE` for a specific interface.")
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::new("address", Input::Text, "`ADDRESS`, or `ADDRESS%DEVICE` for a specific interface.", address)
         .required("address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\""),
-    Key::special("device", Input::Text, "The interface, if `address` has none. `bond0:web` also sets an address label.").default("the interface on that subnet"),
-    Key::special(ROUTED, Input::Flag, "A route or a load balancer [delivers it](services/addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`.")
+    Row::new("device", Input::Text, "The interface, if `address` has none. `bond0:web` also sets an address label.", device).default("the interface on that subnet"),
+    Row::stored(ROUTED, Input::Flag, "A route or a load balancer [delivers it](services/addresses.md#routed-addresses), so it may be outside every network. Its prefix is then 32 or 128, and its default interface `lo`.", FLAG.read, |to, routed| to.parts.routed = routed)
         .default("`false`").since(Level::RECIPES),
-    Key::special("prefix", Input::Number, "The prefix length.").default("that of its network"),
-    Key::special("per_server", Input::Pairs, "Per-server overrides of the address or interface: `{ SERVER = \"ADDRESS%DEVICE\" }`."),
+    Row::new("prefix", Input::Number, "The prefix length.", prefix).default("that of its network"),
+    Row::new("per_server", Input::Pairs, "Per-server overrides of the address or interface: `{ SERVER = \"ADDRESS%DEVICE\" }`.", per_server),
+]);
+
+/// The additional keys of `vip` and `scan_vip`. Forms and the manual take them from the attributes of these types.
+#[rustfmt::skip]
+static VIP_KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    key!(FloatingIpConfig.extras.home as "home", reference::<ServerName>()).only_for(&[VIP])
+        .required("home = \"…\": The server whose address it is"),
+    key!(FloatingIpConfig.extras.network as NETWORK, reference::<ResourceName>()).only_for(&[VIP, SCAN_VIP])
+        .required("network = \"…\": The resource of type `network` that it needs"),
 ]);
 
 pub(crate) fn defaults() -> FloatingIpConfig {
@@ -54,58 +66,24 @@ pub(crate) fn defaults() -> FloatingIpConfig {
 }
 
 pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
-    let mut config = defaults();
-    table::read(section, KEYS.iter(), &mut config);
-    let (address, mut device) = match section.string("address") {
-        Some(text) => split(section, &text, &section.label("address")),
-        None => (None, None),
-    };
-    if let Some(other) = section.string("device") {
-        if let Some(device) = &device {
-            section
-                .report(Code::BadValue, &other.span(), format!("{} names two interfaces", section.what))
-                .found(format!("`{device}` and `{}`", other.get_ref()))
-                .expected("one interface")
-                .remedy("remove `device`, or the `%` suffix of the address");
-        }
-        device = validate_device(section, other.get_ref(), &other, &section.label("device")).or(device);
+    let keys = KEYS.iter().chain(VIP_KEYS.iter().filter(|key| key.applies_to(of.name)));
+    let mut draft = table::read(section, keys, defaults());
+    let (device, FloatingIpParts { address, prefix, routed, .. }) =
+        (&mut draft.config.device, &mut draft.parts);
+    if *routed {
+        device.get_or_insert_with(|| ROUTED_DEVICE.to_owned());
+        *prefix = address.as_ref().map(|address| routed_prefix(section, address, prefix.take()));
     }
-    let routed = section.boolean(ROUTED).is_some_and(Spanned::into_inner);
-    let mut prefix = prefix(section, address.as_ref());
-    if routed {
-        device = device.or_else(|| Some(ROUTED_DEVICE.to_owned()));
-        prefix = address.as_ref().map(|address| routed_prefix(section, address, prefix));
+    match (address, prefix, device) {
+        (Some(address), Some(prefix), None) => check_host_prefix(section, address, prefix),
+        (Some(address), _, Some(device)) => check_label(section, device, address),
+        _ => {}
     }
-    if let (Some(address), Some(prefix), None) = (&address, &prefix, &device) {
-        check_host_prefix(section, address, prefix);
-    }
-    if let (Some(device), Some(address)) = (&device, &address) {
-        check_label(section, device, address);
-    }
-    // The additional keys of `vip` and `scan_vip`.
-    let own = |key: &str| {
-        let row = of.attributes.iter().find(|row| row.name == key && of.gives_way())?;
-        section.require(key, &format!("{key} = \"…\": {}", row.doc.trim_end_matches('.')));
-        section.string(key)
-    };
-    let (home, network) = (own("home"), own(NETWORK));
-    let per_server = per_server(section);
-    let devices =
-        per_server.iter().filter_map(|(server, (_, device))| Some((server.clone(), device.clone()?)));
-    FloatingIpDraft {
-        config: FloatingIpConfig { device, ..config },
-        home,
-        network,
-        devices: devices.collect(),
-        prefix,
-        routed,
-        address,
-        per_server: per_server.into_iter().map(|(server, (address, _))| (server, address)).collect(),
-    }
+    draft
 }
 
 pub(crate) fn write(section: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
-    let AddressExtras { home, network, devices } = &floating.extras;
+    let devices = &floating.extras.devices;
     let with_device = |device: &String| format!("{}%{device}", floating.address);
     let routed = floating.is_routed(&settings.networks);
     let address = match &floating.device {
@@ -114,12 +92,7 @@ pub(crate) fn write(section: &mut TomlSection, floating: &FloatingIpConfig, sett
         _ => floating.address.to_string(),
     };
     section.text("address", &address);
-    if let Some(home) = home {
-        section.pair_unless_default("", "home", quoted(home.as_str()));
-    }
-    if let Some(network) = network {
-        section.pair_unless_default("", NETWORK, quoted(network.as_str()));
-    }
+    table::write(section, VIP_KEYS.iter(), floating, None);
     if let Some(device) = floating.device.as_ref().filter(|_| section.presets.contains_key("device")) {
         section.pair_unless_default("", "device", quoted(device));
     }
@@ -138,28 +111,45 @@ pub(crate) fn write(section: &mut TomlSection, floating: &FloatingIpConfig, sett
         });
         section.table("per_server", entries);
     }
-    table::write(section, KEYS.iter(), floating, Some(&defaults()));
 }
 
 /// An address and an interface, each if valid.
 type Parts = (Option<Spanned<IpAddr>>, Option<String>);
 
-/// The per-server overrides.
-fn per_server(section: &Section<'_>) -> Vec<(Name, Parts)> {
-    let Some(table) = section.table("per_server", "a table { SERVER = \"ADDRESS\", … }") else {
-        return Vec::new();
-    };
-    let entries = table.entries().map(|(server, value)| {
-        let label = format!("`{}` in {}", server.get_ref(), table.what);
+pub(super) fn address(section: &Section<'_>, key: &str, to: &mut FloatingIpDraft) -> Option<()> {
+    (to.parts.address, to.config.device) = split(section, &section.string(key)?, &section.label(key));
+    to.config.address = *to.parts.address.as_ref()?.get_ref();
+    Some(())
+}
+
+fn device(section: &Section<'_>, key: &str, to: &mut FloatingIpDraft) -> Option<()> {
+    let device = section.string(key)?;
+    if let Some(suffix) = &to.config.device {
+        section
+            .report(Code::BadValue, &device.span(), format!("{} names two interfaces", section.what))
+            .found(format!("`{suffix}` and `{}`", device.get_ref()))
+            .expected("one interface")
+            .remedy("remove `device`, or the `%` suffix of the address");
+    }
+    to.config.device = Some(validate_device(section, device.get_ref(), &device, &section.label(key))?);
+    Some(())
+}
+
+fn per_server(section: &Section<'_>, key: &str, to: &mut FloatingIpDraft) -> Option<()> {
+    let table = section.table(key, "a table { SERVER = \"ADDRESS\", … }")?;
+    for (server, value) in table.entries() {
+        let label = table.entry_label(&server);
         let expected = "an address in quotes, such as \"10.1.0.85\" or \"fd00::85\"";
         let text = table.as_string(value, &label, expected);
-        (server, text.map_or((None, None), |text| split(&table, &text, &label)))
-    });
-    entries.collect()
+        let (address, device) = text.map_or((None, None), |text| split(&table, &text, &label));
+        to.config.extras.devices.extend(device.map(|device| (server.get_ref().as_str().into(), device)));
+        to.parts.per_server.push((server, address));
+    }
+    Some(())
 }
 
 /// `ADDRESS` or `ADDRESS%DEVICE`.
-pub(crate) fn split(section: &Section<'_>, text: &Spanned<String>, label: &str) -> Parts {
+fn split(section: &Section<'_>, text: &Spanned<String>, label: &str) -> Parts {
     let (address, device) = match text.get_ref().split_once('%') {
         Some((address, device)) => (address, Some(device)),
         None => (text.get_ref().as_str(), None),
@@ -228,11 +218,11 @@ fn check_host_prefix(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &
         .remedy("remove `prefix` to use that of its network, or set the interface: device = \"…\"");
 }
 
-fn prefix(section: &Section<'_>, address: Option<&Spanned<IpAddr>>) -> Option<Spanned<u8>> {
-    let most = address.map_or(128, |address| max_prefix(*address.get_ref()));
-    let prefix = section.integer("prefix", 1..=u32::from(most))?;
-    let number = u8::try_from(*prefix.get_ref()).ok()?;
-    Some(Spanned::new(prefix.span(), number))
+fn prefix(section: &Section<'_>, key: &str, to: &mut FloatingIpDraft) -> Option<()> {
+    let most = to.parts.address.as_ref().map_or(128, |address| max_prefix(*address.get_ref()));
+    let prefix = section.integer(key, 1..=u32::from(most))?;
+    to.parts.prefix = Some(Spanned::new(prefix.span(), u8::try_from(*prefix.get_ref()).ok()?));
+    Some(())
 }
 
 /// A shorter prefix would make the server answer for, or route to itself, the address's neighbours.

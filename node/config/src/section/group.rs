@@ -3,20 +3,27 @@
 use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::{Automatic, Exclusive, GroupConfig, Placement, QuorumLoss, Startup, rules},
-    internal::added_keys::GroupKeys,
+    config::{Automatic, Exclusive, GroupConfig, Placement, QuorumLoss, Startup},
+    ids::ServerName,
     membership::lease::takeover::MAX_DELAY,
     registry::Level,
 };
-use toml::Spanned;
 
-use super::table::{self, Codec, FLAG, Key, TEXT, TIME, choice, key, number, text, texts};
+pub(crate) use tasuki_core::internal::added_keys::GroupKeys;
+
+use super::table::{
+    self, Codec, EXPECTED_SERVERS, FLAG, Key, POOLS, TEXT, TIME, choice, key, number, string_items, text,
+};
 use crate::{
-    draft::GroupDraft,
+    draft::{GroupDraft, GroupParts, typed_names},
     form::{Input, SectionKind},
     problem::Code,
     reader::Section,
-    section::{dependencies, resource, types::Types},
+    section::{
+        dependencies, resource,
+        rules::{CONDITIONS, MONITORS},
+        types::Types,
+    },
     units::format_duration,
 };
 
@@ -41,46 +48,46 @@ pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 4] = [
 
 pub(crate) const MAX_LOAD: u32 = 1_000_000;
 
-pub(crate) const EXPECTED_POOLS: &str = "a list of pool names, such as [\"online\"]";
-
-type Row = Key<GroupConfig>;
+type Row = Key<GroupConfig, GroupParts>;
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("name", Input::Text, "The group's name.").required("name = \"…\""),
+    Row::name("The group's name.").required("name = \"…\""),
     key!(GroupConfig.comment, TEXT, "Free text.").front(),
-    Row::special("servers", Input::Names(Vec::new()), "The servers that may run the group, its home server first.")
-        .required("servers = [\"…\", …]: the servers that may run it, its home server first").offers(&[SectionKind::Server])
-        .with_writer(|group| texts(&group.servers)),
+    key!(GroupConfig.servers, SERVERS, "The servers that may run the group, its home server first.")
+        .required("servers = [\"…\", …]: the servers that may run it, its home server first").offers(&[SectionKind::Server]),
     key!(GroupConfig.startup, choice!(STARTUP), "When the cluster starts, `auto` starts the group, `restore` restores its previous desired state, and `manual` waits for an operator.").front().always_written(),
     key!(GroupConfig.failover, choice!(AUTOMATIC), "Whether the group moves to another server after a failure: `auto` or `manual`.").front().always_written(),
     key!(GroupConfig.failback, choice!(AUTOMATIC), "Whether the group returns to its home server: `auto` or `manual`.").front().always_written(),
     key!(GroupConfig.exclusive, choice!(EXCLUSIVE), "Anti-affinity with other exclusive groups: `no`, `normal` (shares a server only if there is no other choice) or `complete` (never shares)."),
     key!(GroupConfig.placement, choice!(PLACEMENT), "`ordered`: the first available server; `balanced`: the least loaded server."),
-    Row::special("server_pools", Input::Several(Vec::new()), "Restricts the group to servers in these pools.")
-        .default("any").offers(&[SectionKind::Pool]).with_writer(|group| texts(&group.pools)),
-    Row::special("require_attributes", Input::Text, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
-        .since(Level::MAINTENANCE).with_writer(|group| text(rules::format(&group.rules.require))),
-    Row::special("prefer_attributes", Input::Text, "Conditions that make a server the better choice at a start, the most important first.")
-        .since(Level::MAINTENANCE).with_writer(|group| text(rules::format(&group.rules.prefer))),
-    Row::special("prefer_healthy", Input::Names(Vec::new()), "Monitors that the group [follows](services/placement.md#follow-a-healthy-service), the most important first: it leaves a server where one fails for a server where it passes, and keeps running if there is none.")
-        .since(Level::RECIPES).offers(&[SectionKind::Monitor]).with_writer(|group| texts(&group.rules.healthy)),
+    key!(GroupConfig.pools as "server_pools", POOLS, "Restricts the group to servers in these pools.")
+        .default("any").offers(&[SectionKind::Pool]),
+    key!(GroupConfig.rules.require as "require_attributes", CONDITIONS, "Conditions on [server attributes](services/placement.md#server-attributes-and-rules) that its server must meet, such as `pingd > 0, site != dr`.")
+        .since(Level::MAINTENANCE),
+    key!(GroupConfig.rules.prefer as "prefer_attributes", CONDITIONS, "Conditions that make a server the better choice at a start, the most important first.")
+        .since(Level::MAINTENANCE),
+    key!(GroupConfig.rules.healthy as "prefer_healthy", MONITORS, "Monitors that the group [follows](services/placement.md#follow-a-healthy-service), the most important first: it leaves a server where one fails for a server where it passes, and keeps running if there is none.")
+        .since(Level::RECIPES).offers(&[SectionKind::Monitor]),
     key!(GroupConfig.load, number::<0, MAX_LOAD>(), "The group's weight in load balancing."),
     key!(GroupConfig.enabled, FLAG, "If `false`, the group is never started."),
     key!(GroupConfig.on_quorum_loss, choice!(QUORUM_LOSS), "The action when the server loses its lease. `isolate` freezes or stops each resource as its type requires, and resumes the group unless another server has taken over; a group with one permitted server and no disk, promoted role or stop dependency keeps running. `stop` kills the resources; `freeze` suspends them all, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are removed, unless the whole group keeps running. Below feature level 12, `isolate` acts as `stop`."),
     key!(GroupConfig.failover_delay, DELAY, "How long the group waits for a server whose lease has expired before it fails over, from `0s` to `10m`. There is no delay after a reboot, a clean stop or a confirmed fence. If unset, it is `3s` for an `isolate` or `freeze` group with a disk, a promoted role or only one server, and `0s` otherwise.").since(Level::ISOLATION),
-    Row::special("start_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).")
+    Row::stored("start_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).", dependencies::start, |to, start| to.parts.start = start)
         .with_writer(|group| text(dependency_lines(group).0)),
-    Row::special("stop_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).")
+    Row::stored("stop_dependencies", Input::Any, "Dependencies on resources outside the group; see [dependencies](#start_dependencies-and-stop_dependencies).", dependencies::stop, |to, stop| to.parts.stop = stop)
         .with_writer(|group| text(dependency_lines(group).1)),
-    Row::special("resource", Input::Any, "The group's members, as `[[group.resource]]` sections.")
+    // By `read`, which has the resource types.
+    Row::read_elsewhere("resource", Input::Any, "The group's members, as `[[group.resource]]` sections.")
         .required("a section [[group.resource]] after this [[group]]"),
 ]);
 
 /// The keys that [`GroupConfig`] has no field for. They follow the others.
 pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(Vec::new);
 
+const SERVERS: Codec<Vec<ServerName>> =
+    Codec { input: Input::Names(Vec::new()), read: servers, write: |servers| string_items(servers) };
 const DELAY: Codec<Duration> = Codec { input: Input::Time, read: failover_delay, write: TIME.write };
 
 pub(crate) fn defaults() -> GroupConfig {
@@ -93,27 +100,12 @@ fn dependency_lines(group: &GroupConfig) -> (String, String) {
 }
 
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
-    let mut config = defaults();
-    table::read(&section, KEYS.iter(), &mut config);
-    let mut added = GroupKeys::default();
-    table::read(&section, ADDED_KEYS.iter(), &mut added);
-    let mut draft = GroupDraft {
-        config,
-        added,
-        quorum_loss_span: section.value_span("on_quorum_loss"),
-        name: section.string("name"),
-        servers: servers(&section),
-        pools: section.names("server_pools", EXPECTED_POOLS).unwrap_or_default(),
-        rules: super::rules::read_of_group(&section),
-        start: dependencies::start(&section),
-        stop: dependencies::stop(&section),
-        resources: section
-            .tables("resource", "[[group.resource]]")
-            .into_iter()
-            .map(|member| resource::read(member, types))
-            .collect(),
-    };
-    dependencies::add_implicit(&mut draft.start, &mut draft.stop, &draft.resources);
+    let mut draft = table::read(&section, KEYS.iter(), defaults());
+    let GroupParts { added, start, stop, resources } = &mut draft.parts;
+    *added = table::read(&section, ADDED_KEYS.iter(), GroupKeys::default()).config;
+    let members = section.tables("resource", "[[group.resource]]");
+    resources.extend(members.into_iter().map(|member| resource::read(member, types)));
+    dependencies::add_implicit(start, stop, &*resources);
     section.finish();
     draft
 }
@@ -132,18 +124,15 @@ fn failover_delay(section: &Section<'_>, key: &str) -> Option<Duration> {
     None
 }
 
-fn servers(section: &Section<'_>) -> Vec<Spanned<String>> {
-    let Some(servers) = section.list("servers", "a list of server names, such as [\"kiki\", \"lala\"]")
-    else {
-        return Vec::new();
-    };
+fn servers(section: &Section<'_>, key: &str) -> Option<Vec<ServerName>> {
+    let servers = section.list(key, EXPECTED_SERVERS)?;
     if servers.is_empty() {
         let message = format!("{} cannot run anywhere: its list of servers is empty", section.what);
         section
-            .report(Code::Missing, &section.key_span("servers"), message)
+            .report(Code::Missing, &section.key_span(key), message)
             .found("an empty list")
             .expected("at least one server name, the group's home server first")
             .remedy("list the servers that may run it");
     }
-    servers
+    Some(typed_names(&servers))
 }

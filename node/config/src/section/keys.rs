@@ -8,7 +8,10 @@ use std::{
 use tasuki_core::types;
 use toml::Spanned;
 
-use crate::{draft::Name, problem::Code, reader::Section, section::resource_type::within_bounds};
+use super::table::{Codec, TIME};
+use crate::{
+    draft::Name, form::Input, problem::Code, reader::Section, section::resource_type::within_bounds,
+};
 
 /// Resource keys that are not attributes of a type, and whose names user types may not take.
 const RESERVED_KEYS: [&str; 4] = ["on_start_failure", "depends_on", "read_only", "only_configures"];
@@ -18,18 +21,20 @@ pub(crate) fn is_extra(key: &str) -> bool {
 }
 
 /// A duration within the bounds that its built-in attribute has.
-pub(crate) fn time(section: &Section<'_>, key: &str) -> Option<Spanned<Duration>> {
+pub(crate) const BOUNDED_TIME: Codec<Duration> = Codec { input: Input::Time, read: time, write: TIME.write };
+
+pub(crate) fn time(section: &Section<'_>, key: &str) -> Option<Duration> {
     let range = types::attribute(key).and_then(|(_, attribute)| attribute.range);
     let may_be_zero = range.is_some_and(|(least, _)| least == 0);
     let span = if may_be_zero { section.duration(key) } else { section.positive_duration(key) }?;
-    within_bounds(section, key, &span, range).then_some(span)
+    within_bounds(section, key, &span, range).then_some(span.into_inner())
 }
 
 /// An absolute path: relative ones would mean something else for each process.
-pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>> {
+pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<PathBuf> {
     let text = section.string(key)?;
     if text.get_ref().starts_with('/') && text.get_ref().len() > 1 && !text.get_ref().contains('\0') {
-        return Some(Spanned::new(text.span(), PathBuf::from(text.into_inner())));
+        return Some(text.into_inner().into());
     }
     section
         .report_value(Code::BadValue, key, "is not an absolute path")
@@ -40,24 +45,24 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
 }
 
 /// A mount point that hides no system directory.
-pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
-    let mount_point = path(section, "mount")?;
+pub(crate) fn mount(section: &Section<'_>, key: &str) -> Option<PathBuf> {
+    let mount_point = path(section, key)?;
     let system = ["/dev", "/proc", "/sys", "/run", "/usr", "/etc", "/boot", "/bin", "/sbin", "/lib"];
-    if !system.iter().any(|taken| mount_point.get_ref().as_path() == Path::new(taken)) {
+    if !system.iter().any(|taken| mount_point.as_path() == Path::new(taken)) {
         return Some(mount_point);
     }
     section
-        .report_value(Code::BadValue, "mount", "would hide a system directory")
-        .found(format!("`{}`", mount_point.get_ref().display()))
+        .report_value(Code::BadValue, key, "would hide a system directory")
+        .found(format!("`{}`", mount_point.display()))
         .expected("a dedicated mount point")
         .remedy("use a dedicated directory, such as \"/srv\"");
     None
 }
 
 /// Options of a mount, one word each.
-pub(crate) fn mount_options(section: &Section<'_>) -> Vec<String> {
+pub(crate) fn mount_options(section: &Section<'_>, key: &str) -> Vec<String> {
     let expected = "a list of mount options, such as [\"noatime\"]";
-    let options = section.names("mount_options", expected).unwrap_or_default();
+    let options = section.names(key, expected).unwrap_or_default();
     let bad =
         |option: &&Name| option.get_ref().contains([' ', ',', '\0', '\n']) || option.get_ref().is_empty();
     if let Some(option) = options.iter().find(bad) {

@@ -9,22 +9,32 @@ use tasuki_core::{
 };
 
 use super::table::{self, Key, PORT, key, text};
-use crate::{check::mirrors::WEB_PORT, draft::Draft, form::Input, problem::Code, reader::Section};
+use crate::{
+    check::mirrors::WEB_PORT,
+    draft::{Draft, SectionDraft},
+    form::Input,
+    problem::Code,
+    reader::Section,
+};
+
+/// The draft starts with the names of the networks.
+type Row = Key<MetricsConfig, Vec<String>>;
 
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<MetricsConfig>>> = LazyLock::new(|| vec![
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
     key!(MetricsConfig.port, PORT, "The TCP port.").default("29005"),
-    Key::<MetricsConfig>::special("network", Input::Text, "Listen only on the server's address in this network.")
+    Row::new("network", Input::Text, "Listen only on the server's address in this network.", network)
         .default("all networks").with_writer(|metrics| text(metrics.network.as_ref()?)),
 ]);
 pub(crate) const DEFAULTS: MetricsConfig = MetricsConfig { port: METRICS_PORT, network: None };
 
 pub(crate) fn read(mut section: Section<'_>, draft: &Draft) -> MetricsConfig {
     section.what = "[metrics]".to_owned();
-    let mut config = DEFAULTS;
-    table::read(&section, KEYS.iter(), &mut config);
-    let port = config.port;
-    let is_api = draft.cluster.as_ref().is_some_and(|cluster| cluster.settings.port == port);
+    let networks = draft.networks.iter().filter_map(|network| Some(network.name.as_ref()?.get_ref().clone()));
+    let mut metrics = SectionDraft::new(section.span.clone(), DEFAULTS, networks.collect());
+    table::read_into(&section, KEYS.iter(), &mut metrics);
+    let port = metrics.config.port;
+    let is_api = draft.cluster.as_ref().is_some_and(|cluster| cluster.config.port == port);
     if is_api || port == WEB_PORT {
         let user = if is_api { "the cluster API" } else { "the web manager" };
         section
@@ -32,9 +42,16 @@ pub(crate) fn read(mut section: Section<'_>, draft: &Draft) -> MetricsConfig {
             .expected("a port that nothing else uses")
             .remedy("set another `port` in [metrics]");
     }
-    let names = draft.networks.iter().filter_map(|network| Some(network.name.as_ref()?.get_ref().as_str()));
-    let networks: Vec<(&str, &str)> = names.map(|name| (name, name)).collect();
-    let network = section.choice("network", &networks).map(|name| NetworkName::new(name.into_inner()));
     section.finish();
-    MetricsConfig { network, ..config }
+    metrics.config
+}
+
+fn network(
+    section: &Section<'_>,
+    key: &str,
+    to: &mut SectionDraft<MetricsConfig, Vec<String>>,
+) -> Option<()> {
+    let networks: Vec<_> = to.parts.iter().map(|name| (name.as_str(), name.as_str())).collect();
+    to.config.network = Some(NetworkName::new(section.choice(key, &networks)?.into_inner()));
+    Some(())
 }

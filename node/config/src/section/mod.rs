@@ -84,12 +84,11 @@ pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>, stored: Optio
     draft.telemetry.metrics =
         file.table("metrics", "one section [metrics]").map(|section| metrics::read(section, &draft));
     draft.telemetry.traces = file.table("traces", "one section [traces]").and_then(traces::read);
-    let short = draft.cluster.as_mut().and_then(|cluster| cluster.witness.take());
+    let short = draft.cluster.as_mut().and_then(|cluster| cluster.parts.witness.take());
     draft.witnesses.extend(short);
-    if let Some(web) = file.table("web", "one section [web]").and_then(web::read) {
-        let servers = draft.servers_by_number();
-        draft.groups.push(web.group(servers));
-    }
+    let web = file.table("web", "one section [web]");
+    let web = web.and_then(|section| web::read(section, draft.servers_by_number()));
+    draft.groups.extend(web);
     file.finish();
     draft
 }

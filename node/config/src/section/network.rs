@@ -1,12 +1,15 @@
 //! `[[network]]`: a subnet that the servers share.
 
-use std::{net::IpAddr, sync::LazyLock};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::LazyLock,
+};
 
 use tasuki_core::config::{Network, NetworkUse};
 
 use super::table::{self, Key, text, text_or_list};
 use crate::{
-    draft::{Name, NetworkDraft},
+    draft::NetworkDraft,
     form::{Input, choices::keywords},
     net::{Subnet, parse_subnet},
     problem::Code,
@@ -25,63 +28,45 @@ type Row = Key<Network>;
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("name", Input::Text, "The name by which servers refer to the network in `addresses`.")
+    Row::name("The name by which servers refer to the network in `addresses`.")
         .required("name = \"public\""),
-    Row::special("subnet", Input::Text, "The address and prefix length: `\"10.1.0.0/24\"`.")
+    Row::stored("subnet", Input::Text, "The address and prefix length: `\"10.1.0.0/24\"`.", subnet, |to, subnet| (to.config.subnet, to.config.prefix) = (subnet.address, subnet.prefix))
         .required("subnet = \"10.1.0.0/24\"")
         .with_writer(|network| text(format!("{}/{}", network.subnet, network.prefix))),
-    Row::special("use", Input::Several(keywords(&USES)), "One or a list of `public` (clients and floating addresses), `interconnect` (traffic between servers) and `mirror` (replication).")
+    Row::stored("use", Input::Several(keywords(&USES)), "One or a list of `public` (clients and floating addresses), `interconnect` (traffic between servers) and `mirror` (replication).", uses, |to, uses| to.config.uses = uses)
         .required("use = \"public\" or use = \"interconnect\"")
         .with_writer(|network| text_or_list(&network.uses.iter().map(|one| keyword_for(&USES, *one)).collect::<Vec<_>>())),
 ]);
 
 pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
-    table::declare(&section, &KEYS);
-    let draft = NetworkDraft {
-        name: section.string("name"),
-        span: section.span.clone(),
-        subnet: section.string("subnet").and_then(|text| {
-            let error = match parse_subnet(text.get_ref()) {
-                Ok(subnet) => {
-                    reject_link_local(&section, subnet, &text);
-                    return Some(subnet);
-                }
-                Err(error) => error,
-            };
-            let message = format!("{} is not a valid subnet", section.label("subnet"));
-            section
-                .report(Code::BadAddress, &text.span(), message)
-                .found(format!("`{}`", text.get_ref()))
-                .expected("a subnet such as \"10.1.0.0/24\" or \"fd00:1::/64\"")
-                .remedy(error);
-            None
-        }),
-        uses: uses(&section),
+    let unset = Network { subnet: Ipv4Addr::UNSPECIFIED.into(), prefix: 0, uses: Vec::new() };
+    table::read_all(section, &KEYS, unset)
+}
+
+fn subnet(section: &Section<'_>, key: &str) -> Option<Subnet> {
+    let text = section.string(key)?;
+    let report = |remedy: &String| {
+        section
+            .report_value(Code::BadAddress, key, "is not a valid subnet")
+            .found(format!("`{}`", text.get_ref()))
+            .expected("a subnet such as \"10.1.0.0/24\" or \"fd00:1::/64\"")
+            .remedy(remedy);
     };
-    section.finish();
-    draft
-}
-
-/// A link-local address needs an interface, which no key here can name.
-fn reject_link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
-    let IpAddr::V6(address) = subnet.address else { return };
-    if !address.is_unicast_link_local() {
-        return;
+    let subnet = parse_subnet(text.get_ref()).inspect_err(report).ok()?;
+    // A link-local address needs an interface, which no key here can name.
+    if matches!(subnet.address, IpAddr::V6(address) if address.is_unicast_link_local()) {
+        section
+            .report_value(Code::LinkLocal, key, "is link-local: servers cannot reach each other on it")
+            .found(format!("`{subnet}`, which exists on every interface"))
+            .expected("a subnet specific to this network")
+            .remedy("give the servers addresses in a private subnet, such as \"fd00:1::/64\", and use that");
     }
-    section
-        .report(
-            Code::LinkLocal,
-            &text.span(),
-            format!("{} is link-local: servers cannot reach each other on it", section.label("subnet")),
-        )
-        .found(format!("`{subnet}`, which exists on every interface"))
-        .expected("a subnet specific to this network")
-        .remedy("give the servers addresses in a private subnet, such as \"fd00:1::/64\", and use that");
+    Some(subnet)
 }
 
-fn uses(section: &Section<'_>) -> Vec<NetworkUse> {
-    let mut uses = section.choices("use", &USES).unwrap_or_default();
+fn uses(section: &Section<'_>, key: &str) -> Option<Vec<NetworkUse>> {
+    let mut uses = section.choices(key, &USES)?;
     uses.sort_unstable();
     uses.dedup();
-    uses
+    Some(uses)
 }

@@ -16,17 +16,19 @@ use tasuki_core::{
 
 use self::values::{is_url, refuse, validated};
 use super::table::{self, Codec, Key, TEXT, TIME, key};
-use crate::{form::Input, reader::Section, write::TomlSection};
+use crate::{draft::SectionDraft, form::Input, reader::Section, write::TomlSection};
 
 const MAX_RECEIVERS: usize = 16;
 
+type Row = Key<Notify>;
+
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<Notify>>> = LazyLock::new(|| vec![
-    Key::special("mail", Input::Any, "The receiver `[notify.mail]`.").since(Level::SHARED),
-    Key::special("webhook", Input::Any, "The receiver `[notify.webhook]`.").since(Level::SHARED),
-    Key::special("programs", Input::Any, "The receiver `[notify.programs]`.").since(Level::SHARED),
-    Key::special("receiver", Input::Any, "Up to 16 further receivers, each a `[[notify.receiver]]`.").since(Level::INCIDENTS),
-    Key::special("ping", Input::Any, "`[notify.ping]`: a periodic request to a dead man's switch.").since(Level::INCIDENTS),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::stored("mail", Input::Any, "The receiver `[notify.mail]`.", |section, key| mail::read(part(section, key)?), |to, mail| to.config.mail = Some(mail)).since(Level::SHARED),
+    Row::stored("webhook", Input::Any, "The receiver `[notify.webhook]`.", |section, key| http::read(part(section, key)?, HttpFormat::Webhook), store_webhook).since(Level::SHARED),
+    Row::stored("programs", Input::Any, "The receiver `[notify.programs]`.", |section, key| programs::read(part(section, key)?), |to, programs| to.config.programs = Some(programs)).since(Level::SHARED),
+    Row::new("receiver", Input::Any, "Up to 16 further receivers, each a `[[notify.receiver]]`.", receivers).since(Level::INCIDENTS),
+    Row::stored("ping", Input::Any, "`[notify.ping]`: a periodic request to a dead man's switch.", |section, key| http::read_ping(part(section, key)?), |to, ping| to.config.ping = Some(ping)).since(Level::INCIDENTS),
     key!(Notify.remind, TIME, "The interval of reminders about an open incident, at least `1m`; `0s` turns them off.").default("`4h`").since(Level::INCIDENTS),
     key!(Notify.web_url, WEB_URL, "The web manager's URL, for links.").default("the address in `[web]`; without one, messages name a command").since(Level::INCIDENTS),
 ]);
@@ -35,54 +37,45 @@ const WEB_URL: Codec<String> = Codec { input: Input::Text, read: web_url, write:
 
 pub(crate) fn read(mut section: Section<'_>) -> Notify {
     section.what = "[notify]".to_owned();
-    let part = |key: &str| {
-        let mut part = section.table(key, &format!("a section [notify.{key}]"))?;
-        part.what = format!("[notify.{key}]");
-        Some(part)
-    };
-    let mut notify = Notify::default();
-    table::read(&section, KEYS.iter(), &mut notify);
-    notify.mail = part("mail").and_then(mail::read);
-    if let Some(webhook) = part("webhook").and_then(|section| http::read(section, HttpFormat::Webhook)) {
-        // Only the keys that are older than feature level 15 fit the section's own form in the registry.
-        match webhook {
-            HttpReceiver {
-                endpoint: HttpEndpoint { url, url_file, ca, proxy: None, headers_file: None },
-                template: None,
-                wanted,
-                ..
-            } => notify.webhook = Some(WebhookNotice { url, url_file, ca, wanted }),
-            webhook => {
-                notify.receivers.insert(NotifyChannel::Webhook.word().to_owned(), Receiver::Http(webhook));
-            }
-        }
-    }
-    notify.programs = part("programs").and_then(programs::read);
-    for one in section.tables("receiver", "[[notify.receiver]]") {
-        let named = receiver::read(one, &notify);
-        notify.receivers.extend(named);
-    }
-    if notify.receivers.len() > MAX_RECEIVERS {
-        refuse(
-            &section,
-            "receiver",
-            "has too many sections",
-            &format!("at most {MAX_RECEIVERS}"),
-            "remove some",
-        );
-    }
-    notify.ping = part("ping").and_then(http::read_ping);
+    let notify = table::read(&section, KEYS.iter(), Notify::default()).config;
     if notify.remind.is_some_and(|remind| !remind.is_zero() && remind < Duration::from_secs(60)) {
-        refuse(
-            &section,
-            "remind",
-            "is too short",
-            "at least \"1m\"",
-            "raise it, or write \"0s\" for no reminders",
-        );
+        let remedy = "raise it, or write \"0s\" for no reminders";
+        refuse(&section, "remind", "is too short", "at least \"1m\"", remedy);
     }
     section.finish();
     notify
+}
+
+fn part<'a>(section: &Section<'a>, key: &str) -> Option<Section<'a>> {
+    let mut part = section.table(key, &format!("a section [notify.{key}]"))?;
+    part.what = format!("[notify.{key}]");
+    Some(part)
+}
+
+/// Only the keys that are older than feature level 15 fit the section's own form in the registry.
+fn store_webhook(to: &mut SectionDraft<Notify>, webhook: HttpReceiver) {
+    match webhook {
+        HttpReceiver {
+            endpoint: HttpEndpoint { url, url_file, ca, proxy: None, headers_file: None },
+            template: None,
+            wanted,
+            ..
+        } => to.config.webhook = Some(WebhookNotice { url, url_file, ca, wanted }),
+        webhook => {
+            to.config.receivers.insert(NotifyChannel::Webhook.word().to_owned(), Receiver::Http(webhook));
+        }
+    }
+}
+
+fn receivers(section: &Section<'_>, key: &str, to: &mut SectionDraft<Notify>) -> Option<()> {
+    for one in section.tables(key, "[[notify.receiver]]") {
+        let named = receiver::read(one, &to.config);
+        to.config.receivers.extend(named);
+    }
+    if to.config.receivers.len() > MAX_RECEIVERS {
+        refuse(section, key, "has too many sections", &format!("at most {MAX_RECEIVERS}"), "remove some");
+    }
+    Some(())
 }
 
 pub(crate) fn write(notify: &Notify) -> Vec<TomlSection> {

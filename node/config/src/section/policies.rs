@@ -11,20 +11,21 @@
 //! - A resource that does not stop could run twice.
 //! - A stray is only reported, because a check that tests a virtual IP succeeds on every server.
 
-use std::{sync::LazyLock, time::Duration};
+use std::sync::LazyLock;
 
 use tasuki_core::{
     config::{FinalAction, OnStray, ResourceConfig, ResourceKind, StartFailurePolicy, StopFailurePolicy},
     registry::Level,
     types::RESTART_ATTEMPTS,
 };
-use toml::Spanned;
 
 use super::{
     exec, keys,
-    table::{self, Codec, Key, TIME, choice, key, number},
+    resource::Row,
+    table::{self, Codec, Key, choice, key, number},
 };
 use crate::{
+    draft::ResourceDraft,
     form::Input,
     problem::Code,
     reader::Section,
@@ -52,13 +53,13 @@ const DEFAULT_RETRIES: &str = "2; 5 for a floating address";
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<ResourceConfig>>> = LazyLock::new(|| vec![
-    Key::special("restart_attempts", Input::Number, "The same as `on_start_failure.retries`.").default(DEFAULT_RETRIES),
-    Key::special("on_start_failure", Input::Any, ""),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::stored("restart_attempts", Input::Number, "The same as `on_start_failure.retries`.", number::<0, MAX_RETRIES>().read, |to, retries| to.config.on_start_failure.retries = retries).default(DEFAULT_RETRIES),
+    Row::new("on_start_failure", Input::Any, "", start_failure),
     key!(ResourceConfig.on_stop_failure, STOP_FAILURE),
-    key!(ResourceConfig.uptime_threshold, BOUNDED_TIME, "The time online after which the failure counters are reset."),
+    key!(ResourceConfig.uptime_threshold, keys::BOUNDED_TIME, "The time online after which the failure counters are reset."),
     key!(ResourceConfig.failure_threshold, number::<0, MAX_FAILURE_THRESHOLD>(), "The number of failures within `failure_interval` after which the resource stays stopped; at most 20, 0 for no limit."),
-    key!(ResourceConfig.failure_interval, BOUNDED_TIME, "The window for `failure_threshold`; `0s` disables counting."),
+    key!(ResourceConfig.failure_interval, keys::BOUNDED_TIME, "The window for `failure_threshold`; `0s` disables counting."),
     key!(ResourceConfig.on_stray, choice!(ON_STRAY), "The response to an instance on a server that does not own it: `report`, `stop`, or `ignore`, which does not probe.").default("it is reported").since(Level::MAINTENANCE),
 ]);
 
@@ -77,11 +78,6 @@ pub(crate) static STOP_KEYS: LazyLock<Vec<Key<StopFailurePolicy>>> = LazyLock::n
     key!(StopFailurePolicy.last as "final", choice!(FINAL_ACTIONS), "The final action if the resource does not stop."),
 ]);
 
-const BOUNDED_TIME: Codec<Duration> = Codec {
-    input: Input::Time,
-    read: |section, toml_key| keys::time(section, toml_key).map(Spanned::into_inner),
-    write: TIME.write,
-};
 const STOP_FAILURE: Codec<StopFailurePolicy> = Codec {
     input: Input::Any,
     read: stop_failure,
@@ -100,11 +96,6 @@ pub(crate) fn defaults(is_address: bool) -> ResourceConfig {
         on_stop_failure: DEFAULT_STOP_FAILURE,
         ..ResourceConfig::of(ResourceKind::Exec(exec::defaults()))
     }
-}
-
-pub(crate) fn read(section: &Section<'_>, config: &mut ResourceConfig) {
-    start_failure(section, &mut config.on_start_failure);
-    table::read(section, KEYS.iter(), config);
 }
 
 /// The retries of a standalone resource are written as `restart_attempts`.
@@ -127,37 +118,23 @@ pub(crate) fn write(section: &mut TomlSection, resource: &ResourceConfig, is_sta
     table::write(section, KEYS.iter(), resource, Some(&defaults));
 }
 
-/// `final` of a table.
-pub(crate) fn final_action(table: &Section<'_>, default: FinalAction) -> FinalAction {
-    table.choice("final", &FINAL_ACTIONS).map_or(default, Spanned::into_inner)
-}
-
-fn start_failure(section: &Section<'_>, policy: &mut StartFailurePolicy) {
-    let attempts = section.integer("restart_attempts", 0..=MAX_RETRIES);
-    if let Some(attempts) = &attempts {
-        policy.retries = *attempts.get_ref();
-    }
-    let example = "a table { retries = 2, failovers = 1, final = \"none\" }";
-    let Some(table) = section.table("on_start_failure", example) else { return };
-    let given = table::read(&table, START_KEYS.iter(), policy);
-    if let Some(attempts) = attempts
-        && given.contains(&"retries")
-        && section.has_key("restart_attempts")
-    {
+fn start_failure(section: &Section<'_>, key: &str, to: &mut ResourceDraft) -> Option<()> {
+    let table = section.table(key, "a table { retries = 2, failovers = 1, final = \"none\" }")?;
+    let attempts = to.config.on_start_failure.retries;
+    let policy = table::read_all(table, &START_KEYS, to.config.on_start_failure);
+    if policy.has("retries") && to.has("restart_attempts") && section.has_key("restart_attempts") {
         let message = format!("{} sets the number of start retries twice", section.what);
         section
-            .report(Code::BadValue, &attempts.span(), message)
-            .found(format!("restart_attempts = {}, retries = {}", attempts.get_ref(), policy.retries))
+            .report(Code::BadValue, &to.value_span("restart_attempts"), message)
+            .found(format!("restart_attempts = {attempts}, retries = {}", policy.config.retries))
             .expected("one of the two: they are equivalent")
             .remedy("remove one of them");
     }
-    table.finish();
+    to.config.on_start_failure = policy.config;
+    Some(())
 }
 
 fn stop_failure(section: &Section<'_>, key: &str) -> Option<StopFailurePolicy> {
     let table = section.table(key, "a table { retries = 0, final = \"stop\" }")?;
-    let mut policy = DEFAULT_STOP_FAILURE;
-    table::read(&table, STOP_KEYS.iter(), &mut policy);
-    table.finish();
-    Some(policy)
+    Some(table::read_all(table, &STOP_KEYS, DEFAULT_STOP_FAILURE).config)
 }

@@ -7,12 +7,8 @@ use std::sync::LazyLock;
 
 use tasuki_core::config::PoolConfig;
 
-use super::table::{self, Key, TEXT, key, number, plain, texts};
-use crate::{
-    draft::PoolDraft,
-    form::{Input, SectionKind},
-    reader::Section,
-};
+use super::table::{self, Key, SERVERS, TEXT, key, number};
+use crate::{draft::PoolDraft, form::SectionKind, reader::Section};
 
 pub(crate) const MAX_IMPORTANCE: u32 = 1000;
 /// More servers than any cluster has.
@@ -23,15 +19,15 @@ type Row = Key<PoolConfig>;
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("name", Input::Text, "The pool's name.").required("name = \"…\""),
+    Row::name("The pool's name.").required("name = \"…\""),
     key!(PoolConfig.comment, TEXT, "Free text.").front(),
-    Row::special("min", Input::Number, "The pool gets this many servers before less important pools get any more.")
-        .front().with_writer(|pool| Some(plain(&pool.min))),
-    Row::special("max", Input::Number, "The maximum number of servers.")
-        .default("no limit").front().with_writer(|pool| Some(plain(&pool.max?))),
+    key!(PoolConfig.min, number::<0, MAX_POOL_SIZE>(), "The pool gets this many servers before less important pools get any more.")
+        .front(),
+    key!(PoolConfig.max, number::<0, MAX_POOL_SIZE>(), "The maximum number of servers.")
+        .default("no limit").front(),
     key!(PoolConfig.importance, number::<0, MAX_IMPORTANCE>(), "0 to 1000; more important pools are filled first.").front(),
-    Row::special("servers", Input::Several(Vec::new()), "The servers that may join the pool.")
-        .default("any").offers(&[SectionKind::Server]).front().with_writer(|pool| texts(&pool.servers)),
+    key!(PoolConfig.servers, SERVERS, "The servers that may join the pool.")
+        .default("any").offers(&[SectionKind::Server]).front(),
 ]);
 
 pub(crate) fn defaults() -> PoolConfig {
@@ -39,17 +35,5 @@ pub(crate) fn defaults() -> PoolConfig {
 }
 
 pub(crate) fn read(section: Section<'_>) -> PoolDraft {
-    let mut config = defaults();
-    table::read(&section, KEYS.iter(), &mut config);
-    let draft = PoolDraft {
-        config,
-        name: section.string("name"),
-        min: section.integer("min", 0..=MAX_POOL_SIZE),
-        max: section.integer("max", 0..=MAX_POOL_SIZE),
-        servers: section
-            .names("servers", "a list of server names, such as [\"kiki\", \"lala\"]")
-            .unwrap_or_default(),
-    };
-    section.finish();
-    draft
+    table::read_all(section, &KEYS, defaults())
 }

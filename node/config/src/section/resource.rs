@@ -4,33 +4,45 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use tasuki_core::{
     config::{ResourceConfig, Value},
+    ids::ResourceName,
     types::{LSB, MIRROR_DISK, OCF, OcfAgent, ROOT, VIP, init_script},
 };
 use toml::Spanned;
 
 use crate::{
-    draft::{KindDraft, Name, ResourceDraft},
+    draft::{KindDraft, Name, ResourceDraft, ResourceParts, typed_names},
     form::Input,
     problem::Code,
     reader::Section,
     section::{
         definition, exec, floating_ip, mirror_disk, policies,
         resource_type::value,
-        table::{self, Key, TEXT, key},
+        table::{self, Codec, Key, TEXT, key, string_items},
         typed,
         types::{AddedAttribute, ResolvedType, Types},
     },
 };
 
+pub(crate) type Row = Key<ResourceConfig, ResourceParts>;
+
 /// The keys of every resource. [`read_type`] reports a missing name or type.
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<ResourceConfig>>> = LazyLock::new(|| vec![
-    Key::special("name", Input::Text, "The resource's name, unique in the cluster.").default("required").front(),
-    Key::special("type", Input::Proposed(Vec::new()), "`exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `health_port`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them.").default("required").front(),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::name("The resource's name, unique in the cluster.").default("required").front(),
+    // By `read_type`, before the type decides which other keys apply.
+    Row::read_elsewhere("type", Input::Proposed(Vec::new()), "`exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `health_port`, `mirror_disk`, `disk`, `systemd`, `script`, `lsb:NAME`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them.").default("required").front(),
     key!(ResourceConfig.comment, TEXT, "Free text.").front(),
-    Key::special("depends_on", Input::Several(Vec::new()), "The members of the same group that must be online first.")
+    key!(ResourceConfig.depends_on, MEMBERS, "The members of the same group that must be online first.")
         .default("floating addresses, then disks, then programs").only_for(&["member"]).front(),
 ]);
+
+const MEMBERS: Codec<Vec<ResourceName>> = Codec {
+    input: Input::Several(Vec::new()),
+    read: |section, key| {
+        Some(typed_names(&section.list(key, "a list of resource names, such as [\"database\"]")?))
+    },
+    write: |members| string_items(members),
+};
 
 /// Keys of a `[[resource]]` that, for a member, belong to its group.
 pub(crate) fn group_level_keys() -> impl Iterator<Item = &'static str> {
@@ -55,17 +67,18 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
         !local && !at_home
     });
     let mut draft = read_common(&section, known.as_ref());
-    draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
+    table::read_into(&section, KEYS.iter().filter(|key| !key.is_common()), &mut draft);
     for key in group_level_keys() {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
         section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }
-    match known {
-        None => section.finish_missing(),
-        Some(known) if known.keys_unknown => section.finish_missing(),
-        Some(_) => section.finish(),
-    }
+    finish(section, known.as_ref());
     draft
+}
+
+/// Only a valid type tells which keys are unknown.
+pub(crate) fn finish(section: Section<'_>, known: Option<&ResolvedType<'_>>) {
+    if known.is_none_or(|known| known.keys_unknown) { section.finish_missing() } else { section.finish() }
 }
 
 /// Reads the type first, because it supplies the defaults of the other keys.
@@ -133,21 +146,18 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
     let kind = known.and_then(|known| match known.built_in.name {
         _ if is_address => Some(KindDraft::FloatingIp(Box::new(floating_ip::read(section, known.built_in)))),
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
-        _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
+        _ if known.built_in.facts.by_table => Some(KindDraft::Typed(Box::new(typed::read(section, known)))),
         _ => exec::read(section).map(|exec| KindDraft::Exec(Box::new(exec))),
     });
-    let mut config = policies::defaults(is_address);
-    table::read(section, KEYS.iter(), &mut config);
-    policies::read(section, &mut config);
-    ResourceDraft {
-        config,
-        name: section.string("name"),
-        depends_on: None,
+    let keys = KEYS.iter().filter(|key| key.is_common()).chain(policies::KEYS.iter());
+    let mut draft = table::read(section, keys, policies::defaults(is_address));
+    draft.parts = ResourceParts {
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),
         kind,
-    }
+    };
+    draft
 }
 
 /// The attributes that a user type adds.

@@ -18,18 +18,19 @@ use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{AttributeConfig, TypeConfig, Value, ValueKind},
+    ids::TypeName,
     types::ROOT,
 };
 use toml::{Spanned, de::DeValue};
 
 use crate::{
-    draft::{AttributeDraft, Name, TypeDraft},
+    draft::{AttributeDraft, Name, TypeDraft, TypeParts},
     form::Input,
     problem::Code,
     reader::Section,
     section::{
         keys,
-        table::{self, FLAG, Key, TEXT, TIME, choice, key, plain},
+        table::{self, FLAG, Key, TEXT, TIME, choice, key, plain, reference},
     },
     units::format_duration,
     write::{Item, TomlSection, text},
@@ -42,29 +43,30 @@ pub(crate) const KINDS: [(&str, ValueKind); 4] = [
     ("duration", ValueKind::Duration),
 ];
 
-type Row = Key<AttributeConfig>;
+type Row = Key<TypeConfig, TypeParts>;
+type AttributeRow = Key<AttributeConfig>;
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<TypeConfig>>> = LazyLock::new(|| vec![
-    Key::special("name", Input::Text, "The type's name.").required("name = \"…\""),
-    Key::<TypeConfig>::special("base", Input::Text, "The type that it inherits from.")
-        .required("base = \"cluster_resource\", or another type").with_writer(|config| table::text(&config.base)),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::name("The type's name.").required("name = \"…\""),
+    key!(TypeConfig.base, reference::<TypeName>(), "The type that it inherits from.")
+        .required("base = \"cluster_resource\", or another type"),
     key!(TypeConfig.comment, TEXT, "Free text."),
-    Key::special("attributes", Input::Any, "New attributes, and new defaults for inherited ones."),
+    Row::new("attributes", Input::Any, "New attributes, and new defaults for inherited ones.", attributes),
 ]);
 
 /// The keys of one attribute.
 #[rustfmt::skip]
-pub(crate) static ATTRIBUTE_KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+pub(crate) static ATTRIBUTE_KEYS: LazyLock<Vec<AttributeRow>> = LazyLock::new(|| vec![
     key!(AttributeConfig.kind, choice!(KINDS), "One of `string`, `integer`, `boolean` and `duration`.")
         .required("kind = \"string\", \"integer\", \"boolean\" or \"duration\""),
-    Row::special("default", Input::Any, "The value for resources that do not set it.")
+    AttributeRow::new("default", Input::Any, "The value for resources that do not set it.", default)
         .with_writer(|attribute| attribute.default.as_ref().map(text::value).map(Item::Value)),
     key!(AttributeConfig.required, FLAG, "Whether every resource must set it."),
-    Row::special("min", Input::Any, "The lower bound of an integer or a duration.")
+    AttributeRow::new("min", Input::Any, "The lower bound of an integer or a duration.", |section, key, to| bound(section, key, to, |range| &mut range.0))
         .with_writer(|attribute| write_bound(attribute.kind, attribute.range?.0, i64::MIN)),
-    Row::special("max", Input::Any, "The upper bound of an integer or a duration.")
+    AttributeRow::new("max", Input::Any, "The upper bound of an integer or a duration.", |section, key, to| bound(section, key, to, |range| &mut range.1))
         .with_writer(|attribute| write_bound(attribute.kind, attribute.range?.1, i64::MAX)),
     key!(AttributeConfig.comment, TEXT, "Free text."),
 ]);
@@ -109,75 +111,79 @@ pub(crate) fn read_all<'a>(sections: Vec<Section<'a>>) -> (Vec<TypeDraft>, Defau
 }
 
 fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
-    let mut config = empty_type();
-    table::read(&section, KEYS.iter(), &mut config);
-    let name = section.string("name");
-    let mut attributes = Vec::new();
-    let mut given = 0;
-    let example = "a table { NAME = { kind = \"string\" }, … }";
-    if let Some(table) = section.table("attributes", example) {
-        for (attribute, value) in table.entries() {
-            given += 1;
-            let what = format!("attribute `{}` of {}", attribute.get_ref(), section.what);
-            let DeValue::Table(own) = value.get_ref() else {
-                let _: Option<()> = table.wrong_type(value, &what, "a table such as { kind = \"string\" }");
-                continue;
-            };
-            let own = Section::new(section.reading, what, attribute.span(), own);
-            if keys::is_extra(attribute.get_ref()) {
-                section
-                    .report(Code::BadName, &attribute.span(), format!("{} has a reserved name", own.what))
-                    .found(format!("`{}`", attribute.get_ref()))
-                    .expected("a name that is not already a resource key")
-                    .remedy("rename it");
-                continue;
-            }
-            if let (Some(name), Some(default)) = (&name, own.get("default")) {
-                defaults.insert((name.get_ref().clone(), attribute.get_ref().clone()), default);
-            }
-            attributes.extend(read_attribute(own, attribute));
+    let draft = table::read(&section, KEYS.iter(), empty_type());
+    // A resource reads these as if they were its own values, so they stay TOML.
+    let attributes = section.get("attributes").and_then(|attributes| attributes.get_ref().as_table());
+    for (attribute, own) in
+        attributes.into_iter().flatten().filter(|(name, _)| !keys::is_extra(name.get_ref()))
+    {
+        if let (Some(name), Some(default)) = (&draft.name, own.get_ref().get("default")) {
+            defaults.insert((name.get_ref().clone(), attribute.get_ref().to_string()), default);
         }
     }
-    let has_invalid_attributes = attributes.len() < given;
-    let draft = TypeDraft { config, name, base: section.string("base"), attributes, has_invalid_attributes };
     section.finish();
     draft
 }
 
-fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
-    let mut config = ATTRIBUTE_DEFAULTS;
-    if !table::read(&section, ATTRIBUTE_KEYS.iter(), &mut config).contains(&"kind") {
-        section.finish();
+fn attributes(section: &Section<'_>, key: &str, to: &mut TypeDraft) -> Option<()> {
+    let table = section.table(key, "a table { NAME = { kind = \"string\" }, … }")?;
+    for (name, value) in table.entries() {
+        let what = format!("attribute `{}` of {}", name.get_ref(), section.what);
+        let attribute = match value.get_ref() {
+            DeValue::Table(own) => {
+                read_attribute(Section::new(section.reading, what, name.span(), own), &name)
+            }
+            _ => table.wrong_type(value, &what, "a table such as { kind = \"string\" }"),
+        };
+        to.parts.has_invalid_attributes |= attribute.is_none();
+        to.config.attributes.extend(attribute.as_ref().map(|own| (name.into_inner(), own.config.clone())));
+        to.parts.attributes.extend(attribute);
+    }
+    Some(())
+}
+
+fn read_attribute(section: Section<'_>, name: &Name) -> Option<AttributeDraft> {
+    if keys::is_extra(name.get_ref()) {
+        section
+            .report(Code::BadName, &name.span(), format!("{} has a reserved name", section.what))
+            .found(format!("`{}`", name.get_ref()))
+            .expected("a name that is not already a resource key")
+            .remedy("rename it");
         return None;
     }
-    let range = range(&section, config.kind);
-    let default = value(&section, "default", config.kind, None);
-    if let Some(default) = default.as_ref().filter(|_| config.required) {
+    section.list_first(&["default"]);
+    let draft = table::read(&section, ATTRIBUTE_KEYS.iter(), ATTRIBUTE_DEFAULTS);
+    if draft.config.required && draft.has("default") {
         let message = format!("{} is required, so its default is never used", section.what);
         section
-            .report(Code::BadValue, &default.span(), message)
+            .report(Code::BadValue, &draft.value_span("default"), message)
             .found("`required = true` with a `default`")
             .expected("one of the two")
             .remedy("remove one of the two");
     }
-    let draft = AttributeDraft {
-        name,
-        default: default.as_ref().map(Spanned::span),
-        config: AttributeConfig { default: default.map(Spanned::into_inner), range, ..config },
-    };
     section.finish();
-    Some(draft)
+    draft.has("kind").then(|| AttributeDraft { name: Some(name.clone()), ..draft })
 }
 
-fn range(section: &Section<'_>, kind: ValueKind) -> Option<(i64, i64)> {
-    let bound = |key| {
-        if kind != ValueKind::Duration {
-            return section.signed_integer(key, i64::MIN..=i64::MAX).map(Spanned::into_inner);
-        }
-        i64::try_from(section.duration(key)?.get_ref().as_millis()).ok()
+fn default(section: &Section<'_>, key: &str, to: &mut AttributeDraft) -> Option<()> {
+    let kind = to.has("kind").then_some(to.config.kind)?;
+    to.config.default = Some(value(section, key, kind, None)?.into_inner());
+    Some(())
+}
+
+/// Reads one `end` of the range.
+fn bound(
+    section: &Section<'_>,
+    key: &str,
+    to: &mut AttributeDraft,
+    end: fn(&mut (i64, i64)) -> &mut i64,
+) -> Option<()> {
+    let bound = match to.has("kind").then_some(to.config.kind)? {
+        ValueKind::Duration => i64::try_from(section.duration(key)?.get_ref().as_millis()).ok()?,
+        _ => section.signed_integer(key, i64::MIN..=i64::MAX)?.into_inner(),
     };
-    let (min, max) = (bound("min"), bound("max"));
-    (min.is_some() || max.is_some()).then_some((min.unwrap_or(i64::MIN), max.unwrap_or(i64::MAX)))
+    *end(to.config.range.get_or_insert((i64::MIN, i64::MAX))) = bound;
+    Some(())
 }
 
 /// A value of an attribute, within its bounds.

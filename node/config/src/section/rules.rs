@@ -3,57 +3,39 @@
 
 use std::collections::BTreeMap;
 
-use tasuki_core::config::rules::{
-    self, Condition, MAX_CONDITIONS, NAME_SYNTAX, PlacementRules, SyntaxError, VALUE_SYNTAX,
+use tasuki_core::{
+    config::rules::{self, Condition, MAX_CONDITIONS, NAME_SYNTAX, SyntaxError, VALUE_SYNTAX},
+    ids::MonitorName,
 };
 use toml::de::DeValue;
 
+use super::table::{Codec, names, string_items};
 use crate::{
-    draft::Name,
+    form::Input,
     problem::Code,
     reader::{Section, describe},
-    source::Span,
+    write::{Item, text::quoted},
 };
 
-pub(crate) const REQUIRE: &str = "require_attributes";
-pub(crate) const PREFER: &str = "prefer_attributes";
-pub(crate) const HEALTHY: &str = "prefer_healthy";
+pub(crate) const CONDITIONS: Codec<Vec<Condition>> = Codec {
+    input: Input::Text,
+    read: conditions,
+    write: |conditions| Item::Value(quoted(&rules::format(conditions))),
+};
 
-/// Rules, with the spans of their keys' values.
-#[derive(Default)]
-pub(crate) struct RulesDraft {
-    pub(crate) rules: PlacementRules,
-    pub(crate) require_span: Span,
-    pub(crate) prefer_span: Span,
-    /// The monitors of `prefer_healthy`.
-    pub(crate) healthy: Vec<Name>,
-}
+pub(crate) const MONITORS: Codec<Vec<MonitorName>> =
+    Codec { input: Input::Names(Vec::new()), read: monitors, write: |monitors| string_items(monitors) };
 
-pub(crate) fn read(section: &Section<'_>) -> RulesDraft {
-    let rule = |key: &str| conditions(section, key).unwrap_or_default();
-    RulesDraft {
-        rules: PlacementRules { require: rule(REQUIRE), prefer: rule(PREFER), healthy: Vec::new() },
-        require_span: section.value_span(REQUIRE),
-        prefer_span: section.value_span(PREFER),
-        healthy: Vec::new(),
-    }
-}
-
-/// The rules of a group, which include `prefer_healthy`.
-pub(crate) fn read_of_group(section: &Section<'_>) -> RulesDraft {
-    let mut draft = read(section);
-    draft.healthy =
-        section.names(HEALTHY, "a list of monitor names, such as [\"proxy-answers\"]").unwrap_or_default();
-    if draft.healthy.len() > MAX_CONDITIONS {
-        let message = format!("{} names too many monitors", section.label(HEALTHY));
+fn monitors(section: &Section<'_>, key: &str) -> Option<Vec<MonitorName>> {
+    let monitors = names(section, key, "a list of monitor names, such as [\"proxy-answers\"]")?;
+    if monitors.len() > MAX_CONDITIONS {
         section
-            .report(Code::BadValue, &section.value_span(HEALTHY), message)
-            .found(format!("{} monitors", draft.healthy.len()))
+            .report_value(Code::BadValue, key, "names too many monitors")
+            .found(format!("{} monitors", monitors.len()))
             .expected(format!("at most {MAX_CONDITIONS}"))
             .remedy("combine some in a monitor of type \"multi\"");
     }
-    draft.rules.healthy = draft.healthy.iter().map(|name| name.get_ref().as_str().into()).collect();
-    draft
+    Some(monitors)
 }
 
 fn conditions(section: &Section<'_>, key: &str) -> Option<Vec<Condition>> {
@@ -76,13 +58,11 @@ fn conditions(section: &Section<'_>, key: &str) -> Option<Vec<Condition>> {
 }
 
 /// Numbers and booleans are stored as text, like the values that agents set.
-pub(crate) fn attributes(section: &Section<'_>) -> BTreeMap<String, String> {
+pub(crate) fn attributes(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, String>> {
+    let table = section.table(key, "a table { NAME = \"VALUE\", … }")?;
     let mut attributes = BTreeMap::new();
-    let Some(table) = section.table("attributes", "a table { NAME = \"VALUE\", … }") else {
-        return attributes;
-    };
     for (name, value) in table.entries() {
-        let label = format!("`{}` in {}", name.get_ref(), table.what);
+        let label = table.entry_label(&name);
         let text = match value.get_ref() {
             DeValue::Integer(digits) => Some(
                 i64::from_str_radix(digits.as_str(), digits.radix())
@@ -94,22 +74,19 @@ pub(crate) fn attributes(section: &Section<'_>) -> BTreeMap<String, String> {
             _ => table.wrong_type(value, &label, "text in quotes, a number, true or false"),
         };
         let Some(text) = text else { continue };
-        let problem = if !rules::is_name(name.get_ref()) {
-            let message = format!("{label} is not a valid attribute name");
-            let problem = section.reading.problem(Code::BadName, &name.span(), message);
-            problem.found(format!("`{}`", name.get_ref())).expected(NAME_SYNTAX).remedy("rename it")
+        if !rules::is_name(name.get_ref()) {
+            let report =
+                section.report(Code::BadName, &name.span(), format!("{label} is not a valid attribute name"));
+            report.found(format!("`{}`", name.get_ref())).expected(NAME_SYNTAX).remedy("rename it");
         } else if !rules::is_value(&text) {
-            let message = format!("{label} has a value that no rule could name");
-            let problem = section.reading.problem(Code::BadValue, &value.span(), message);
-            problem
+            section
+                .report(Code::BadValue, &value.span(), format!("{label} has a value that no rule could name"))
                 .found(describe(value.get_ref()))
                 .expected(VALUE_SYNTAX)
-                .remedy("use a word such as \"rack-1\"")
+                .remedy("use a word such as \"rack-1\"");
         } else {
             attributes.insert(name.into_inner(), text);
-            continue;
-        };
-        section.reading.add(problem);
+        }
     }
-    attributes
+    Some(attributes)
 }

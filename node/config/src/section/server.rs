@@ -8,9 +8,9 @@ use tasuki_core::{
 };
 use toml::{Spanned, de::DeValue};
 
-use super::table::{self, Key, TEXT, key, pairs, plain, text, texts};
+use super::table::{self, Key, TEXT, key, number, pairs, text, texts};
 use crate::{
-    draft::{Name, ServerDraft},
+    draft::{Name, ServerDraft, ServerParts},
     form::Input,
     net::parse_address,
     problem::Code,
@@ -21,23 +21,23 @@ use crate::{
 /// Higher than the most servers, because numbers keep growing as servers are added and removed.
 const MAX_SERVER_NUMBER: u32 = 999;
 
-type Row = Key<ServerConfig>;
+type Row = Key<ServerConfig, ServerParts>;
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("name", Input::Text, "The machine's host name, without its domain.")
+    Row::name("The machine's host name, without its domain.")
         .required("name = \"…\": the machine's host name, without its domain"),
-    Row::special("number", Input::Number, "1 to 999; the lower number wins if all else is equal.")
-        .default("the previous server's number plus 1").with_writer(|server| Some(plain(&server.number))),
-    Row::special("domain", Input::Text, "The failure domain, such as a rack or a site. Votes are spread across domains.")
-        .default("its own").with_writer(|server| text(server.domain.as_ref()?)),
+    key!(ServerConfig.number, number::<1, MAX_SERVER_NUMBER>(), "1 to 999; the lower number wins if all else is equal.")
+        .default("the previous server's number plus 1"),
+    key!(ServerConfig.domain, TEXT, "The failure domain, such as a rack or a site. Votes are spread across domains.")
+        .default("its own"),
     key!(ServerConfig.comment, TEXT, "Free text.").front(),
-    Row::special("addresses", Input::Pairs, "The server's address on each network: `{ NETWORK = \"ADDRESS\" }`.")
+    Row::stored("addresses", Input::Pairs, "The server's address on each network: `{ NETWORK = \"ADDRESS\" }`.", addresses, |to, addresses| to.parts.addresses = addresses)
         .required("addresses = { NETWORK = \"ADDRESS\", … }").with_writer(|server| pairs(&server.addresses)),
-    Row::special("attributes", Input::Pairs, "Values for [placement rules](services/placement.md#server-attributes-and-rules) to test: `{ NAME = \"VALUE\" }`.")
+    Row::stored("attributes", Input::Pairs, "Values for [placement rules](services/placement.md#server-attributes-and-rules) to test: `{ NAME = \"VALUE\" }`.", super::rules::attributes, |to, attributes| to.config.attributes = attributes)
         .since(Level::MAINTENANCE).with_writer(|server| pairs(&server.attributes)),
-    Row::special("fence", Input::Any, "The server's fencing devices; see `[[fence]]`.")
+    Row::stored("fence", Input::Any, "The server's fencing devices; see `[[fence]]`.", super::fence::levels, |to, levels| to.parts.fencing = levels)
         .default("`fence` of `[cluster]`").with_writer(fencing_levels),
 ]);
 
@@ -62,48 +62,24 @@ fn fencing_levels(server: &ServerConfig) -> Option<Item> {
 
 pub(crate) fn read(section: Section<'_>) -> ServerDraft {
     section.list_first(&["name", "comment"]);
-    let mut config = defaults(0);
-    table::read(&section, KEYS.iter(), &mut config);
-    let draft = ServerDraft {
-        config,
-        name: section.string("name"),
-        span: section.span.clone(),
-        number: section.integer("number", 1..=MAX_SERVER_NUMBER),
-        domain: section.string("domain"),
-        addresses: addresses(&section, "addresses", "a table { NETWORK = \"ADDRESS\", … }"),
-        attributes: super::rules::attributes(&section),
-        fencing: super::fence::levels(&section),
-        fence_span: section.get("fence").map(Spanned::span),
-    };
-    if let Some(DeValue::Table(table)) = section.get("addresses").map(Spanned::get_ref)
-        && table.is_empty()
-    {
-        let message = format!("{} has no address", section.what);
+    table::read_all(section, &KEYS, defaults(0))
+}
+
+fn addresses(section: &Section<'_>, key: &str) -> Option<Vec<(Name, Option<Spanned<IpAddr>>)>> {
+    let table = section.table(key, "a table { NETWORK = \"ADDRESS\", … }")?;
+    if table.entries().next().is_none() {
         section
-            .report(Code::Missing, &section.key_span("addresses"), message)
+            .report(Code::Missing, &section.key_span(key), format!("{} has no address", section.what))
             .found("an empty table")
             .expected("an address on each network that carries heartbeats")
             .remedy("add NETWORK = \"ADDRESS\" for each network that the server is on");
     }
-    section.finish();
-    draft
-}
-
-/// A table from names to addresses.
-pub(crate) fn addresses(
-    section: &Section<'_>,
-    key: &'static str,
-    example: &str,
-) -> Vec<(Name, Option<Spanned<IpAddr>>)> {
-    let Some(table) = section.table(key, example) else { return Vec::new() };
-    table
-        .entries()
-        .map(|(name, value)| {
-            let label = format!("`{}` in {}", name.get_ref(), table.what);
-            let address = address(&table, value, &label);
-            (name, address)
-        })
-        .collect()
+    Some(
+        table
+            .entries()
+            .map(|(name, value)| (name.clone(), address(&table, value, &table.entry_label(&name))))
+            .collect(),
+    )
 }
 
 pub(crate) fn address(
@@ -112,14 +88,12 @@ pub(crate) fn address(
     label: &str,
 ) -> Option<Spanned<IpAddr>> {
     let expected = "an address in quotes, such as \"10.1.0.85\" or \"fd00::85\"";
-    let text = section.as_string(value, label, expected)?;
-    match parse_address(text.get_ref()) {
-        Ok(address) => Some(Spanned::new(text.span(), address)),
-        Err(remedy) => {
-            bad_address(section, &text, label, remedy);
-            None
-        }
-    }
+    parsed_address(section, &section.as_string(value, label, expected)?, label)
+}
+
+pub(crate) fn parsed_address(section: &Section<'_>, text: &Name, label: &str) -> Option<Spanned<IpAddr>> {
+    let address = parse_address(text.get_ref()).map_err(|remedy| bad_address(section, text, label, remedy));
+    Some(Spanned::new(text.span(), address.ok()?))
 }
 
 /// Reports an invalid address.

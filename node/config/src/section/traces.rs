@@ -15,8 +15,8 @@ pub(crate) static KEYS: LazyLock<Vec<Key<TracesConfig>>> = LazyLock::new(|| vec!
 
 pub(crate) fn read(mut section: Section<'_>) -> Option<TracesConfig> {
     section.what = "[traces]".to_owned();
-    let mut config = TracesConfig { url: String::new() };
-    let has_url = table::read(&section, KEYS.iter(), &mut config).contains(&"url");
+    let draft = table::read(&section, KEYS.iter(), TracesConfig { url: String::new() });
+    let (has_url, config) = (draft.has("url"), draft.config);
     if has_url && !is_plain_url(&config.url) {
         // The value is not repeated, because it may contain a password.
         let message = format!("{} is not a plain HTTP or HTTPS URL", section.label("url"));

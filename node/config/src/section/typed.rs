@@ -1,109 +1,100 @@
-//! Reads a resource of a table-driven type (`tasuki_core::types`), including its `per_server` overrides.
+//! The attributes of table-driven resource types (`tasuki_core::types`) and of probes, as rows of a table of keys.
 
 use std::collections::BTreeMap;
 
 use tasuki_core::{
     config::{TypedConfig, Value},
-    ids::ServerName,
     secrets::is_hidden_variable,
     types::{AttributeKind, BuiltIn, LSB, OCF, PARAMETER, POSTGRESQL, ResourceType},
 };
 use toml::{Spanned, de::DeValue};
 
+use super::table::{self, Key};
 use crate::{
-    draft::{Name, TypedDraft},
+    draft::{TypedDraft, TypedParts},
+    form::choices::attribute_input,
     net::parse_address,
     problem::Code,
     reader::Section,
     section::{exec, keys, resource_type, server::bad_address, types::ResolvedType},
-    source::Span,
+    write::typed::write_attribute,
 };
+
+pub(crate) type Row = Key<TypedConfig, TypedParts>;
+
+/// The row of an attribute, whose value is stored under its name.
+pub(crate) fn key(attribute: &'static BuiltIn) -> Row {
+    let (input, offers) = attribute_input(attribute.kind);
+    Row::new(attribute.name, input, attribute.doc, move |section, _, to| {
+        read_attribute(section, attribute, to)
+    })
+    .with_writer(move |typed| write_attribute(attribute, typed))
+    .offers(offers)
+    .of_attribute(attribute)
+}
+
+pub(crate) fn keys(attributes: &'static [BuiltIn]) -> Vec<Row> {
+    attributes.iter().map(key).collect()
+}
 
 pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
     let of = known.built_in;
-    let Rows { values, spans, complete } = rows_of(section, of.attributes, of.name);
+    let mut draft = read_attributes(section, of.name, of.attributes);
     // These resources keep the name of their agent or script as their type.
-    let name = if [OCF, LSB].contains(&of.name) { known.name.get_ref().as_str() } else { of.name };
-    let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
-    let own = per_server(section, of);
-    let named = |(server, values): &(Name, BTreeMap<String, Value>)| {
-        (ServerName::new(server.get_ref().as_str()), values.clone())
-    };
-    config.per_server = own.iter().map(named).collect();
-    let servers = own.into_iter().map(|(server, _)| server).collect();
-    TypedDraft { config, servers, spans, complete }
-}
-
-/// A section's values for the keys of a table.
-pub(crate) struct Rows {
-    /// Including the defaults of absent keys.
-    pub(crate) values: BTreeMap<String, Value>,
-    /// The span of each value.
-    pub(crate) spans: BTreeMap<&'static str, Span>,
-    /// Every required key has a valid value.
-    pub(crate) complete: bool,
-}
-
-/// Reads the keys of a table.
-pub(crate) fn rows(section: &Section<'_>, table: &'static [BuiltIn]) -> Rows {
-    rows_of(section, table, "")
-}
-
-/// `of` is the type whose table it is.
-fn rows_of(section: &Section<'_>, table: &'static [BuiltIn], of: &str) -> Rows {
-    let mut values = BTreeMap::new();
-    let mut spans = BTreeMap::new();
-    for row in table {
-        if row.required {
-            section.require(row.name, &format!("{} = …: {}", row.name, row.doc.trim_end_matches('.')));
-        }
-        if row.kind == AttributeKind::Parameters {
-            spans.insert(row.name, section.key_span(row.name));
-            values.extend(parameters(section, row.name, of));
-            continue;
-        }
-        let given = value(section, row);
-        spans.insert(row.name, given.as_ref().map_or_else(|| section.span.clone(), Spanned::span));
-        let value = given.map(Spanned::into_inner).or_else(|| row.default.value());
-        values.extend(value.map(|value| (row.name.to_owned(), value)));
+    if [OCF, LSB].contains(&of.name) {
+        draft.config.name = known.name.get_ref().as_str().into();
     }
-    let complete = table.iter().all(|row| !row.required || values.contains_key(row.name));
-    Rows { values, spans, complete }
+    read_per_server(section, of, &mut draft);
+    draft
 }
 
-/// The per-server overrides.
-fn per_server(section: &Section<'_>, of: &ResourceType) -> Vec<(Name, BTreeMap<String, Value>)> {
-    let rows: Vec<&BuiltIn> = of.attributes.iter().filter(|row| row.per_server).collect();
-    let keys: Vec<String> = rows.iter().map(|row| format!("{} = …", row.name)).collect();
-    let own = format!("a table {{ {} }}", keys.join(", "));
-    if rows.is_empty() {
-        return Vec::new();
+/// The values include the defaults of absent keys.
+pub(crate) fn read_attributes(
+    section: &Section<'_>,
+    name: &str,
+    attributes: &'static [BuiltIn],
+) -> TypedDraft {
+    let defaults = attributes.iter().filter_map(|row| Some((row.name.to_owned(), row.default.value()?)));
+    let mut draft =
+        table::read(section, &keys(attributes), TypedConfig { values: defaults.collect(), ..empty(name) });
+    draft.parts.complete =
+        attributes.iter().all(|row| !row.required || draft.config.values.contains_key(row.name));
+    draft
+}
+
+pub(crate) fn empty(name: &str) -> TypedConfig {
+    TypedConfig { name: name.into(), values: BTreeMap::new(), per_server: BTreeMap::new() }
+}
+
+fn read_attribute(section: &Section<'_>, attribute: &BuiltIn, to: &mut TypedDraft) -> Option<()> {
+    let key = attribute.name;
+    if attribute.kind == AttributeKind::Parameters {
+        to.parts.spans.insert(key, section.key_span(key));
+        to.config.values.extend(parameters(section, key, to.config.name.as_str()));
+        return Some(());
     }
-    let Some(table) =
-        section.table("per_server", &format!("a table {{ SERVER = {{ {} }}, … }}", keys.join(", ")))
+    let given = value(section, attribute);
+    to.parts.spans.insert(key, given.as_ref().map_or_else(|| section.span.clone(), Spanned::span));
+    to.config.values.insert(key.to_owned(), given?.into_inner());
+    Some(())
+}
+
+fn read_per_server(section: &Section<'_>, of: &ResourceType, to: &mut TypedDraft) {
+    let keys: Vec<Row> =
+        of.attributes.iter().filter(|row| row.per_server).map(|row| key(row).optional()).collect();
+    if keys.is_empty() {
+        return;
+    }
+    let example = keys.iter().map(|key| format!("{} = …", key.name)).collect::<Vec<_>>().join(", ");
+    let Some(table) = section.table("per_server", &format!("a table {{ SERVER = {{ {example} }}, … }}"))
     else {
-        return Vec::new();
+        return;
     };
-    let mut found = Vec::new();
-    for (server, entry) in table.entries() {
-        let what = format!("`{}` in {}", server.get_ref(), table.what);
-        let DeValue::Table(inside) = entry.get_ref() else {
-            let _: Option<()> = table.wrong_type(entry, &what, &own);
-            continue;
-        };
-        let inside = Section::new(section.reading, what, server.span(), inside);
-        let given = rows.iter().flat_map(|row| match row.kind {
-            AttributeKind::Parameters => parameters(&inside, row.name, of.name),
-            _ => value(&inside, row)
-                .map(|value| (row.name.to_owned(), value.into_inner()))
-                .into_iter()
-                .collect(),
-        });
-        let given = given.collect();
-        inside.finish();
-        found.push((server, given));
+    for (server, own) in table.named_tables(&format!("a table {{ {example} }}")) {
+        let values = table::read_all(own, &keys, empty(of.name)).config.values;
+        to.config.per_server.insert(server.get_ref().as_str().into(), values);
+        to.parts.servers.push(server);
     }
-    found
 }
 
 /// Reads an agent's parameters, each as a separate value.
@@ -166,13 +157,13 @@ fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
             let keywords: Vec<(&str, &str)> = keywords.iter().map(|keyword| (*keyword, *keyword)).collect();
             text(section.choice(key, &keywords)?.into_inner().to_owned())
         }
-        AttributeKind::Path if key == "mount" => text(path_to_string(keys::mount(section)?)),
-        AttributeKind::Path => text(path_to_string(keys::path(section, key)?)),
+        AttributeKind::Path if key == "mount" => text(keys::mount(section, key)?.display().to_string()),
+        AttributeKind::Path => text(keys::path(section, key)?.display().to_string()),
         AttributeKind::Size => {
             let bytes = i64::try_from(section.size(key)?.into_inner()).unwrap_or(i64::MAX);
             Some(Spanned::new(span, Value::Integer(bytes)))
         }
-        AttributeKind::Names("mount options") => text(keys::mount_options(section).join(" ")),
+        AttributeKind::Names("mount options") => text(keys::mount_options(section, key).join(" ")),
         AttributeKind::Names(of) => {
             let names = section.names(key, &format!("a list of {of}"))?;
             text(names.into_iter().map(Spanned::into_inner).collect::<Vec<_>>().join(" "))
@@ -195,8 +186,4 @@ fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
         | AttributeKind::Parameters
         | AttributeKind::Table => text(section.string(key)?.into_inner()),
     }
-}
-
-fn path_to_string(path: Spanned<std::path::PathBuf>) -> String {
-    path.into_inner().display().to_string()
 }

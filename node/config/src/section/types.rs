@@ -20,7 +20,7 @@ use toml::{
 };
 
 use crate::{
-    draft::{Name, TypeDraft, label},
+    draft::{Name, TypeDraft},
     problem::{Code, Problem},
     section::{keys, resource_type::Defaults},
     source::Reading,
@@ -88,11 +88,9 @@ impl<'a> Types<'a> {
         }
         let tree = TypeTree::new(&configs(drafts)).unwrap_or_else(|errors| {
             for error in errors {
-                let of = |draft: &&TypeDraft| {
-                    draft.name.as_ref().map(Spanned::get_ref).map(String::as_str)
-                        == Some(error.type_name.as_str())
+                let Some(draft) = drafts.iter().find(|draft| draft.is_named(error.type_name.as_str())) else {
+                    continue;
                 };
-                let Some(draft) = drafts.iter().find(of) else { continue };
                 report(reading, draft, error.attribute.as_deref(), &error.fault, &names);
             }
             TypeTree::built_in()
@@ -100,7 +98,7 @@ impl<'a> Types<'a> {
         let mut tree = stored.into_iter().fold(tree, TypeTree::with_meanings_of);
         note_values(&mut tree, file);
         drafts.iter().for_each(|draft| warn_of_shadowing(reading, &tree, draft));
-        let invalid_types = drafts.iter().filter(|draft| draft.has_invalid_attributes);
+        let invalid_types = drafts.iter().filter(|draft| draft.parts.has_invalid_attributes);
         let invalid_types =
             invalid_types.filter_map(|draft| Some(draft.name.as_ref()?.get_ref().as_str().into()));
         Self { tree, names, invalid_types: invalid_types.collect(), defaults, resolved: RefCell::default() }
@@ -171,15 +169,10 @@ pub(crate) fn is_passed_by_name(tree: &TypeTree, attribute: &Attribute) -> bool 
 
 /// Converts the drafts, and skips those without a name or base.
 pub(crate) fn configs(drafts: &[TypeDraft]) -> BTreeMap<TypeName, TypeConfig> {
-    let config = |draft: &TypeDraft| {
-        let attributes = draft.attributes.iter();
-        let attributes =
-            attributes.map(|attribute| (attribute.name.get_ref().clone(), attribute.config.clone()));
-        let base = draft.base.as_ref()?.get_ref().as_str().into();
-        let config = TypeConfig { base, attributes: attributes.collect(), ..draft.config.clone() };
-        Some((draft.name.as_ref()?.get_ref().as_str().into(), config))
-    };
-    drafts.iter().filter_map(config).collect()
+    let valid = drafts.iter().filter(|draft| draft.has("base"));
+    valid
+        .filter_map(|draft| Some((draft.name.as_ref()?.get_ref().as_str().into(), draft.config.clone())))
+        .collect()
 }
 
 /// Shows the tree the values of all resources of user types, before any of them is read.
@@ -221,8 +214,8 @@ fn plain_value(kind: ValueKind, value: &DeValue<'_>) -> Option<Value> {
 
 /// The author of such an attribute may have meant the built-in key, and some of those are safety settings.
 fn warn_of_shadowing(reading: &Reading, tree: &TypeTree, draft: &TypeDraft) {
-    let type_name = TypeName::from(label(draft.name.as_ref()));
-    let names = draft.attributes.iter().map(|attribute| &attribute.name);
+    let type_name = TypeName::from(draft.label());
+    let names = draft.parts.attributes.iter().filter_map(|attribute| attribute.name.as_ref());
     for name in names.filter(|name| tree.shadows_ambiguously(&type_name, name.get_ref())) {
         let key = name.get_ref();
         let message = format!(
@@ -241,8 +234,8 @@ fn report(
     fault: &TypeFault,
     names: &[String],
 ) {
-    let name = label(draft.name.as_ref());
-    let own = draft.attributes.iter().find(|one| Some(one.name.get_ref().as_str()) == attribute);
+    let name = draft.label();
+    let own = draft.parts.attributes.iter().find(|one| Some(one.label()) == attribute);
     let names = one_of(names.iter().map(String::as_str));
     let (span, expected) = match fault {
         // Duplicate names are reported by `check::names`.
@@ -250,15 +243,18 @@ fn report(
         TypeFault::BuiltIn | TypeFault::Case(_) => {
             (draft.name.as_ref().map(Spanned::span), "a unique name".to_owned())
         }
-        TypeFault::NoBase { .. } => (draft.base.as_ref().map(Spanned::span), names),
+        TypeFault::NoBase { .. } => (draft.text("base").map(Spanned::span), names),
         TypeFault::Circle { .. } => (
-            draft.base.as_ref().map(Spanned::span),
+            draft.text("base").map(Spanned::span),
             "a chain of base types that ends at a built-in type".to_owned(),
         ),
-        TypeFault::Default(fault) => (own.and_then(|own| own.default.clone()), fault.expected()),
-        _ => {
-            (own.map(|own| own.name.span()), "an attribute compatible with those of its base type".to_owned())
+        TypeFault::Default(fault) => {
+            (own.filter(|own| own.has("default")).map(|own| own.value_span("default")), fault.expected())
         }
+        _ => (
+            own.map(|own| own.span.clone()),
+            "an attribute compatible with those of its base type".to_owned(),
+        ),
     };
     let Some(span) = span else { return };
     let subject = match attribute {

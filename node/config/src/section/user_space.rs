@@ -10,7 +10,7 @@ use toml::Spanned;
 
 use super::{
     cluster::ON_HANG,
-    table::{self, Key},
+    table::{self, Key, TEXT},
 };
 use crate::{
     form::{Input, choices::one_of},
@@ -23,13 +23,15 @@ const USER_SPACE: &str = "user_space";
 /// Its fixed name.
 const NAME: &str = "userw";
 
+type Row = Key<(), UserSpace>;
+
 /// The keys. Their values are stored and written as those of `[cluster]`.
 #[rustfmt::skip]
-pub(crate) static KEYS: LazyLock<Vec<Key<()>>> = LazyLock::new(|| vec![
-    Key::special("name", Input::Text, "Must be `userw`.").required("name = \"userw\""),
-    Key::special("comment", Input::Text, "Free text."),
-    Key::special("action", one_of(&ON_HANG), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine.").default("`stop`"),
-    Key::special("timeout", Input::Time, "The timeout of the servers' watchdogs, which reset a machine that hangs completely.").default("no watchdog"),
+pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
+    Row::name("Must be `userw`.").required("name = \"userw\""),
+    Row::validated("comment", TEXT, "Free text."),
+    Row::stored("action", one_of(&ON_HANG), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine.", |section, key| section.choice(key, &ON_HANG), |to, action| to.parts.action = Some(action)).default("`stop`"),
+    Row::stored("timeout", Input::Time, "The timeout of the servers' watchdogs, which reset a machine that hangs completely.", |section, key| section.positive_duration(key), |to, timeout| to.parts.watchdog = Some(timeout)).default("no watchdog"),
 ]);
 
 /// The cluster settings that the monitor sets.
@@ -62,18 +64,16 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
 }
 
 fn read(section: Section<'_>) -> UserSpace {
-    table::declare(&section, &KEYS);
-    if let Some(name) = section.string("name").filter(|name| name.get_ref() != NAME) {
+    let draft = table::read(&section, KEYS.iter(), ());
+    if let Some(name) = draft.name.filter(|name| name.get_ref() != NAME) {
         section
             .report(Code::BadMonitor, &name.span(), "the monitor of type `user_space` has a fixed name")
             .found(format!("`{}`", name.get_ref()))
             .expected(format!("name = \"{NAME}\""))
             .remedy(format!("name it `{NAME}`"));
     }
-    section.comment();
-    let (action, watchdog) = (section.choice("action", &ON_HANG), section.positive_duration("timeout"));
     section.finish();
-    UserSpace { action, watchdog }
+    draft.parts
 }
 
 /// The value from `[cluster]` or from the monitor; setting both is an error.

@@ -1,7 +1,6 @@
 //! `[votes]`: voting files, and the tie-break that decides which of two servers continues alone.
 
 use std::{
-    net::IpAddr,
     path::{Path, PathBuf},
     sync::LazyLock,
     time::Duration,
@@ -10,12 +9,11 @@ use std::{
 use tasuki_core::config::{TieBreak, Votes};
 use toml::Spanned;
 
-use super::server::bad_address;
+use super::server::parsed_address;
 use super::table::{self, Key, POSITIVE_TIME, key, keyword, texts};
 use crate::{
-    draft::{TieBreakKeyword, VotesDraft},
+    draft::{TieBreakKeyword, VotesDraft, VotesParts},
     form::{Input, choices::one_of},
-    net::parse_address,
     problem::Code,
     reader::Section,
 };
@@ -30,18 +28,18 @@ pub(crate) const TIE_BREAKS: [(&str, TieBreakKeyword); 5] = [
     ("unsafe_ping", TieBreakKeyword::UnsafePing),
 ];
 
-type Row = Key<Votes>;
+type Row = Key<Votes, VotesParts>;
 
 /// The keys, in the order in which they are written.
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
-    Row::special("files", Input::Names(Vec::new()), "An odd number of voting files on shared storage.")
+    Row::stored("files", Input::Names(Vec::new()), "An odd number of voting files on shared storage.", files, |to, files| to.parts.files = files)
         .front().with_writer(|votes| texts(votes.files.iter().map(|file| file.display()))),
     key!(Votes.disk_timeout, POSITIVE_TIME, "A voting file that does not respond for this long counts as lost.").front(),
-    Row::special("tie_break", one_of(&TIE_BREAKS), "One of `none`, `witness`, `voting_files`, `fence` and `unsafe_ping`.")
+    Row::stored("tie_break", one_of(&TIE_BREAKS), "One of `none`, `witness`, `voting_files`, `fence` and `unsafe_ping`.", |section, key| section.choice(key, &TIE_BREAKS), |to, keyword| to.parts.tie_break = Some(keyword))
         .default("the witness, or else the voting files").front()
         .with_writer(|votes| Some(keyword(&TIE_BREAKS, keyword_of(&votes.tie_break)))),
-    Row::special("addresses", Input::Names(Vec::new()), "For `unsafe_ping`: the addresses that a server must reach.")
+    Row::new("addresses", Input::Names(Vec::new()), "For `unsafe_ping`: the addresses that a server must reach.", addresses)
         .default("required for `unsafe_ping`").only_for(&["unsafe_ping"]).front()
         .with_writer(|votes| match &votes.tie_break { TieBreak::UnsafePing { addresses } => texts(addresses), _ => None }),
 ]);
@@ -62,37 +60,19 @@ fn keyword_of(tie_break: &TieBreak) -> TieBreakKeyword {
 
 pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
     section.what = "[votes]".to_owned();
-    let files = section.string_list("files", "a path in quotes, or a list of them").unwrap_or_default();
-    let tie_break = section.choice("tie_break", &TIE_BREAKS);
-    let mut addresses = Vec::new();
-    let pings = tie_break.as_ref().is_some_and(|keyword| *keyword.get_ref() == TieBreakKeyword::UnsafePing);
-    if pings {
-        section.require(
-            "addresses",
-            "addresses = [\"10.1.0.1\"]: the addresses that a server must reach to continue alone",
-        );
-        addresses = read_addresses(&section);
-    } else {
-        let message =
-            format!("{} has `addresses`, which only the tie-break \"unsafe_ping\" uses", section.what);
-        section.refuse("addresses", message, "tie_break = \"unsafe_ping\"", "remove `addresses`");
-    }
-    let mut config = defaults();
-    table::read(&section, KEYS.iter(), &mut config);
-    let draft = VotesDraft {
-        files: files.into_iter().filter_map(|file| absolute_path(&section, "files", file)).collect(),
-        tie_break,
-        addresses,
-        config,
-    };
+    let draft = table::read(&section, table::ending_with(KEYS.iter(), &["disk_timeout"]), defaults());
     section.finish();
     draft
 }
 
+fn files(section: &Section<'_>, key: &str) -> Option<Vec<Spanned<PathBuf>>> {
+    let files = section.string_list(key, "a path in quotes, or a list of them")?;
+    Some(files.into_iter().filter_map(|file| absolute_path(section, key, file)).collect())
+}
+
 /// `voting_file = "/shared/vote"` in `[cluster]`.
-pub(crate) fn read_shorthand(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
-    let file = section.string("voting_file")?;
-    absolute_path(section, "voting_file", file)
+pub(crate) fn read_shorthand(section: &Section<'_>, key: &str) -> Option<PathBuf> {
+    absolute_path(section, key, section.string(key)?).map(Spanned::into_inner)
 }
 
 fn absolute_path(section: &Section<'_>, key: &str, file: Spanned<String>) -> Option<Spanned<PathBuf>> {
@@ -107,15 +87,17 @@ fn absolute_path(section: &Section<'_>, key: &str, file: Spanned<String>) -> Opt
     None
 }
 
-fn read_addresses(section: &Section<'_>) -> Vec<Spanned<IpAddr>> {
-    let texts =
-        section.string_list("addresses", "an address in quotes, or a list of them").unwrap_or_default();
-    let mut addresses = Vec::new();
-    for text in &texts {
-        match parse_address(text.get_ref()) {
-            Ok(address) => addresses.push(Spanned::new(text.span(), address)),
-            Err(remedy) => bad_address(section, text, "an address to ping", remedy),
-        }
+fn addresses(section: &Section<'_>, key: &str, to: &mut VotesDraft) -> Option<()> {
+    if to.parts.tie_break.as_ref().map(Spanned::get_ref) != Some(&TieBreakKeyword::UnsafePing) {
+        let message =
+            format!("{} has `addresses`, which only the tie-break \"unsafe_ping\" uses", section.what);
+        section.refuse(key, message, "tie_break = \"unsafe_ping\"", "remove `addresses`");
+        return None;
     }
-    addresses
+    section
+        .require(key, "addresses = [\"10.1.0.1\"]: the addresses that a server must reach to continue alone");
+    let texts = section.string_list(key, "an address in quotes, or a list of them")?;
+    let addresses = texts.iter().filter_map(|text| parsed_address(section, text, "an address to ping"));
+    to.parts.addresses = addresses.map(Spanned::into_inner).collect();
+    Some(())
 }

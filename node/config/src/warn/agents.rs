@@ -21,9 +21,9 @@ const TYPICAL_STOP_DURATION: Duration = Duration::from_secs(1);
 /// If a resource has not stopped within `guard_budget`, the watchdog resets the machine.
 pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let cluster = draft.cluster.as_ref()?;
-    let budget = match cluster.timing.as_ref()? {
+    let budget = match cluster.parts.timing.as_ref()? {
         Timing { automatic: true, .. } => {
-            Timing::from_detect(cluster.settings.least_detect.unwrap_or(adaptive_detect::LEAST)).guard_budget
+            Timing::from_detect(cluster.config.least_detect.unwrap_or(adaptive_detect::LEAST)).guard_budget
         }
         set => set.guard_budget,
     };
@@ -32,14 +32,15 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
         return None;
     }
     let waits = |resource: &ResourceDraft| {
-        let Some(KindDraft::Typed(typed)) = &resource.kind else { return false };
-        let rank =
-            OcfAgent::of(typed.config.name.as_str()).and(resource.kind.as_ref()).and_then(KindDraft::rank);
+        let Some(KindDraft::Typed(typed)) = &resource.parts.kind else { return false };
+        let rank = OcfAgent::of(typed.config.name.as_str())
+            .and(resource.parts.kind.as_ref())
+            .and_then(KindDraft::rank);
         rank.is_some_and(|rank| rank != Rank::Address) && !typed.config.moves_address()
     };
     let slow = draft.resources().filter(|(_, resource)| waits(resource));
     let slow: Vec<(&Name, &Name)> = slow
-        .filter_map(|(_, resource)| Some((resource.name.as_ref()?, resource.type_name.as_ref()?)))
+        .filter_map(|(_, resource)| Some((resource.name.as_ref()?, resource.parts.type_name.as_ref()?)))
         .collect();
     let (_, span) = slow.first()?;
     let names: Vec<&str> = slow.iter().map(|(name, _)| name.get_ref().as_str()).collect();

@@ -3,7 +3,7 @@
 use tasuki_core::config::{ClusterConfig, MonitorKind};
 
 use crate::{
-    draft::{Draft, MonitorDraft, MonitorKindDraft, label},
+    draft::{Draft, MonitorDraft},
     problem::{Code, Problem},
     source::Reading,
 };
@@ -13,16 +13,16 @@ const MYSQL_PORT: i64 = 3306;
 /// MySQL and MariaDB block a host that has left their handshake `max_connect_errors` times.
 pub(super) fn tcp_at_mysql(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let warning = |monitor: &MonitorDraft| {
-        let Some(MonitorKindDraft::Probe(what, spans)) = &monitor.kind else { return None };
+        let Some(MonitorKind::Look(what)) = monitor.kind() else { return None };
         if what.name.as_str() != "tcp" || what.number("port") != Some(MYSQL_PORT) {
             return None;
         }
         let message = format!(
             "monitor {} connects to MySQL's port without logging in, so the database may block this host",
-            label(monitor.name.as_ref())
+            monitor.label()
         );
         let problem = reading
-            .problem(Code::BlockedByMysql, spans.get("port")?, message)
+            .problem(Code::BlockedByMysql, monitor.parts.probe_spans.get("port")?, message)
             .found("type = \"tcp\" at port 3306")
             .expected("a check that completes MySQL's handshake")
             .remedy("use type = \"mysql\", which needs no `user`");

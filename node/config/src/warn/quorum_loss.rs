@@ -10,17 +10,16 @@ use crate::{
 
 pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
     let reads_on = group.config.on_quorum_loss == QuorumLoss::ReadOnly;
-    let marked = group
-        .resources
-        .iter()
-        .filter(|resource| matches!(&resource.kind, Some(KindDraft::Exec(exec)) if exec.config.read_only));
+    let marked = group.parts.resources.iter().filter(
+        |resource| matches!(&resource.parts.kind, Some(KindDraft::Exec(exec)) if exec.config.read_only),
+    );
     let marked: Vec<_> = marked.collect();
     if reads_on && marked.is_empty() {
         let message =
             format!("no resource of {} keeps running without a lease: none is read-only", group.label());
         return vec![
             reading
-                .problem(Code::ReadOnlyMismatch, &group.quorum_loss_span, message)
+                .problem(Code::ReadOnlyMismatch, &group.value_span("on_quorum_loss"), message)
                 .found("on_quorum_loss = \"read_only\", and nothing marked `read_only`")
                 .expected("`read_only = true` on the resources that only read")
                 .remedy(

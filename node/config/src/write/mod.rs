@@ -14,13 +14,14 @@ use tasuki_core::{
         type_tree::TypeTree,
     },
     ids::{MonitorName, ResourceName},
-    internal::added_keys::{AddedKeys as _, GroupKeys, user_types},
+    internal::added_keys::{AddedKeys as _, user_types},
 };
 
 pub(crate) use toml_section::{Item, TomlSection};
 
 use crate::section::{
-    group, metrics, monitor, notify, pool, resource_type,
+    group::{self, GroupKeys},
+    metrics, monitor, notify, pool, resource_type,
     table::{self, Key},
     traces,
 };
@@ -100,13 +101,13 @@ fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
 }
 
 /// A named section with the keys of its table.
-fn named<T>(header: &'static str, name: &str, keys: &[Key<T>], from: &T, defaults: &T) -> TomlSection {
+fn named<T, P>(header: &'static str, name: &str, keys: &[Key<T, P>], from: &T, defaults: &T) -> TomlSection {
     let mut section = TomlSection::named(header, name);
     table::write(&mut section, keys, from, Some(defaults));
     section
 }
 
-fn unnamed<T>(header: &'static str, keys: &[Key<T>], from: &T, defaults: Option<&T>) -> TomlSection {
+fn unnamed<T, P>(header: &'static str, keys: &[Key<T, P>], from: &T, defaults: Option<&T>) -> TomlSection {
     let mut section = TomlSection::new(header);
     table::write(&mut section, keys, from, defaults);
     section

@@ -11,12 +11,7 @@ use tasuki_core::{
     types::{AttributeKind, ResourceType},
 };
 
-use super::{
-    dependency_lines,
-    text::{string_list, value},
-    toml_section::TomlSection,
-    typed,
-};
+use super::{dependency_lines, text::value, toml_section::TomlSection, typed};
 use crate::section::{
     definition, exec, floating_ip, mirror_disk, policies, resource, table, types::is_passed_by_name,
 };
@@ -33,9 +28,7 @@ pub(super) fn member(
     let type_name = resource.type_name.clone().unwrap_or_else(|| resource.kind.type_name().into());
     let mut section = new_section("[[group.resource]]", name, &type_name, resource, types);
     kind(&mut section, resource, settings);
-    if let Some(depends_on) = &resource.depends_on {
-        section.pair("depends_on", string_list(depends_on.iter().map(|name| name.as_str())));
-    }
+    table::write(&mut section, resource::KEYS.iter().filter(|key| !key.is_common()), resource, None);
     policies::write(&mut section, resource, false);
     attributes(&mut section, &type_name, resource, types);
     section
@@ -72,7 +65,8 @@ fn new_section(
     let mut section = TomlSection::named(header, name.as_str());
     section.text("type", type_name.as_str());
     section.presets = types.get(type_name).map(|defaults| defaults.presets.clone()).unwrap_or_default();
-    table::write(&mut section, resource::KEYS.iter(), resource, Some(&policies::defaults(false)));
+    let keys = resource::KEYS.iter().filter(|key| key.is_common());
+    table::write(&mut section, keys, resource, Some(&policies::defaults(false)));
     section
 }
 

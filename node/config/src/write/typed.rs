@@ -9,28 +9,16 @@ use tasuki_core::{
 
 use super::{
     text::{inline, quoted, quoted_key, string_list, value},
-    toml_section::TomlSection,
+    toml_section::{Item, TomlSection},
 };
-use crate::units::format_size;
+use crate::{
+    section::{table, typed::keys},
+    units::format_size,
+};
 
-pub(crate) fn write(section: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
+pub(crate) fn write(section: &mut TomlSection, rows: &'static [BuiltIn], typed: &TypedConfig) {
     let kind = |name: &str| rows.iter().find(|row| row.name == name).map(|row| row.kind);
-    for row in rows {
-        if row.kind == AttributeKind::Parameters {
-            let own = parameters(&typed.values);
-            if !own.is_empty() {
-                section.table(row.name, own);
-            }
-            continue;
-        }
-        let Some(given) = typed.values.get(row.name) else { continue };
-        let default = row.default.value().map(|default| format_value(Some(row.kind), &default));
-        section.pair_unless_default(
-            &default.unwrap_or_default(),
-            row.name,
-            format_value(Some(row.kind), given),
-        );
-    }
+    table::write(section, &keys(rows), typed, None);
     // Keys from a later version are kept unchanged.
     let has_parameters = rows.iter().any(|row| row.kind == AttributeKind::Parameters);
     let unknown = |name: &str| kind(name).is_none() && !(has_parameters && name.starts_with(PARAMETER));
@@ -55,6 +43,13 @@ pub(crate) fn write(section: &mut TomlSection, rows: &[BuiltIn], typed: &TypedCo
     }
 }
 
+pub(crate) fn write_attribute(attribute: &BuiltIn, typed: &TypedConfig) -> Option<Item> {
+    Some(match attribute.kind {
+        AttributeKind::Parameters => Item::Table(parameters(&typed.values)),
+        kind => Item::Value(format_value(Some(kind), typed.values.get(attribute.name)?)),
+    })
+}
+
 /// The agent's parameters, without their prefix.
 fn parameters(values: &BTreeMap<String, Value>) -> Vec<(String, String)> {
     let own = values.iter().filter_map(|(name, given)| Some((name.strip_prefix(PARAMETER)?, given)));
@@ -62,7 +57,7 @@ fn parameters(values: &BTreeMap<String, Value>) -> Vec<(String, String)> {
 }
 
 /// A value as its kind is written.
-fn format_value(kind: Option<AttributeKind>, given: &Value) -> String {
+pub(crate) fn format_value(kind: Option<AttributeKind>, given: &Value) -> String {
     match (kind, given) {
         (Some(AttributeKind::Names(_)), Value::String(names)) => {
             string_list(names.split(' ').filter(|name| !name.is_empty()))

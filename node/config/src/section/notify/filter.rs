@@ -21,9 +21,7 @@ const ALERT_KINDS: Codec<BTreeSet<String>> =
     Codec { input: Input::Any, read: kinds, write: |kinds| string_items(kinds) };
 
 pub(super) fn read(section: &Section<'_>) -> NotifyFilter {
-    let mut filter = NotifyFilter::default();
-    table::read(section, KEYS.iter(), &mut filter);
-    filter
+    table::read(section, KEYS.iter(), NotifyFilter::default()).config
 }
 
 fn severities() -> [(&'static str, Severity); Severity::ALL.len()] {

@@ -80,7 +80,7 @@ pub(super) fn read(section: Section<'_>, format: HttpFormat) -> Option<HttpRecei
     }
     let mut receiver = defaults(format);
     let endpoint = endpoint(&section, receiver.endpoint.url.take());
-    table::read(&section, receiver_keys(format, section.has_key("template")), &mut receiver);
+    receiver = table::read(&section, receiver_keys(format, section.has_key("template")), receiver).config;
     receiver.wanted = filter::read(&section);
     section.finish();
     Some(HttpReceiver { endpoint: endpoint?, ..receiver })
@@ -94,8 +94,8 @@ pub(super) fn write(section: &mut TomlSection, receiver: &HttpReceiver) {
 }
 
 pub(super) fn read_ping(section: Section<'_>) -> Option<PingNotice> {
-    let (endpoint, mut ping) = (endpoint(&section, None), ping_defaults());
-    table::read(&section, PING_KEYS.iter(), &mut ping);
+    let endpoint = endpoint(&section, None);
+    let ping = table::read(&section, PING_KEYS.iter(), ping_defaults()).config;
     if ping.interval < Duration::from_secs(1) {
         refuse(&section, "interval", "is too short", "at least \"1s\"", "raise it");
     }
@@ -111,8 +111,7 @@ pub(super) fn write_ping(ping: &PingNotice) -> TomlSection {
 }
 
 fn endpoint(section: &Section<'_>, default_url: Option<String>) -> Option<HttpEndpoint> {
-    let mut endpoint = HttpEndpoint::default();
-    table::read(section, ENDPOINT_KEYS.iter(), &mut endpoint);
+    let mut endpoint = table::read(section, ENDPOINT_KEYS.iter(), HttpEndpoint::default()).config;
     match (section.has_key("url"), section.has_key("url_file")) {
         (false, false) if default_url.is_some() => endpoint.url = default_url,
         (false, false) => {

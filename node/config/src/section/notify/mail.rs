@@ -62,8 +62,9 @@ pub(crate) fn defaults() -> MailNotice {
 }
 
 pub(super) fn read(section: Section<'_>) -> Option<MailNotice> {
-    let mut mail = defaults();
-    let given = table::read(&section, KEYS.iter(), &mut mail);
+    let draft = table::read(&section, KEYS.iter(), defaults());
+    let is_complete = KEYS.iter().all(|key| key.required.is_none() || draft.has(key.name));
+    let mut mail = draft.config;
     if section.has_key("user") != section.has_key("password_file") {
         let (has, missing) =
             if section.has_key("user") { ("user", "password_file") } else { ("password_file", "user") };
@@ -80,7 +81,7 @@ pub(super) fn read(section: Section<'_>) -> Option<MailNotice> {
     }
     mail.wanted = filter::read(&section);
     section.finish();
-    KEYS.iter().all(|key| key.required.is_none() || given.contains(&key.name)).then_some(mail)
+    is_complete.then_some(mail)
 }
 
 fn recipients(section: &Section<'_>, key: &str) -> Option<Vec<String>> {

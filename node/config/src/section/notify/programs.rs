@@ -35,8 +35,7 @@ pub(crate) fn defaults() -> ProgramNotice {
 }
 
 pub(super) fn read(section: Section<'_>) -> Option<ProgramNotice> {
-    let mut notice = defaults();
-    table::read(&section, KEYS.iter(), &mut notice);
+    let mut notice = table::read(&section, KEYS.iter(), defaults()).config;
     notice.wanted = filter::read(&section);
     section.finish();
     (!notice.run.is_empty()).then_some(notice)
