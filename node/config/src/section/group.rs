@@ -9,6 +9,9 @@ use tasuki_core::{
     registry::Level,
 };
 
+#[cfg(test)]
+pub(crate) use self::tests::GroupKeys;
+#[cfg(not(test))]
 pub(crate) use tasuki_core::internal::added_keys::GroupKeys;
 
 use super::table::{
@@ -84,7 +87,11 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
 ]);
 
 /// The keys that [`GroupConfig`] has no field for. They follow the others.
-pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(Vec::new);
+#[rustfmt::skip]
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(|| Vec::from([
+    #[cfg(test)]
+    key!(GroupKeys.example, number::<0, 9>(), "Lets this crate's tests use the mechanism."),
+]));
 
 const SERVERS: Codec<Vec<ServerName>> =
     Codec { input: Input::Names(Vec::new()), read: servers, write: |servers| string_items(servers) };
@@ -135,4 +142,73 @@ fn servers(section: &Section<'_>, key: &str) -> Option<Vec<ServerName>> {
             .remedy("list the servers that may run it");
     }
     Some(typed_names(&servers))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use serde::{Deserialize, Serialize};
+    use tasuki_core::{config::ClusterConfig, internal::added_keys::AddedKeys, registry::Level};
+
+    use crate::{form::FormDocument, parse, to_toml};
+
+    /// Takes the place of core's struct in this crate's unit tests, because that has no key yet. With the first real key,
+    /// test that one and remove this.
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    pub(crate) struct GroupKeys {
+        pub(super) example: u32,
+    }
+
+    impl AddedKeys for GroupKeys {
+        const SECTION: &str = "group";
+
+        fn level(&self) -> Level {
+            Level::BASE
+        }
+    }
+
+    fn file(line: &str) -> String {
+        include_str!("../../tests/base.toml").replace("[[group]]", &format!("[[group]]\n{line}"))
+    }
+
+    fn config(text: &str) -> ClusterConfig {
+        parse(text, "file").unwrap().config
+    }
+
+    #[test]
+    fn an_added_key_is_read_and_written_back_in_its_group() {
+        let read = config(&file("example = 7"));
+        assert_eq!(GroupKeys::of(&read, "web"), GroupKeys { example: 7 });
+        let written = to_toml(&read);
+        assert!(written.contains("\nexample = 7\n") && !written.contains("[[type]]"), "{written}");
+        assert_eq!(config(&written), read);
+    }
+
+    #[test]
+    fn an_added_key_at_its_default_is_neither_stored_nor_written() {
+        let read = config(&file("example = 0"));
+        assert_eq!(read, config(&file("")));
+        assert!(!to_toml(&read).contains("example"));
+    }
+
+    #[test]
+    fn an_added_key_is_validated() {
+        let errors = parse(&file("example = 10"), "file").unwrap_err().to_string();
+        assert!(errors.contains("`example` of [[group]] web is out of range"), "{errors}");
+    }
+
+    /// `tasuki group rename` renames the group in the operator's text, and in the configuration as it is done here.
+    #[test]
+    fn an_added_key_survives_a_rename_of_its_group() {
+        let text = file("example = 7");
+        let renamed = config(&FormDocument::read(&text).unwrap().with_group_renamed("web", "site").unwrap());
+        assert_eq!(["web", "site"].map(|name| GroupKeys::of(&renamed, name).example), [0, 7]);
+
+        let mut stored = config(&text);
+        let group = stored.groups.remove(&"web".into()).unwrap();
+        stored.groups.insert("site".into(), group);
+        GroupKeys::of(&stored, "web").store(&mut stored.types, "site");
+        assert_eq!(config(&to_toml(&stored)), renamed);
+    }
 }
