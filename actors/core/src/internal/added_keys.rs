@@ -80,6 +80,9 @@ pub trait AddedKeys: Default + PartialEq + Serialize + DeserializeOwned {
     }
 
     /// Like [`Self::of`], from the registry's [`types`](crate::registry::State::types).
+    ///
+    /// A removed group loses these keys in the same revision as its `GroupConfig`, while its owner may still be stopping
+    /// it. Code that needs a key for the stop must therefore keep a copy, as the group's actor does with the configuration.
     #[must_use]
     fn in_registry(types: &BTreeMap<TypeName, Item<TypeConfig>>, name: &str) -> Self {
         decode(types.get(&entry_name::<Self>(name)).map(|item| &item.value))
