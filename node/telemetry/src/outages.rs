@@ -96,7 +96,9 @@ impl Follower {
     ) -> Vec<Failover> {
         let ended = &state.incidents.ended;
         let is_traced = state.settings.as_ref().is_some_and(|it| it.value.telemetry.traces.is_some());
-        let last = std::mem::replace(&mut self.last, state.incidents.last_outage);
+        // The number falls if a leader of another version has recorded fewer outages.
+        let last = self.last;
+        self.last = last.max(state.incidents.last_outage);
         for outage in ended.iter().rev().take_while(|outage| outage.number > last) {
             if outage.until.is_none_or(|until| until < self.started) {
                 continue;

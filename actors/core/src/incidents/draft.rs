@@ -26,7 +26,7 @@ use crate::{
 
 /// The changes whose records are not committed yet. Unlike those records, this is the same on every server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Draft {
+pub struct Draft {
     /// The revision up to which the records are committed.
     since: Revision,
     /// The last change that the draft includes.
@@ -162,7 +162,7 @@ impl IncidentUpdate {
 
 /// The rows of a table that are new or have changed, and those that were removed (`None`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Edits<K, V>(Vec<(K, Option<V>)>);
+pub struct Edits<K, V>(Vec<(K, Option<V>)>);
 
 impl<K: Ord, V: PartialEq> Edits<K, V> {
     fn between<T: Table<K, V>>(old: &T, new: &T) -> Self {

@@ -5,7 +5,7 @@
 //! A correction of a rule therefore needs no feature level, as long as the stored types stay the same.
 //! `docs/decisions/025-incidents.md` has the reasons.
 //!
-//! Drafts may differ, so `apply` must never read one to decide anything.
+//! Drafts may differ, so `apply` hides them from its own rules.
 //!
 //! ```text
 //!  a service is down       a server or an instance is missing             neither

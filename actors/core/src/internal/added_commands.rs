@@ -27,7 +27,6 @@ pub(crate) const QUORUM_ENDS_WITH: Entry<ServerName> =
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum AddedCommand {
     /// The leader records whose shutdown ends the quorum, or that the quorum is safe again (R56).
-    #[serde(skip)] // it never travels in the envelope
     SetQuorumEndsWith { member: Option<ServerName> },
     /// The leader commits its draft of the incidents and alerts.
     CommitIncidents { update: Box<IncidentUpdate> },
@@ -41,7 +40,9 @@ impl AddedCommand {
         if name == QUORUM_ENDS_WITH.name() {
             return Some(Self::SetQuorumEndsWith { member: value.as_deref().map(ServerName::from) });
         }
-        serde_json::from_str(value.as_ref().filter(|_| name == ENVELOPE)?).ok()
+        let enveloped = serde_json::from_str(value.as_ref().filter(|_| name == ENVELOPE)?).ok();
+        // A member at level 30 would store the envelope of that command as an attribute.
+        enveloped.filter(|added| !matches!(added, Self::SetQuorumEndsWith { .. }))
     }
 
     /// The feature level that a [`Command::Note`] needs for what it carries. `None` for an ordinary attribute.

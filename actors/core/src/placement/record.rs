@@ -15,7 +15,7 @@ use crate::{
 /// The serializable input of a placement round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedInput {
-    /// The registry without history, old configurations, tokens and incidents, which placement never reads.
+    /// The registry without history, old configurations, tokens and incidents.
     pub state: State,
     /// The servers whose lease the leader was renewing.
     pub fit: BTreeSet<ServerName>,

@@ -4,9 +4,9 @@
 //! deposed leader, or by a server that is no longer the owner. A refused command changes nothing.
 //!
 //! Everything that `apply` writes must be the same in every version, texts too. The one exception is this server's
-//! [draft](crate::incidents) of the incidents and alerts. No rule here may decide by it.
+//! [draft](crate::incidents) of the incidents and alerts. The rules here do not see it.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use super::{
     Command, Key, Level, Proposal, Refusal, Reply, State, access::IssuedCertificate,
@@ -100,12 +100,18 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         || state.only_advances(&proposal.command);
     let before = (!is_frequent || is_delivery).then(|| incidents::Before::of(state, proposal));
     let event = (!is_frequent).then(|| event_of(state, &proposal.command));
-    let (keys, seen) = (Vec::new(), BTreeSet::new());
-    let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
-    change.perform(proposal)?;
-    change.carry_lease_bounds(timing, level);
-    let Change { keys, raft_id, .. } = change;
+    // The drafts of different versions may differ, so they are out of the state while the change is decided.
+    let draft = (level >= Level::COMMITTED_INCIDENTS)
+        .then(|| (mem::take(&mut state.incidents), mem::take(&mut state.alerts)));
+    let mut change = Change::new(state, proposal.at);
+    let outcome = change.perform(proposal).map(|()| change.carry_lease_bounds(timing, level));
+    let Change { keys, raft_id, alert_commands, .. } = change;
+    if let Some(draft) = draft {
+        (state.incidents, state.alerts) = draft;
+    }
+    outcome?;
     state.revision = state.revision.next();
+    alert_commands.into_iter().for_each(|command| alerts::store(state, command, proposal));
     if let Some(event) = event {
         let event = ChangeEvent::new(event, proposal.reason.as_ref().map(Reason::event));
         state.record(proposal.author.clone(), proposal.at, event, keys);
@@ -145,9 +151,14 @@ struct Change<'a> {
     keys: Vec<Key>,
     seen: BTreeSet<Key>,
     raft_id: Option<RaftId>,
+    alert_commands: Vec<AlertCommand>,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    fn new(state: &'a mut State, at: WallTime) -> Self {
+        Self { state, at, keys: Vec::new(), seen: BTreeSet::new(), raft_id: None, alert_commands: Vec::new() }
+    }
+
     fn perform(&mut self, proposal: &Proposal) -> Result<(), Refusal> {
         match &proposal.command {
             Command::Initialise { lineage, config, founder, text } => {
@@ -243,7 +254,7 @@ impl Change<'_> {
                 }
             }
             Command::Alerts { command } => {
-                self.alerts(command, &proposal.author);
+                self.alerts(command.clone());
                 Ok(())
             }
             Command::SetMode { mode } => self.set_mode(*mode),

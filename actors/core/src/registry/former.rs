@@ -10,7 +10,8 @@ use std::{
 };
 
 use super::{
-    Item, State,
+    Item, Level, State,
+    fencing::FencingState,
     state::{GroupEntry, GroupReport, ResourceState},
 };
 use crate::{
@@ -255,8 +256,16 @@ fn is_running(state: &State, group: &GroupName, name: &ResourceName) -> bool {
 }
 
 pub(super) fn is_cut_off(state: &State, server: &ServerName) -> bool {
-    state.presence(server).is_none_or(|presence| !presence.up || presence.revoked.is_some())
-        || state.incidents.is_away(server)
+    if state.presence(server).is_none_or(|presence| !presence.up || presence.revoked.is_some()) {
+        return true;
+    }
+    // A silent server that must be fenced is still up (R36). Below this level, all servers have the same incidents.
+    match state.level() < Level::COMMITTED_INCIDENTS {
+        true => state.incidents.is_away(server),
+        false => {
+            matches!(state.current_fencing(server), Some(FencingState::Requested | FencingState::Failed))
+        }
+    }
 }
 
 /// A lower bound for the revision that began the ownership of a group that has not been reported on. A release request,

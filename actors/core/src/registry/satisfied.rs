@@ -101,12 +101,6 @@ impl State {
             && !self.is_unmanaged(group)
     }
 
-    /// The fencing of a server's present incarnation.
-    fn current_fencing(&self, server: &ServerName) -> Option<&FencingState> {
-        let fencing = &self.servers.get(server)?.fencing.as_ref()?.value;
-        (fencing.incarnation == self.presence(server)?.incarnation).then_some(&fencing.state)
-    }
-
     /// Whether a command would be accepted, and change no key.
     fn is_untouched_by(&self, command: &Command) -> bool {
         let proposal = Proposal {

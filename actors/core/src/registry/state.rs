@@ -281,6 +281,12 @@ impl State {
         self.presence(server).is_some_and(Presence::is_awaited)
     }
 
+    /// The fencing of a server's present incarnation.
+    pub(super) fn current_fencing(&self, server: &ServerName) -> Option<&super::fencing::FencingState> {
+        let fencing = &self.servers.get(server)?.fencing.as_ref()?.value;
+        (fencing.incarnation == self.presence(server)?.incarnation).then_some(&fencing.state)
+    }
+
     /// A server's standby setting; `None` if it is not on standby.
     #[must_use]
     pub fn standby(&self, server: &ServerName) -> Option<&Standby> {

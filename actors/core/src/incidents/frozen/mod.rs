@@ -4,8 +4,12 @@
 //! same. These rules run during an upgrade, and when a server replays a log that an older version wrote. Make
 //! corrections in the [current rules](super), which began as a copy of these.
 //!
-//! Both share the methods of [`Incidents`](super::Incidents) and of `Incident`, the kinds of alerts and events, and
-//! the queries of the state. Before you change the result of one of those, copy it here.
+//! Both share the code below. Before you change one of its results, copy it here.
+//!
+//! - The methods of [`Incidents`](super::Incidents) and of `Incident`, and the queries of the state.
+//! - The existing kinds of alerts and events, `Alerts::record_alert` and `alerts::progress`.
+//! - `alerts::derived::of_event`, with which `registry/apply/drift.rs` raises its alerts.
+//!
 //! `registry/apply/tests/incidents/frozen.rs` pins the results of the incidents' tests at each level.
 
 mod alerts;

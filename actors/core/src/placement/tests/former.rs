@@ -180,6 +180,27 @@ fn r44_a_removed_group_is_waited_for_through_its_failover_delay() {
     assert_eq!(story.placed("new").as_deref(), Some("lala"));
 }
 
+/// `apply` asks the same before it moves a dependent, so the answer must not depend on a version's incidents.
+#[test]
+fn r44_a_server_that_waits_for_its_fencing_may_have_started_more_than_it_has_reported() {
+    for is_being_fenced in [true, false] {
+        let mut story = Story::with_job(program("a"));
+        let (job, task) = (("job", program("a")), ("task", program("b")));
+        story.set_groups(&[], &[("old", group(&["mimi"], &[job.clone(), task.clone()]))]);
+        if is_being_fenced {
+            let incarnation = story.state.presence(&"mimi".into()).unwrap().incarnation;
+            story.accept(Command::RequestFence {
+                server: "mimi".into(),
+                incarnation,
+                because: "silent".into(),
+            });
+        }
+        story.set_groups(&[], &[("old", group(&["mimi"], &[job])), ("new", group(&["lala"], &[task]))]);
+        story.state.incidents = Default::default();
+        assert_eq!(story.placed("new").is_none(), is_being_fenced);
+    }
+}
+
 #[test]
 fn r44_a_running_group_takes_a_resource_once_the_returned_server_has_stopped_it() {
     let mut story = Story::with_job(program("a"));

@@ -7,7 +7,7 @@ use crate::{
     alerts::{derived::of_event, kinds},
     ids::ServerName,
     registry::{
-        Author, Refusal,
+        Refusal,
         alerts::AlertCommand,
         drift::{Drift, DriftFinding, DriftUpdate},
     },
@@ -53,7 +53,7 @@ impl Change<'_> {
         };
         let object = format!("resource/{}/{}", found.group, found.resource);
         if let Some((alert, _)) = of_event(self.at, found.server, event, &object, &text) {
-            self.alerts(&AlertCommand::Note { alert }, &Author::Server(found.server.clone()));
+            self.alerts(AlertCommand::Note { alert });
         }
     }
 }

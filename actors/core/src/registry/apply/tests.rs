@@ -339,8 +339,7 @@ fn report(epoch: u64, server: &str, state: GroupState) -> Command {
 #[should_panic(expected = "the owner was replaced")]
 fn a_handover_without_a_release_breaks_an_invariant() {
     let mut state = Fixture::web_on_kiki().state;
-    let (keys, seen) = Default::default();
-    let mut change = super::Change { state: &mut state, at: WallTime::default(), keys, seen, raft_id: None };
+    let mut change = super::Change::new(&mut state, WallTime::default());
     change.change_ownership(&web(), |ownership| {
         (ownership.owner, ownership.epoch) = (Some("lala".into()), ownership.epoch.next());
     });
