@@ -21,6 +21,7 @@ mod ocf;
 pub mod ocf_catalog;
 mod preflight;
 mod promoted;
+mod rehearsal;
 mod route;
 mod running_configs;
 mod script;
@@ -41,6 +42,7 @@ use tasuki_actors::{
     ports::{AgentError, ContainmentReport, Reload, ResourceAgent, ResourceRequest, RunStatus},
 };
 use tasuki_app::{
+    internal::rehearsal::Scope,
     ports::{NewRequirements, ResourceCheck, ResourceFinding},
     types::AttributeView,
 };
@@ -48,6 +50,7 @@ use tasuki_core::{
     config::{FloatingIpConfig, GroupConfig, ResourceKind, TypedConfig},
     group::isolation::units::FreezeObstacle,
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
+    internal::rehearsal::Rehearsal,
     registry::leftovers::Leftovers,
     time::WallTime,
     types::{DISK, HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
@@ -458,6 +461,10 @@ impl ResourceCheck for SystemAgent {
             }
         }
         found
+    }
+
+    async fn rehearse(&self, scope: Scope<'_>) -> Rehearsal {
+        self.rehearse_resources(scope).await
     }
 
     async fn address_conflict(&self, address: &FloatingIpConfig) -> Option<String> {

@@ -32,6 +32,7 @@ use tasuki_core::{
         FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
     incidents::Incident,
+    internal::rehearsal::Rehearsal,
     membership::view::View,
     reason::Reason,
     registry::{
@@ -48,6 +49,7 @@ use super::{
     caller::Caller,
     clocks::ClockSample,
     error::AppError,
+    internal::rehearsal::Scope,
     mirrors::{
         Difference, LocalReplica, MirrorRequest, MirrorRequestResult, ReplicaIo, SnapshotPart,
         SnapshotRequest,
@@ -291,6 +293,11 @@ pub trait ResourceCheck: Send + Sync + 'static {
     async fn findings(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
         let finding = |message| ResourceFinding { resource: None, message, presumes_dependencies: false };
         self.unfit(groups).await.into_iter().map(finding).collect()
+    }
+    /// Does the harmless half of each resource's start. It includes what [`ResourceCheck::findings`] checks.
+    #[doc(hidden)]
+    async fn rehearse(&self, _scope: Scope<'_>) -> Rehearsal {
+        Rehearsal::default()
     }
     /// Probes an address. If another host answers: one sentence, with a remedy.
     async fn address_conflict(&self, _address: &FloatingIpConfig) -> Option<String> {

@@ -7,5 +7,6 @@ pub mod added_state;
 pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;
+pub mod rehearsal;
 pub mod replica_requests;
 pub mod verdict;

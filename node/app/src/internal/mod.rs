@@ -2,5 +2,6 @@
 //! any release may change or remove them.
 
 pub mod database;
+pub mod rehearsal;
 pub mod request;
 pub mod verdict;

@@ -85,6 +85,8 @@ impl Level {
     pub const QUORUM_SHUTDOWN: Self = Self(30);
     /// The leader commits the incidents and alerts that it derives, so versions may derive different ones.
     pub const COMMITTED_INCIDENTS: Self = Self(31);
+    /// Servers publish their rehearsals, and the registry remembers where a start has failed; a resource's key `ready`.
+    pub const REHEARSALS: Self = Self(32);
 
     /// What only a newer version can read needs at least this level, so this version refuses it.
     pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
@@ -92,7 +94,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::COMMITTED_INCIDENTS;
+pub const KNOWN: Level = Level::REHEARSALS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -1,0 +1,12 @@
+//! The resources' part of a [rehearsal](tasuki_core::internal::rehearsal).
+
+use tasuki_app::internal::rehearsal::Scope;
+use tasuki_core::internal::rehearsal::Rehearsal;
+
+use crate::SystemAgent;
+
+impl SystemAgent {
+    pub(super) async fn rehearse_resources(&self, _scope: Scope<'_>) -> Rehearsal {
+        Rehearsal::default()
+    }
+}
