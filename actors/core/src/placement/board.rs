@@ -10,6 +10,7 @@ use super::snapshot::{Member, MemberState, ServerId, Snapshot, TargetId, UnitId}
 use crate::{
     config::{Exclusive, StartKind},
     ids::{ResourceName, Revision, ServerName},
+    internal::rehearsal::Readiness,
     reason::Reason,
     registry::{
         State,
@@ -25,6 +26,7 @@ const SEARCH_STEPS_PER_ROUND: u32 = 200_000;
 pub(super) struct Board<'a> {
     pub(super) snapshot: Snapshot<'a>,
     pub(super) former: OnceCell<FormerResources<'a>>,
+    pub(super) readiness: OnceCell<Readiness<'a>>,
     /// Whether each server's lease is being renewed.
     lease_renewed: Vec<bool>,
     /// Whether each server is under flap damping.
@@ -75,6 +77,7 @@ impl<'a> Board<'a> {
             search_budget: Cell::new(SEARCH_STEPS_PER_ROUND),
             avoiders: BTreeMap::new(),
             former: OnceCell::new(),
+            readiness: OnceCell::new(),
             snapshot,
         };
         for unit in 0..board.snapshot.units.len() {

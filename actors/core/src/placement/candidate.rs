@@ -11,6 +11,7 @@ use super::{
 use crate::{
     config::{Exclusive, Placement, StartKind},
     ids::{Revision, ServerName},
+    internal::rehearsal::Readiness,
     monitor::is_bad_for,
     registry::state::{GroupEntry, StartEvent},
     wording::{Worded, Wording, display_stable, sentence},
@@ -26,7 +27,8 @@ pub enum Rule {
     Chosen,
     /// The unit would not share the server with another exclusive group.
     Exclusive,
-    /// No external prerequisite, such as a link, is known to be missing there.
+    /// No external prerequisite, such as a link, is known to be missing there. After `Score`, it also means that
+    /// the server's rehearsal has passed.
     Outside,
     /// The unit has a stray there, which blocks its start on a server without one.
     Stray,
@@ -101,6 +103,9 @@ pub(super) struct Rank {
     pub(super) failovers: u32,
     /// The sum of the promotion scores, negated.
     negated_score: i64,
+    /// How many of the unit and its local dependants the server is not ready for. A rehearsal is only a guess, so it
+    /// counts less than a real failure, and less than a promotion score, which may tell where the newest data is.
+    unready: usize,
     siblings: u32,
     pub(super) stranded: usize,
     unmet_preferences: u32,
@@ -132,6 +137,7 @@ impl Rank {
             (Rule::Healthy, self.failing_monitors.cmp(&other.failing_monitors)),
             (Rule::HandedOn, self.failovers.cmp(&other.failovers)),
             (Rule::Score, self.negated_score.cmp(&other.negated_score)),
+            (Rule::Outside, self.unready.cmp(&other.unready)),
             (Rule::Siblings, self.siblings.cmp(&other.siblings)),
             (Rule::Others, self.stranded.cmp(&other.stranded)),
             (Rule::Preferred, self.unmet_preferences.cmp(&other.unmet_preferences)),
@@ -214,6 +220,7 @@ impl Board<'_> {
                 .promoted_resources(unit)
                 .filter_map(|of| self.snapshot.state.promotion_score(of, at.name))
                 .sum::<i64>(),
+            unready: self.unready_units(unit, server),
             siblings: self.siblings(unit, server),
             stranded: together.map_or(0, |all| all.count() - all.max_runnable_with(unit, Some(server))),
             number: at.number,
@@ -246,6 +253,20 @@ impl Board<'_> {
             rank.dispersion_conflicts += avoided.count();
         }
         rank
+    }
+
+    /// How many of a unit and its local dependants would probably fail to start on a server. Zero on the unit's owner,
+    /// so that no rehearsal moves a running unit.
+    pub(super) fn unready_units(&self, unit: UnitId, server: ServerId) -> usize {
+        let readiness = self.readiness.get_or_init(|| Readiness::of(self.snapshot.state));
+        if readiness.is_empty() || self.snapshot.units[unit].owner == Some(server) {
+            return 0;
+        }
+        let (units, server) = (&self.snapshot.units, self.snapshot.servers[server].name);
+        self.with_dependents(unit)
+            .into_iter()
+            .filter(|one| !readiness.is_ready(units[*one].name, server))
+            .count()
     }
 
     /// Whether a start of a unit on a server would wait, for a prerequisite or for a stray on another server.

@@ -36,7 +36,7 @@ impl Board<'_> {
 
     /// A unit and the wanted units that need it on their own server, transitively. Running ones count too:
     /// they have to follow when it fails over.
-    fn with_dependents(&self, unit: UnitId) -> BTreeSet<UnitId> {
+    pub(super) fn with_dependents(&self, unit: UnitId) -> BTreeSet<UnitId> {
         let mut all = BTreeSet::from([unit]);
         let mut left = vec![unit];
         while let Some(next) = left.pop() {

@@ -11,6 +11,7 @@ use super::forecast::{Change, ClusterSnapshot, ForecastOutcome, Interruption, si
 use crate::{
     config::{GroupConfig, HeartbeatPath},
     ids::{GroupName, NetworkName, ServerName},
+    internal::rehearsal::Readiness,
     registry::State,
     wording::{Worded, Wording, display_stable, sentence},
 };
@@ -52,7 +53,7 @@ pub struct Row {
     /// The servers that it isolates.
     pub cut_off: Vec<ServerName>,
     pub interruptions: Vec<Interruption>,
-    /// Groups that run now and would stay down.
+    /// Groups that run now and would stay down, also according to the servers' rehearsals.
     pub down: Vec<GroupName>,
     pub ended: ForecastOutcome,
 }
@@ -69,6 +70,7 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
         rows: BTreeMap::new(),
         down_now: down_now(snapshot, &down_links),
         down_links,
+        readiness: Readiness::of(&snapshot.state),
     };
     let mut rows = Vec::new();
     for server in &servers {
@@ -92,8 +94,9 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
     rows
 }
 
-/// The running groups that could run nowhere else if their server were lost, ignoring quorum. Instances bound
-/// to one server are excluded. `broken` is as in [`matrix`].
+/// The running groups that the loss of one server would leave down, ignoring quorum: they could run nowhere else, or
+/// only on a server that is not ready for them. Instances bound to one server are excluded. `broken` is as in
+/// [`matrix`].
 #[must_use]
 pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
     let (down_links, servers) = (idle_down_links(snapshot, broken), up_servers(snapshot));
@@ -102,8 +105,9 @@ pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Netwo
         let config = snapshot.state.groups.get(group).and_then(|entry| entry.config.as_ref());
         config.and_then(|config| config.value.instance.as_ref()).is_some_and(|of| of.bound.is_some())
     };
-    let mut stranded = BTreeSet::new();
+    let (mut stranded, readiness) = (BTreeSet::new(), Readiness::of(&snapshot.state));
     for server in &servers {
+        stranded.extend(readiness.lost_with(server).into_iter().cloned());
         if snapshot.state.owned_by(server).next().is_none() {
             continue;
         }
@@ -112,10 +116,21 @@ pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Netwo
         let snapshot = ClusterSnapshot { voters, unheard: BTreeSet::new(), ..snapshot.clone() };
         let lost = FailureSet { servers: BTreeSet::from([server.clone()]), links: BTreeSet::new() };
         if let Ok(forecast) = simulate(&snapshot, &lost.changes_with(&down_links), "") {
+            stranded.extend(unready_moves(&readiness, &forecast.interruptions).cloned());
             stranded.extend(forecast.down);
         }
     }
     stranded.into_iter().filter(|group| !down_now.contains(group) && !bound(group)).collect()
+}
+
+/// The running groups that end on a server which is not ready for them. Placement has found no better one.
+fn unready_moves<'a>(
+    readiness: &'a Readiness<'_>,
+    interruptions: &'a [Interruption],
+) -> impl Iterator<Item = &'a GroupName> {
+    let is_unready =
+        |one: &&Interruption| one.to.as_ref().is_some_and(|to| !readiness.is_ready(&one.group, to));
+    interruptions.iter().filter(|one| one.interrupts()).filter(is_unready).map(|one| &one.group)
 }
 
 /// Servers and links that fail together.
@@ -227,6 +242,7 @@ struct ForecastCache<'a> {
     rows: BTreeMap<FailureSet, (Vec<Interruption>, Vec<GroupName>, ForecastOutcome)>,
     down_now: BTreeSet<GroupName>,
     down_links: Vec<Change>,
+    readiness: Readiness<'a>,
 }
 
 impl ForecastCache<'_> {
@@ -242,10 +258,15 @@ impl ForecastCache<'_> {
                 ended: ForecastOutcome::Settled,
             };
         }
-        let Self { snapshot, rows, down_now, down_links } = self;
+        let Self { snapshot, rows, down_now, down_links, readiness } = self;
         let (interruptions, down, ended) = rows.entry(lost).or_insert_with_key(|lost| {
             match simulate(snapshot, &lost.changes_with(down_links), "") {
-                Ok(forecast) => {
+                Ok(mut forecast) => {
+                    let doubtful = lost.servers.iter().flat_map(|server| readiness.lost_with(server));
+                    let mut doubtful: BTreeSet<&GroupName> = doubtful.collect();
+                    doubtful.extend(unready_moves(readiness, &forecast.interruptions));
+                    doubtful.retain(|group| !forecast.down.contains(group));
+                    forecast.down.extend(doubtful.into_iter().cloned());
                     let interrupts = forecast.interruptions.into_iter().filter(Interruption::interrupts);
                     let down = forecast.down.into_iter().filter(|group| !down_now.contains(group));
                     (interrupts.collect(), down.collect(), forecast.ended)

@@ -16,7 +16,10 @@ use crate::{
     events::{ChangeEvent, Event, kinds},
     ids::RaftId,
     incidents,
-    internal::added_commands::{AddedCommand, QUORUM_ENDS_WITH},
+    internal::{
+        added_commands::{AddedCommand, QUORUM_ENDS_WITH},
+        rehearsal::is_rehearsal,
+    },
     planted::{self, Planted},
     reason::Reason,
     time::WallTime,
@@ -29,6 +32,7 @@ mod claims;
 mod configuration;
 mod drift;
 mod facts;
+mod failed_starts;
 mod fencing;
 mod invariants;
 mod isolation;
@@ -97,6 +101,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     // Such changes stay out of the history.
     let is_frequent = matches!(proposal.command, Command::Claim { .. } | Command::Session { .. })
         || is_delivery && level >= Level::PAGING
+        || level >= Level::REHEARSALS && is_rehearsal(&proposal.command)
         || state.only_advances(&proposal.command);
     let before = (!is_frequent || is_delivery).then(|| incidents::Before::of(state, proposal));
     let event = (!is_frequent).then(|| event_of(state, &proposal.command));

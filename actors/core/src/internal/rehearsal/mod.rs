@@ -3,7 +3,26 @@
 //!
 //! A rehearsal is a guess. It may warn, rank a server lower or refuse a planned move. It never stops anything, and
 //! never keeps the last candidate from trying.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `report` | what a server publishes |
+//! | `schedule` | when a server rehearses, and which results it publishes |
+//! | `fencing` | which fencing devices a server tries, and when it must leave them alone |
+//! | `readiness` | what follows from all servers' results for each group |
 
+mod fencing;
+mod readiness;
 mod report;
+mod schedule;
+#[cfg(test)]
+mod tests;
 
-pub use self::report::{Account, Finding, Outcome, Part, Rehearsal, Subject};
+pub(crate) use self::readiness::FAILED_STARTS;
+pub(crate) use self::schedule::is_rehearsal;
+pub use self::{
+    fencing::{FenceTrial, fence_trials, may_need_fencing},
+    readiness::{NEARLY_FULL, Readiness, ServerFinding},
+    report::{Account, Finding, Outcome, Part, Rehearsal, Subject},
+    schedule::{Lane, Occasion, Schedule, has_answered, last_request, request},
+};

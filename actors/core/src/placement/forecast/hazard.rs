@@ -2,6 +2,7 @@
 
 use crate::{
     ids::{GroupName, ServerName, VolumeName},
+    internal::rehearsal::ServerFinding,
     placement::constraint::Rejection,
     wording::{Worded, Wording, display_stable, sentence},
 };
@@ -53,6 +54,9 @@ pub enum Hazard {
         server: ServerName,
         volume: VolumeName,
     },
+    /// A running group would stop, and then start on a server that is not ready for it.
+    #[doc(hidden)]
+    NotReady(ServerFinding),
 }
 
 display_stable!(Hazard);
@@ -94,6 +98,7 @@ impl Worded for Hazard {
                     volume
                 )
             }
+            Self::NotReady(finding) => format!("{} (TSK-1990)", finding.worded(wording)),
             Self::Rejected { group, server, rejection } => {
                 sentence!(
                     wording,

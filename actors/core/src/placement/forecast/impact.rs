@@ -1,5 +1,5 @@
 //! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
-//! it does not name, move a group to a replica that is known to differ, or miss its aim?
+//! it does not name, move a group to a replica that is known to differ or to a server that is not ready, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -14,6 +14,7 @@ use super::{
 use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
+    internal::rehearsal::Readiness,
     placement::{board::Board, constraint::Rejection},
     registry::{Command, Refusal, State},
 };
@@ -53,7 +54,9 @@ pub fn assess(snapshot: &ClusterSnapshot, commands: Vec<Command>) -> Assessment 
         return Assessment { commands, hazards: Vec::new() };
     };
     let (commands, trial) = match &commands[..] {
-        [Command::MoveGroup { group, to: None, force }] if !trial.missed_aims().is_empty() => {
+        [Command::MoveGroup { group, to: None, force }]
+            if !trial.missed_aims().is_empty() || !trial.unready_starts().is_empty() =>
+        {
             other_destination(snapshot, group, *force).unwrap_or((commands, trial))
         }
         _ => (commands, trial),
@@ -168,6 +171,7 @@ impl<'a> Trial<'a> {
         };
         let mut side_effects = self.side_effects();
         side_effects.extend(self.moves_to_differing_replicas());
+        side_effects.extend(self.unready_starts());
         if hazards.is_empty() && side_effects.is_empty() {
             return hazards;
         }
@@ -181,6 +185,7 @@ impl<'a> Trial<'a> {
             Hazard::Stops { group, .. } => baseline.online.contains_key(group),
             Hazard::Restarts { group, .. } => !interrupted.contains(group),
             Hazard::ReplicasDiffer { group, server, .. } => baseline.online.get(group) != Some(server),
+            Hazard::NotReady(finding) => !finding.groups.iter().any(|group| interrupted.contains(group)),
             _ => true,
         });
         if side_effects.is_empty() && self.shuts_down_idle_cluster(&baseline) {
@@ -242,6 +247,19 @@ impl<'a> Trial<'a> {
                 volume: name.clone(),
             })
         })
+    }
+
+    /// The running groups that would start again on a server that is not ready for them. A rehearsal says nothing about
+    /// a group whose configuration the request changes, and the change may well be the repair.
+    fn unready_starts(&self) -> Vec<Hazard> {
+        let (before, after) = (&self.snapshot.state, &self.end.state);
+        let readiness = Readiness::of(before);
+        let restarted = self.end.forecast.interruptions.iter().filter(|one| one.interrupts());
+        let restarted = restarted.filter(|one| config_of(before, &one.group) == config_of(after, &one.group));
+        restarted
+            .filter_map(|one| readiness.obstacle(&one.group, one.to.as_ref()?))
+            .map(Hazard::NotReady)
+            .collect()
     }
 
     /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.

@@ -95,6 +95,7 @@ impl Change<'_> {
         }
         self.set_servers(config);
         self.set_units(config);
+        self.forget_failed_starts_of_removed();
         self.reconcile_volumes();
     }
 

@@ -139,6 +139,7 @@ impl Change<'_> {
     pub(super) fn reset_failures(&mut self, group: &GroupName) -> Result<(), Refusal> {
         self.group(group)?;
         self.change_failures(group, |f| *f = Failures::default());
+        self.forget_failed_starts_of(group);
         // The owner retries in place before any failover.
         if self.state.level() >= Level::PATIENCE {
             self.clear_reported_failure(group);

@@ -25,6 +25,7 @@ impl Change<'_> {
         let before = known.map(|known| &known.value).filter(|known| known.epoch == report.epoch).cloned();
         self.note_failures(group, before.as_ref(), report);
         self.note_facts(group, before.as_ref(), report);
+        self.forget_recovered_starts(report);
         let item = self.updated_item(report.clone(), Key::Report(group.clone()), |s| {
             s.groups.get(group)?.report.as_deref()
         });
@@ -43,6 +44,9 @@ impl Change<'_> {
                 continue;
             }
             let Some(kind) = failure_cause(then, now, report.failed_kind(name)) else { continue };
+            if matches!(kind, FailureKind::Start | FailureKind::Misconfigured) {
+                self.remember_failed_start(group, name, &report.server);
+            }
             let record = FailureRecord { at: now.since, server: report.server.clone(), kind };
             self.change_failures(group, |f| record_failure(f, name, record));
         }
