@@ -16,8 +16,11 @@ use tonic_prost_build::FileDescriptorSet;
 /// The fields that were added to a message whose Rust struct was already public: file, message and name. Programs
 /// construct that struct, so it lacks the field, and `internal::v1` has the file's complete messages. No other file may
 /// use such a message. `node/rpc/src/wire.rs` selects the complete ones.
-const LATE_FIELDS: &[(&str, &str, &str)] =
-    &[("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks")];
+const LATE_FIELDS: &[(&str, &str, &str)] = &[
+    ("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks"),
+    ("tasuki/v1/verdict.proto", "VerdictResponse", "rehearsals"),
+    ("tasuki/v1/verdict.proto", "VerdictResponse", "file_systems"),
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from("proto");

@@ -119,6 +119,12 @@ impl NodeHandle {
         fencing_actor::test_device(self.context(), &self.parts().sync.lease, device).await
     }
 
+    /// Tests from this server whether a fencing device responds for one target.
+    #[doc(hidden)]
+    pub async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
+        fencing_actor::rehearse_device(self.context(), device, target).await
+    }
+
     /// Requests a lock or joins a crew. `near` means that the client is local, so a closed connection proves
     /// that it has ended. For a remote client, only the expiry of its granted time proves that.
     ///

@@ -257,6 +257,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let app = with_clock(app, &handles.faces, &shutdown);
     let telemetry = tasuki_telemetry::run(app.clone(), identity.server().clone());
     drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(telemetry)));
+    let rehearsals = app.clone().rehearse_regularly();
+    drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(rehearsals)));
     let (api_routes, _health) =
         routes(app, identity.lineage().clone()).await.map_err(|e| NodeError::Tree(e.to_string()))?;
     let everything: Routes = api_routes.clone().add_service(peer_service(node.clone(), &identity, cuts));

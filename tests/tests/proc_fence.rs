@@ -132,6 +132,13 @@ fn operator_commands_for_fencing() {
     let test = run_cli(kiki, &["fence", "test", "outlet"]);
     fails_with(&test, "TSK-1736");
     fails_with(&test, "no answer from the outlet");
+    let check = await_some("the rehearsal", || {
+        let check = String::from_utf8(run_cli(kiki, &["check", "--now"]).stdout).unwrap();
+        Ok(Some(check).filter(|check| !check.is_empty()))
+    })
+    .unwrap();
+    assert!(check.contains("TSK-1990: kiki is not ready to fence lala: fencing device outlet: "), "{check}");
+    assert!(succeeded(&run_cli(kiki, &["status"])).unwrap().contains("one more server? no"));
     let lala = &trio.servers[1];
     for process in [lala.guard().unwrap(), lala.node().unwrap()] {
         kill(process, Signal::SIGSTOP).unwrap();

@@ -23,6 +23,7 @@ mod proc_logs;
 mod proc_membership;
 mod proc_metrics;
 mod proc_probes;
+mod proc_rehearsal;
 mod proc_requests;
 mod proc_single;
 mod proc_timeouts;

@@ -9,6 +9,7 @@ use std::{
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::ServerName,
+    internal::rehearsal::Readiness,
     registry::{
         Command, State,
         state::{AfterStop, ClusterMode},
@@ -62,7 +63,10 @@ impl App {
         let (state, status) = self.read_status(by).await?;
         let services =
             status::services(&state, &self.node.view(), &self.node.status(), &status.survival, wall_now());
-        Ok((state, ClusterReport::new(status, services)))
+        let (mut report, readiness) = (ClusterReport::new(status, services), Readiness::of(&state));
+        report.rehearsals = readiness.all().into_iter().map(Into::into).collect();
+        report.file_systems = status::file_systems(&readiness);
+        Ok((state, report))
     }
 
     async fn read_status(&self, by: &Caller) -> Result<(Arc<State>, ClusterStatus), AppError> {

@@ -2,7 +2,7 @@
 //! applied.
 
 pub mod differences;
-mod local;
+pub(crate) mod local;
 pub(super) mod text;
 mod witness;
 

@@ -8,6 +8,7 @@ use tasuki_core::{
     config::{Automatic, instances},
     events::Placement,
     ids::{GroupName, ResourceName, ServerName},
+    internal::rehearsal::{Readiness, ServerFinding},
     membership::{
         fencing::is_guarded,
         lease::takeover::{pause_left, server_delay},
@@ -94,12 +95,22 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let candidates = report.iter().flat_map(|report| &report.servers);
     let others = candidates.filter(|(_, status)| *status != CandidateStatus::Owner);
     let missing = state.lacking.get(name).map(|missing| &missing.value);
+    let readiness = Readiness::of(state);
+    let rehearsed = |server: &ServerName| -> Vec<String> {
+        let found = readiness.findings(name, server).cloned();
+        found
+            .map(|finding| {
+                worded(&ServerFinding { server: server.clone(), groups: vec![name.clone()], finding })
+            })
+            .collect()
+    };
     let not_there = others.map(|(server, status)| {
         let mut other = explain_other_server(state, entry, server, status);
         if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
             other.because.push(say!("it also lacks something that the group needs: {what}", what));
         }
         other.because.extend(super::rules::unmet_preferences(state, name, server));
+        other.because.extend(rehearsed(server));
         other
     });
     let not_there = not_there.collect();
@@ -113,6 +124,10 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let mut because = placement_reasons(state, name, entry, report.as_ref());
     because.extend(super::rules::on_owner(state, name, entry));
     because.extend(postgresql::records(state, name));
+    if let Some(owner) = &entry.ownership.value.owner {
+        because.extend(rehearsed(owner));
+        because.extend(readiness.fencing_obstacle(owner).as_ref().map(worded));
+    }
     because.extend(lease_expiry_reasons(state, &group));
     Ok(Explanation {
         group,

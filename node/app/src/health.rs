@@ -58,7 +58,7 @@ pub fn health_with(status: &ClusterStatus, services: &[ServiceStatus]) -> Health
 
 #[must_use]
 pub fn report_health(report: &ClusterReport) -> Health {
-    let ClusterReport { status, services } = report;
+    let ClusterReport { status, services, .. } = report;
     let mut found = Vec::new();
     if !status.confirmed {
         found.push((HealthLevel::Critical, status.survival.no_quorum()));

@@ -60,6 +60,7 @@ pub mod ports;
 mod postgresql;
 pub mod profile;
 pub mod registry;
+mod rehearsals;
 mod rename;
 pub mod replay;
 pub mod resources;

@@ -19,6 +19,7 @@ pub struct Operation {
 const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("Cluster/Status", &["cluster status", "check"]),
     ("Verdict/Report", &["cluster status", "check"]),
+    ("Readiness/Rehearse", &["check"]),
     ("Access/List", &["cluster certificate"]),
     ("Access/Note", &["cluster certificate"]),
     ("Access/Revoke", &["cluster certificate"]),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::ClusterConfig,
     ids::{GroupName, NetworkName, ServerName},
+    internal::rehearsal::Readiness,
     placement::{
         forecast::{
             self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption, StepKind,
@@ -30,6 +31,8 @@ use super::{
     error::Exit,
     wording::{self, say, worded},
 };
+
+const MAX_UNREADY_CLAUSES: usize = 10;
 
 /// A scenario: events that happen at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -185,6 +188,11 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
         describe_leftovers(snapshot, &ended, &[]),
         describe_differences(&snapshot.state, &interruptions),
         redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions),
+        describe_unready(
+            &Readiness::of(&snapshot.state),
+            &[&scenario.server_down[..], &cut_off].concat(),
+            &interruptions,
+        ),
     ];
     let ending = clauses.concat().join("; ");
     let needs_force = needs_force(snapshot, scenario, by);
@@ -223,6 +231,7 @@ fn needs_force(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) ->
 /// The effect of each single failure. `broken` lists the links that are down now.
 #[must_use]
 pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
+    let readiness = Readiness::of(&snapshot.state);
     let rows = matrix::matrix(snapshot, broken).into_iter().map(|row| {
         let kind = match row.loss {
             Loss::Server { .. } => "server",
@@ -235,8 +244,10 @@ pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Network
         };
         let isolated = isolated_groups(snapshot, &row.ended, &row.cut_off, off);
         let (settled, ending) = describe_outcome(&row.ended, &isolated);
-        let ending =
-            [vec![ending], describe_leftovers(snapshot, &row.ended, &row.cut_off)].concat().join("; ");
+        let unready = describe_unready(&readiness, &[off, &row.cut_off].concat(), &row.interruptions);
+        let ending = [vec![ending], describe_leftovers(snapshot, &row.ended, &row.cut_off), unready]
+            .concat()
+            .join("; ");
         MatrixRow {
             kind: kind.to_owned(),
             loss: worded(&row.loss),
@@ -261,6 +272,19 @@ fn describe_leftovers(
     let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
     let spared = spared(&snapshot.state, |server| all || cut_off.contains(server));
     spared.iter().map(worded).collect()
+}
+
+/// The rehearsals that speak against a forecast, in which every fencing and every start succeeds.
+fn describe_unready(
+    readiness: &Readiness<'_>,
+    lost: &[ServerName],
+    interruptions: &[Interruption],
+) -> Vec<String> {
+    let fencing = lost.iter().filter_map(|server| readiness.fencing_obstacle(server));
+    let starts = interruptions.iter().filter_map(|one| readiness.obstacle(&one.group, one.to.as_ref()?));
+    // A semicolon would begin another clause.
+    let clause = |found| format!("{} (TSK-1990)", worded(&found).replace("; ", ": "));
+    fencing.chain(starts).take(MAX_UNREADY_CLAUSES).map(clause).collect()
 }
 
 /// Names the disks with known differences whose group changes to the other replica.

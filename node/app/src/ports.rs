@@ -121,6 +121,11 @@ pub trait Node: Send + Sync + 'static {
     async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
         Err(format!("{device} cannot be reached from here"))
     }
+    /// Like [`Node::test_fence`], for one target.
+    #[doc(hidden)]
+    async fn rehearse_fence(&self, device: &FenceName, _target: &ServerName) -> Result<(), String> {
+        self.test_fence(device).await
+    }
     /// The voting files as the synchronisation service finds them.
     fn voting_files(&self) -> Vec<FileView> {
         Vec::new()
@@ -224,6 +229,10 @@ impl Node for NodeHandle {
 
     async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
         NodeHandle::test_fence(self, device).await
+    }
+
+    async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
+        NodeHandle::rehearse_fence(self, device, target).await
     }
 
     fn voting_files(&self) -> Vec<FileView> {

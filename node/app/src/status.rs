@@ -8,6 +8,7 @@ use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     config::{AtLeaseEnd, Role as MemberRole, TieBreak},
     ids::{Epoch, GroupName, Incarnation, Lineage, NetworkName, ResourceName, Revision, ServerName, Term},
+    internal::rehearsal::Readiness,
     membership::view::{GossipState, PathState, PathView, PeerView, View, one_way_sentence},
     registry::{
         Level, State,
@@ -25,6 +26,7 @@ use super::{
 mod groups;
 mod lease_expiry;
 mod no_quorum;
+mod readiness;
 mod services;
 mod survival;
 
@@ -35,10 +37,11 @@ pub(super) use self::{
 };
 pub use self::{
     groups::{group, group_in, group_with_monitors},
+    readiness::{FileSystemUsage, RehearsalFinding},
     services::{ClusterReport, ServiceStatus, count_verdicts, services},
     survival::Survival,
 };
-pub(crate) use self::{lease_expiry::SilentServers, services::observer};
+pub(crate) use self::{lease_expiry::SilentServers, readiness::file_systems, services::observer};
 
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -321,6 +324,7 @@ pub(super) fn cluster_with_cache(
             .chain(super::rules::warnings(state))
             .chain(super::postgresql::warnings(state))
             .chain(difference_warnings(state))
+            .chain(readiness::warnings(&Readiness::of(state)))
             .collect(),
         level: state.level(),
         servers,

@@ -203,6 +203,7 @@ pub enum AdminCommand {
     /// Show what changed, when, by whom and why, oldest first
     History(HistoryArgs),
     /// One-line health check for monitoring systems (exit code 0: OK, 1: warning, 2: critical)
+    #[command(arg = crate::check::now_flag())]
     Check {
         /// Add performance data, and exit with 3 (unknown) if the node does not answer
         #[arg(long)]

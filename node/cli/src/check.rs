@@ -2,6 +2,7 @@
 
 use std::{fmt::Write as _, process::ExitCode, time::Duration};
 
+use clap::{Arg, ArgAction};
 use serde_json::json;
 use tasuki_app::{
     AppError,
@@ -18,6 +19,25 @@ use super::{Context, output::Style};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The exit code of a Nagios plugin that could not check.
 const UNKNOWN: u8 = 3;
+
+/// `--now` is no field of the command, because other programs construct its variant.
+pub(crate) fn now_flag() -> Arg {
+    let help = "First have every server rehearse its starts and try its fencing devices";
+    Arg::new("now").long("now").action(ArgAction::SetTrue).help(help)
+}
+
+/// `check --now`. What no rehearsal could decide goes to standard error, so that the result stays one line.
+pub(crate) async fn rehearse(context: &Context, nagios: bool) -> Result<ExitCode, AppError> {
+    let client = context.connect().await?;
+    context.out.say("waiting for every server's rehearsal");
+    for server in client.cluster_rehearse().await? {
+        context.out.say(&format!("{server} has not finished yet, so its last result counts"));
+    }
+    for finding in client.cluster_report().await?.rehearsals.iter().filter(|finding| !finding.failed) {
+        context.out.say(&finding.text);
+    }
+    perform(context, nagios).await
+}
 
 pub(super) async fn perform(context: &Context, nagios: bool) -> Result<ExitCode, AppError> {
     let asked = timeout(CHECK_TIMEOUT, async { context.connect().await?.cluster_report().await });

@@ -17,6 +17,7 @@ use tasuki_app::{
 use crate::{
     ConfigBuilder, Context,
     args::{AdminCommand, GuardArgs, LabArgs, NodeArgs, Options, TopCommand, WatchDatabaseArgs, WitnessArgs},
+    check,
     cluster::ClusterVerb,
     group::GroupVerb,
     mirror::snapshot::{self, SnapshotArgs},
@@ -66,6 +67,10 @@ enum Action {
     Listed(AdminCommand),
     Postgresql(PostgresqlArgs),
     MirrorSnapshot(SnapshotArgs),
+    /// `check --now`.
+    Rehearse {
+        nagios: bool,
+    },
 }
 
 impl Admin {
@@ -76,6 +81,9 @@ impl Admin {
             ("postgresql", _) => Action::Postgresql(PostgresqlArgs::from_arg_matches(of_noun)?),
             ("mirror", Some(("snapshot", of_verb))) => {
                 Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
+            }
+            ("check", _) if of_noun.get_flag("now") => {
+                Action::Rehearse { nagios: of_noun.get_flag("nagios") }
             }
             _ => return Ok(None),
         };
@@ -115,14 +123,14 @@ impl Action {
 
     fn wording(&self, json: bool) -> Wording {
         match self {
-            Self::Listed(AdminCommand::Check { .. }) if json => Wording::Check,
+            Self::Listed(AdminCommand::Check { .. }) | Self::Rehearse { .. } if json => Wording::Check,
             _ if json => Wording::Stable,
             // Programs also read a drill's report, and the output of the compatibility commands.
             Self::Listed(AdminCommand::Drill(_) | AdminCommand::Faces(_) | AdminCommand::StandIn { .. }) => {
                 Wording::Stable
             }
             Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
-            Self::Listed(_) => Wording::English,
+            Self::Listed(_) | Self::Rehearse { .. } => Wording::English,
         }
     }
 
@@ -131,6 +139,7 @@ impl Action {
             Self::Listed(command) => Box::pin(crate::perform(context, command, force)).await,
             Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
             Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
+            Self::Rehearse { nagios } => check::rehearse(context, nagios).await,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::{Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
-    AppError,
+    AppError, impact,
     internal::database::{Database, Instance, Role, check},
     plan::read_snapshot,
 };
@@ -52,6 +52,9 @@ enum Verb {
     Restart {
         /// The resource
         resource: String,
+        /// Proceed although the rehearsal of an instance has failed
+        #[arg(long)]
+        force: bool,
     },
     /// Allow the promotion of a replica that may lack commits
     Promote {
@@ -105,7 +108,7 @@ pub(crate) async fn perform(context: &Context, arguments: PostgresqlArgs) -> Res
     let client = context.connect().await?;
     match arguments.verb {
         Verb::Status { resource } => show(context, &read_database(&client, &resource).await?),
-        Verb::Restart { resource } => restart(context, &client, &resource).await,
+        Verb::Restart { resource, force } => restart(context, &client, &resource, force).await,
         Verb::Promote { resource, server, accept_loss } => {
             promote(context, &client, &resource, &ServerName::new(server), accept_loss).await
         }
@@ -243,7 +246,22 @@ fn show(context: &Context, database: &Database) -> Result<ExitCode, AppError> {
     context.out.show(database, |database| render(database, context.out.color)).map(|()| ExitCode::SUCCESS)
 }
 
-async fn restart(context: &Context, client: &Client, resource: &str) -> Result<ExitCode, AppError> {
+/// An instance that is not ready would stop, and then not start again.
+async fn refuse_unready(client: &Client, resource: &str) -> Result<(), AppError> {
+    let (subject, mut findings) = (format!("resource/{resource}"), client.cluster_report().await?.rehearsals);
+    findings.retain(|finding| finding.failed && finding.subject == subject);
+    findings.first().map_or(Ok(()), |finding| Err(impact::refusal(&format!("{} (TSK-1990)", finding.text))))
+}
+
+async fn restart(
+    context: &Context,
+    client: &Client,
+    resource: &str,
+    force: bool,
+) -> Result<ExitCode, AppError> {
+    if !force {
+        refuse_unready(client, resource).await?;
+    }
     let before = read_database(client, resource).await?;
     let synchronous = before.with_role(Role::Synchronous).count();
     let (Some(group), Some(primary), 1..) =
@@ -265,7 +283,7 @@ async fn restart(context: &Context, client: &Client, resource: &str) -> Result<E
         let mut goals = Vec::new();
         if server == primary {
             context.out.say(&format!("switching over from {primary}"));
-            client.group_move(group.clone(), None, false, format!("restart of {resource}")).await?;
+            client.group_move(group.clone(), None, force, format!("restart of {resource}")).await?;
             goals.push((group.clone(), Goal::Online { on: None, not_on: Some(primary.clone()) }));
             if wait_for_groups(context, &goals, None, "`tasuki status` shows it").await?.is_none() {
                 return Ok(interrupted());

@@ -15,15 +15,17 @@ pub fn happens(row: &MatrixRow) -> String {
         })
     });
     let moves: Vec<String> = moves.collect();
-    match (row.cut_off.is_empty(), row.kind.as_str()) {
+    let effect = match (row.cut_off.is_empty(), row.kind.as_str()) {
         (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
             say!("none: every server is reachable on another path")
         }
-        _ if !row.settled || row.no_quorum => stored_text::ending(&row.ending),
+        _ if !row.settled || row.no_quorum => return stored_text::ending(&row.ending),
         // Also a lost quorum reported by an older node, which does not set `no_quorum`; `down` lists the groups.
         _ if moves.is_empty() => say!("nothing moves"),
         _ => moves.join(", "),
-    }
+    };
+    let unready = row.ending.split("; ").filter(|clause| clause.ends_with("(TSK-1990)"));
+    [effect.as_str()].into_iter().chain(unready).collect::<Vec<_>>().join("; ")
 }
 
 /// A duration in milliseconds, or in seconds from 10 s on.

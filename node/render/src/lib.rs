@@ -19,8 +19,8 @@ use tasuki_app::{
     health::{Health, HealthLevel, level_of},
     monitors::{MonitorOnServer, MonitorStatus},
     status::{
-        ClusterReport, ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState,
-        ServerStatus, ServiceStatus, count_verdicts,
+        ClusterReport, ClusterStatus, FileSystemUsage, GroupStatus, MemberKind, ModeName, PathStatus,
+        ServerState, ServerStatus, ServiceStatus, count_verdicts,
     },
     wording::say,
 };
@@ -95,6 +95,7 @@ pub fn cluster_report(report: &ClusterReport, now: WallTime, color: bool) -> Str
     let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
     text.push_str(&format!("Can the cluster lose one more server? {}\n", style.paint(&survival, color)));
     text.push_str(&services(&report.services, now, color));
+    text.push_str(&file_systems(&report.file_systems, color));
     text.push('\n');
     text.push_str(&servers(&status.servers, &status.seen_from, color));
     for warning in stored_text::warnings(&status.warnings) {
@@ -126,6 +127,20 @@ fn services(services: &[ServiceStatus], now: WallTime, color: bool) -> String {
         }
     }
     text
+}
+
+/// How full the fullest disks are.
+fn file_systems(all: &[FileSystemUsage], color: bool) -> String {
+    const MAX_NAMED: usize = 8;
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|usage| std::cmp::Reverse(usage.used_percent));
+    let named = all.iter().take(MAX_NAMED).map(|usage| {
+        let text = format!("{} {} % full", usage.resource, usage.used_percent);
+        if usage.is_nearly_full() { Style::Warn.paint(&text, color) } else { text }
+    });
+    let rest = (all.len() > MAX_NAMED).then(|| format!("and {} more", all.len() - MAX_NAMED));
+    let parts: Vec<String> = named.chain(rest).collect();
+    if parts.is_empty() { String::new() } else { format!("Disks: {}\n", parts.join(", ")) }
 }
 
 /// Renders one row per server, with a column per network. `here` is the responding server.

@@ -9,7 +9,7 @@ use super::{
     condition::{Condition, worst_first},
     events, incidents,
     language::{self, msg, t},
-    page::{Page, PageContext, Part, group_actions, group_link, server_link, table_head},
+    page::{Badge, Page, PageContext, Part, group_actions, group_link, server_link, table_head},
     picture,
     requests::Fields,
     timeline::{Window, timeline},
@@ -39,6 +39,15 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
         p.survival {
             (t!("Can the cluster lose one more server?")) " "
             (language::code_spans(&status.survival.sentence(status.confirmed)))
+        }
+        @if !seen.file_systems.is_empty() {
+            p {
+                (t!("Disks:"))
+                @for usage in &seen.file_systems {
+                    @let text = t!("{disk} is {percent} % full", disk = usage.resource, percent = usage.used_percent);
+                    " " (if usage.is_nearly_full() { Badge::Caution } else { Badge::Good }.says(text))
+                }
+            }
         }
     };
     let recent = html! {

@@ -401,11 +401,8 @@ async fn run_action(
         (FenceKind::Watchdog, FenceAction::Monitor) => check_watchdog_armed(context, target),
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
         _ => {
-            let limit = config.timeout + DEVICE_TIMEOUT_GRACE;
-            let attempt =
-                FenceAttempt { device: device.clone(), config, action, cluster, target: target.clone() };
-            let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&attempt)).await;
-            outcome.unwrap_or_else(|_| Err(format!("{device} did not answer within {limit:?}")))
+            let (device, target) = (device.clone(), target.clone());
+            ask_device(context, &FenceAttempt { device, config, action, cluster, target }).await
         }
     };
     let took = context.ports.clock.now().since(began).as_millis();
@@ -529,6 +526,34 @@ pub async fn test_device(
     let others = config.servers.keys().filter(|name| *name != context.me());
     let target = others.chain([context.me()]).find(names).unwrap_or(context.me()).clone();
     run_action(context, lease, device, FenceAction::Monitor, &target).await
+}
+
+/// Asks a device whether it answers for one target, and for no other.
+pub(crate) async fn rehearse_device(
+    context: &Context,
+    device: &FenceName,
+    target: &ServerName,
+) -> Result<(), String> {
+    let mut cluster = context.settings_and_servers();
+    cluster.servers.retain(|name, _| name == target);
+    match cluster.settings.fences.get(device).cloned() {
+        None => Ok(()), // a push has just removed it
+        Some(config) if config.kind == FenceKind::Watchdog => check_watchdog_armed(context, target),
+        Some(config) => {
+            let (device, target) = (device.clone(), target.clone());
+            ask_device(
+                context,
+                &FenceAttempt { device, config, action: FenceAction::Monitor, cluster, target },
+            )
+            .await
+        }
+    }
+}
+
+async fn ask_device(context: &Context, attempt: &FenceAttempt) -> Result<(), String> {
+    let limit = attempt.config.timeout + DEVICE_TIMEOUT_GRACE;
+    let outcome = tokio::time::timeout(limit, context.ports.fencer.act(attempt)).await;
+    outcome.unwrap_or_else(|_| Err(format!("{} did not answer within {limit:?}", attempt.device)))
 }
 
 #[cfg(test)]

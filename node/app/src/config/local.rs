@@ -29,7 +29,7 @@ use crate::{
 /// Each probe of an address holds two sockets.
 const MAX_PROBES: usize = 64;
 const STORED_REMEDY: &str = "the push does not cause this; correct it before that server has to take over";
-const FSTAB_REMEDY: &str = "remove that entry, or give it `noauto` and no automount";
+pub(crate) const FSTAB_REMEDY: &str = "remove that entry, or give it `noauto` and no automount";
 const UNCERTAIN_REMEDY: &str =
     "the agent may only miss a dependency that does not run there; test it with `tasuki group move`";
 
@@ -95,7 +95,7 @@ impl App {
 }
 
 /// The configuration with only the units that may run here, and this server's values.
-fn local_part(
+pub(crate) fn local_part(
     config: &ClusterConfig,
     units: &BTreeMap<GroupName, GroupConfig>,
     here: &ServerName,
@@ -133,7 +133,7 @@ fn unchanged_part(
 }
 
 /// The shared disks that this server would mount at boot, even while another server owns them (R37).
-fn disks_in_fstab(mine: &ClusterConfig) -> Vec<(ResourceName, String)> {
+pub(crate) fn disks_in_fstab(mine: &ClusterConfig) -> Vec<(ResourceName, String)> {
     let movable = mine.groups.values().filter(|unit| {
         unit.servers.len() > 1 && unit.instance.as_ref().is_none_or(|instance| instance.bound.is_none())
     });

@@ -10,7 +10,7 @@ use tasuki_core::{
     verdict::{EvidenceKind, Observer, Verdict, assess},
 };
 
-use super::{ClusterStatus, Survival, lacks_quorum};
+use super::{ClusterStatus, FileSystemUsage, RehearsalFinding, Survival, lacks_quorum};
 use crate::wording::{say, term, worded};
 
 /// The cluster's status, with the verdict on each service. [`ClusterStatus`] cannot gain a field, so the status grows here.
@@ -22,12 +22,17 @@ pub struct ClusterReport {
     /// By name. Empty if an older node has answered.
     #[serde(default)]
     pub services: Vec<ServiceStatus>,
+    /// What the rehearsals of the servers that are up have found, by server.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rehearsals: Vec<RehearsalFinding>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub file_systems: Vec<FileSystemUsage>,
 }
 
 impl ClusterReport {
     #[must_use]
     pub fn new(status: ClusterStatus, services: Vec<ServiceStatus>) -> Self {
-        Self { status, services }
+        Self { status, services, rehearsals: Vec::new(), file_systems: Vec::new() }
     }
 }
 

@@ -41,6 +41,7 @@ mod plan;
 mod pool;
 mod postgresql;
 mod profile;
+mod readiness;
 mod registry;
 mod resource;
 mod servers;
@@ -93,6 +94,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     pool::serve,
     postgresql::serve,
     profile::serve,
+    readiness::serve,
     registry::serve,
     registry::serve_watch,
     resource::serve,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     client::Client,
-    wire::{VerdictRequest, VerdictResponse},
+    wire::{PublicVerdictResponse, VerdictRequest, VerdictResponse},
 };
 
 pub(super) fn serve(served: &mut HandlerTable) {
@@ -35,13 +35,34 @@ impl Client {
 
 impl OnWire<VerdictResponse> for ClusterReport {
     fn into_wire(self) -> VerdictResponse {
-        VerdictResponse { status: self.status.into_wire(), services: self.services.into_wire() }
+        VerdictResponse {
+            status: self.status.into_wire(),
+            services: self.services.into_wire(),
+            rehearsals: self.rehearsals.into_wire(),
+            file_systems: self.file_systems.into_wire(),
+        }
     }
 
     fn from_wire(message: VerdictResponse) -> Result<Self, Malformed> {
+        let mut report = Self::new(OnWire::from_wire(message.status)?, OnWire::from_wire(message.services)?);
+        report.rehearsals = OnWire::from_wire(message.rehearsals)?;
+        report.file_systems = OnWire::from_wire(message.file_systems)?;
+        Ok(report)
+    }
+}
+
+impl OnWire<PublicVerdictResponse> for ClusterReport {
+    fn into_wire(self) -> PublicVerdictResponse {
+        PublicVerdictResponse { status: self.status.into_wire(), services: self.services.into_wire() }
+    }
+
+    fn from_wire(message: PublicVerdictResponse) -> Result<Self, Malformed> {
         Ok(Self::new(OnWire::from_wire(message.status)?, OnWire::from_wire(message.services)?))
     }
 }
 
-open_messages! { ServiceStatus = ServiceStatus { name, verdict, kind, evidence, group, groups; since = since_ms } }
+open_messages! {
+    ServiceStatus = ServiceStatus { name, verdict, kind, evidence, group, groups; since = since_ms }
+    ServiceStatus = PublicServiceStatus { name, verdict, kind, evidence, group, groups; since = since_ms }
+}
 spelled!(Verdict, EvidenceKind);

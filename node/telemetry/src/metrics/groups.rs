@@ -3,10 +3,11 @@
 use tasuki_app::{
     monitors,
     observation::Observation,
-    status::{self, GroupStatus, ServiceStatus},
+    status::{self, GroupStatus, RehearsalFinding, ServiceStatus},
 };
 use tasuki_core::{
     ids::ServerName,
+    internal::rehearsal::Readiness,
     measure::Histogram,
     registry::{
         State,
@@ -80,6 +81,7 @@ pub fn collect(out: &mut Exposition, seen: &Observation, totals: &Totals) {
         }
     }
     failures(out, state);
+    readiness(out, state, &seen.server);
 
     let moves = out.counter("group_moves", "How often the group came online on another server.");
     for group in &groups {
@@ -100,6 +102,38 @@ pub fn collect_services(out: &mut Exposition, services: &[ServiceStatus]) {
         (out.gauge("service_state", "The verdict on each service."), Verdict::ALL.map(Verdict::word));
     for service in services {
         states.add_states(&[("service", service.name.as_str())], &words, service.verdict.word());
+    }
+}
+
+/// Each server reports only its own rehearsals, as it does with its monitors.
+fn readiness(out: &mut Exposition, state: &State, here: &ServerName) {
+    let (readiness, on) = (Readiness::of(state), ("on", here.as_str()));
+    let ready = out.gauge(
+        "group_ready",
+        "Whether this server's rehearsal has found nothing against a start of the group.",
+    );
+    for (group, entry) in &state.groups {
+        if entry.config.as_ref().is_some_and(|config| config.value.servers.contains(here)) {
+            ready.add(&[("group", group.as_str()), on], readiness.is_ready(group, here));
+        }
+    }
+    let failures = out
+        .gauge("rehearsal_failure", "One series for each part of this server's rehearsal that has failed.");
+    let findings = readiness.all().into_iter().map(RehearsalFinding::from);
+    for found in findings.filter(|found| found.failed && found.server == *here) {
+        let groups = found.groups.iter().map(|group| group.as_str()).collect::<Vec<_>>().join(",");
+        let labels = [
+            on,
+            ("groups", &groups),
+            ("subject", &found.subject),
+            ("part", &found.part),
+            ("problem", &found.problem),
+        ];
+        failures.add(&labels, true);
+    }
+    let usage = out.gauge("file_system_usage_ratio", "How full each disk is that this server has mounted.");
+    for (disk, _, percent) in readiness.usage().filter(|(_, server, _)| *server == here) {
+        usage.add(&[("resource", disk.as_str()), on], f64::from(percent) / 100.0);
     }
 }
 
