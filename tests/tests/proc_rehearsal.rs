@@ -18,7 +18,7 @@ fn a_missing_program_and_a_failed_start_are_reported_and_keep_planned_moves_away
     let set_mode = |mode| fs::set_permissions(&program, fs::Permissions::from_mode(mode)).unwrap();
     set_mode(0o755);
     let resource = format!(
-        "[[group.resource]]\nname = \"app\"\ntype = \"exec\"\nstart = \"{program}\"\n\
+        "[[group.resource]]\nname = \"app\"\ntype = \"exec\"\nstart = \"{program}\"\nonly_configures = true\nstop = \"/bin/true\"\n\
          on_start_failure = {{ retries = 0, failovers = 2, final = \"none\" }}\n"
     );
     trio.found_all(&trio.subnet.config("ours", &resource)).unwrap();
