@@ -55,6 +55,10 @@ pub enum Event {
         step: usize,
         impact: Impact,
     },
+    /// This step has taken away something that every failover would need.
+    Sabotaged {
+        step: usize,
+    },
     /// Every step of the round has undone its fault.
     Healed,
     /// An operator had to start this group.
@@ -161,6 +165,9 @@ pub struct Report {
     pub check: (i32, String),
     /// A quorum has confirmed the status.
     pub confirmed: bool,
+    /// The status says that the cluster can lose one more server.
+    #[serde(default)]
+    pub can_lose_server: bool,
     pub leader: String,
     pub groups: Vec<GroupReport>,
     pub incidents: Vec<Incident>,

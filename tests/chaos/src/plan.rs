@@ -137,7 +137,7 @@ fn enable(layout: &Layout, choices: &Choices, rng: &mut Xoshiro256PlusPlus) -> V
     all.retain(|action| {
         let (count, limit) = match action.kind {
             Kind::Operation => (&mut operations, OPERATIONS_PER_SEED),
-            Kind::Failure | Kind::LossOfData => (&mut failures, FAILURES_PER_SEED),
+            Kind::Failure | Kind::LossOfData | Kind::Sabotage => (&mut failures, FAILURES_PER_SEED),
         };
         *count += 1;
         *count <= limit || COMMON.contains(&action.name) && rng.random_ratio(2, 3)
@@ -157,7 +157,9 @@ fn draw_round(
 ) -> Vec<Step> {
     let count = *[1, 1, 2, 2, 2, 3, 4].choose(rng).unwrap_or(&1);
     let mut drawn: Vec<&Action> = enabled.sample(rng, count).copied().collect();
-    if let Some(alone) = drawn.iter().copied().find(|action| action.kind == Kind::LossOfData) {
+    if let Some(alone) =
+        drawn.iter().copied().find(|action| matches!(action.kind, Kind::LossOfData | Kind::Sabotage))
+    {
         drawn = vec![alone];
     }
     let focus = layout.services.choose(rng);

@@ -1,6 +1,7 @@
 //! Carries out a plan on fresh machines, under clients and samplers.
 
 use std::{
+    collections::BTreeSet,
     fmt, io,
     sync::{Condvar, Mutex, PoisonError},
     thread::{self, Scope, ScopedJoinHandle},
@@ -11,7 +12,7 @@ use tasuki_tests::failure;
 
 use crate::{
     actions, bystanders,
-    checkers::{self, recovers},
+    checkers::{self, Finding, recovers},
     clients,
     cluster::Cluster,
     history::{ALERTMANAGER, Event, HARNESS, History},
@@ -214,6 +215,7 @@ fn finish_round(cluster: &Cluster) -> bool {
     cluster.history.record(Event::Healed);
     let mut began = Instant::now();
     let mut unhelped: Vec<_> = cluster.layout.services.iter().collect();
+    let mut resets = BTreeSet::new();
     let recovered = loop {
         let problems = recovers::problems(&cluster.history.read(), cluster.history.now());
         if problems.is_empty() || began.elapsed() > RECOVERY_LIMIT {
@@ -229,6 +231,11 @@ fn finish_round(cluster: &Cluster) -> bool {
             began = Instant::now();
             false
         });
+        for command in problems.iter().filter_map(advised_reset) {
+            if resets.insert(command.clone()) {
+                cluster.servers().any(|server| cluster.sh(server, &command).succeeded());
+            }
+        }
         thread::sleep(POLL_INTERVAL);
     };
     cluster.history.record(Event::RoundEnded { recovered });
@@ -242,6 +249,14 @@ fn finish_round(cluster: &Cluster) -> bool {
         cluster.servers().for_each(|server| drop(cluster.sh(server, diagnosis)));
     }
     recovered
+}
+
+/// A start that has failed under a fault is a warning until an operator resets its group. The harness does that only
+/// once every service is served again, so the reset helps no recovery.
+fn advised_reset(problem: &Finding) -> Option<String> {
+    let (_, advice) =
+        problem.text.split_once("its last start there failed").filter(|_| problem.kind == "not-healthy")?;
+    Some(format!("tasuki group reset '{}'", advice.split_once("`tasuki group reset ")?.1.split_once('`')?.0))
 }
 
 /// The `tasuki group` command that the manual asks for, when a service has been down for so long.

@@ -85,6 +85,31 @@ fn bystanders_survive_a_restart_by_hand_and_a_move() {
     scenario("bystanders");
 }
 
+/// Each sabotage waits for the next rehearsal, so these take minutes.
+mod sabotaged {
+    use super::scenario;
+
+    #[test]
+    fn unit() {
+        scenario("sabotaged-unit");
+    }
+
+    #[test]
+    fn mirror() {
+        scenario("sabotaged-mirror");
+    }
+
+    #[test]
+    fn database() {
+        scenario("sabotaged-database");
+    }
+
+    #[test]
+    fn fence() {
+        scenario("sabotaged-fence");
+    }
+}
+
 /// Plants violations behind Tasuki's back. Redis is the workload with the widest exceptions.
 mod canaries {
     use std::{thread, time::Duration};

@@ -11,6 +11,7 @@ mod postgresql;
 mod power;
 mod processes;
 mod recovery;
+mod sabotage;
 mod servers;
 
 use std::{
@@ -27,7 +28,7 @@ use crate::{
     plan::{Role, Step},
 };
 
-const FAMILIES: [&[Action]; 11] = [
+const FAMILIES: [&[Action]; 12] = [
     power::ACTIONS,
     network::ACTIONS,
     processes::ACTIONS,
@@ -39,6 +40,7 @@ const FAMILIES: [&[Action]; 11] = [
     postgresql::ACTIONS,
     by_hand::ACTIONS,
     recovery::ACTIONS,
+    sabotage::ACTIONS,
 ];
 /// Longer than any other step, which may keep the quorum away.
 const UNDO_LIMIT: Duration = Duration::from_secs(75);
@@ -65,6 +67,8 @@ pub enum Kind {
     Failure,
     /// A failure that destroys one server's data. It has a round to itself, so that a good copy is left.
     LossOfData,
+    /// Damage that only a failover would reveal. It has a round to itself, so that none follows.
+    Sabotage,
     /// An administrator's work.
     Operation,
 }

@@ -12,6 +12,7 @@ mod firing;
 mod graceful;
 mod harmless;
 mod paging;
+pub(crate) mod ready;
 pub mod recovers;
 mod truthful;
 mod undisturbed;
@@ -26,7 +27,7 @@ const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 12] = [
+static ALL: [Checker; 13] = [
     exclusive::CHECKER,
     durable::CHECKER,
     harmless::CHECKER,
@@ -34,6 +35,7 @@ static ALL: [Checker; 12] = [
     undisturbed::CHECKER,
     graceful::CHECKER,
     recovers::CHECKER,
+    ready::CHECKER,
     truthful::CHECKER,
     paging::CHECKER,
     firing::CHECKER,

@@ -59,6 +59,7 @@ fn ask(cluster: &Cluster, server: &Machine, calls: &Calls) -> Option<Report> {
         began,
         check: (check.status.code()?, String::from_utf8_lossy(&check.stdout).trim().to_owned()),
         confirmed: status.confirmed,
+        can_lose_server: status.survival.is_some_and(|it| it.survives && it.stranded.is_empty()),
         leader: status.leader,
         groups: status.groups.into_iter().map(group).collect(),
         incidents: incidents.into_iter().map(incident).collect(),
