@@ -18,6 +18,7 @@ use tasuki_tests::{
 
 /// Three servers share the machine's cores, which a mass start saturates.
 const DETECT: Duration = Duration::from_secs(5);
+const REHEARSALS: u32 = 10;
 const LIMIT: Duration = Duration::from_secs(600);
 
 pub fn print() -> io::Result<()> {
@@ -34,9 +35,9 @@ pub fn print() -> io::Result<()> {
 fn print_table() -> io::Result<()> {
     println!("\n### Groups of three programs, pushed at once, detect = {DETECT:?}\n");
     println!(
-        "| groups | checks | online after, s | status, ms: fastest | median | slowest | leader's CPU time, s | leader's MiB: before, after |"
+        "| groups | checks | online after, s | status, ms: fastest | median | slowest | leader's CPU time, s | leader's MiB: before, after | a rehearsal's CPU time, ms |"
     );
-    println!("|---|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|---|---|");
     for count in env::var("TASUKI_GROUPS").unwrap_or_else(|_| "100,1000".to_owned()).split(',') {
         let invalid = |_| io::Error::other(format!("TASUKI_GROUPS: {count:?} is no number"));
         let count = count.parse().map_err(invalid)?;
@@ -76,7 +77,7 @@ fn measure(count: usize, with_checks: bool) -> io::Result<()> {
         let groups = status["groups"].as_array().into_iter().flatten();
         online = groups.filter(|group| group["state"] == "online").count();
     }
-    println!(
+    print!(
         "| {count} | {with_checks} | {:.1} | {} | {:.1} | {}, {} |",
         began.elapsed().as_secs_f64(),
         Times::new(times),
@@ -84,6 +85,13 @@ fn measure(count: usize, with_checks: bool) -> io::Result<()> {
         memory_before / 1024,
         cost::resident(node)? / 1024
     );
+    // A follower's node, with its idle work and its share of the request and of the check after it.
+    let follower = cluster.node((leader + 1) % SERVERS.len())?.pid;
+    let before = cost::cpu_time(follower)?;
+    for _ in 0..REHEARSALS {
+        cluster.tasuki(leader, &["check", "--now"])?;
+    }
+    println!(" {} |", (cost::cpu_time(follower)?.saturating_sub(before) / REHEARSALS).as_millis());
     Ok(())
 }
 
