@@ -28,8 +28,8 @@ pub(crate) enum Persistence {
     Stopping,
     /// Its group has a resource of that name with other settings, which apply from the next start.
     Reconfigured,
-    /// Its group's server is silent or was declared dead.
-    CutOff,
+    /// Its group's server gets no lease, because it was declared dead or waits to be fenced.
+    CutOff { awaits_fencing: bool },
     /// A server could not stop it (R42). Once the group has left that server, this keeps it off no other.
     Leftover { is_owner: bool },
 }
@@ -57,8 +57,9 @@ impl fmt::Display for FormerResource<'_> {
                     "{name} of {group} runs on {server} with its earlier settings until it is restarted"
                 )
             }
-            Persistence::CutOff => {
-                write!(f, "{name} of {group} may still be running on {server}; {}", how_to_free(server))
+            Persistence::CutOff { awaits_fencing } => {
+                let remedy = how_to_free(server, awaits_fencing);
+                write!(f, "{name} of {group} may still be running on {server}; {remedy}")
             }
             Persistence::Leftover { .. } => write!(f, "{server} could not stop {name} of {group} (TSK-1506)"),
         }
@@ -156,7 +157,7 @@ impl<'a> FormerResources<'a> {
 
         for (name, definitions) in found {
             let persistence = match configured(name) {
-                _ if is_cut_off => Persistence::CutOff,
+                _ if is_cut_off => Persistence::CutOff { awaits_fencing: awaits_fencing(state, server) },
                 _ if leftovers.is_some_and(|left| left.contains_key(name)) => {
                     Persistence::Leftover { is_owner: true }
                 }
@@ -217,7 +218,8 @@ impl<'a> FormerResources<'a> {
             // A resource with an instance on every server is meant to run on others too.
             let is_local = is_bound || former.persistence == Persistence::Leftover { is_owner: false };
             // A running resource is not started by a push. Two groups that exchange settings would wait for each other.
-            let is_started = former.persistence != Persistence::CutOff && is_running(state, group, name);
+            let is_started =
+                !matches!(former.persistence, Persistence::CutOff { .. }) && is_running(state, group, name);
             if former.group == group || (is_local && former.server != server) || is_started {
                 return false;
             }
@@ -240,8 +242,12 @@ impl<'a> FormerResources<'a> {
     }
 }
 
-pub(super) fn how_to_free(server: &ServerName) -> String {
-    format!("if {server} is powered off, `tasuki fence confirm {server} --yes` frees it")
+/// A server that `awaits_fencing` may be alive, because an operator can fence one that answers.
+pub(super) fn how_to_free(server: &ServerName, awaits_fencing: bool) -> String {
+    match awaits_fencing {
+        true => format!("{server} gets no lease while its fencing is pending, see `tasuki fence status`"),
+        false => format!("if {server} is powered off, `tasuki fence confirm {server} --yes` frees it"),
+    }
 }
 
 pub(crate) fn current_report(entry: &GroupEntry) -> Option<&Item<GroupReport>> {
@@ -255,6 +261,8 @@ fn is_running(state: &State, group: &GroupName, name: &ResourceName) -> bool {
     reported.is_some_and(|reported| reported.state != ResourceState::Offline)
 }
 
+/// Whether a server may run more than it has reported, and cannot be relied on to stop it. That holds during its fencing even
+/// if it answers: it gets no lease then, and stops nothing without one.
 pub(super) fn is_cut_off(state: &State, server: &ServerName) -> bool {
     if state.presence(server).is_none_or(|presence| !presence.up || presence.revoked.is_some()) {
         return true;
@@ -262,10 +270,14 @@ pub(super) fn is_cut_off(state: &State, server: &ServerName) -> bool {
     // A silent server that must be fenced is still up (R36). Below this level, all servers have the same incidents.
     match state.level() < Level::COMMITTED_INCIDENTS {
         true => state.incidents.is_away(server),
-        false => {
-            matches!(state.current_fencing(server), Some(FencingState::Requested | FencingState::Failed))
-        }
+        false => awaits_fencing(state, server),
     }
+}
+
+/// Whether a server still counts as up, but its fencing has been requested and not confirmed.
+pub(super) fn awaits_fencing(state: &State, server: &ServerName) -> bool {
+    state.presence(server).is_some_and(|presence| presence.up)
+        && matches!(state.current_fencing(server), Some(FencingState::Requested | FencingState::Failed))
 }
 
 /// A lower bound for the revision that began the ownership of a group that has not been reported on. A release request,

@@ -15,7 +15,7 @@ use crate::{
     ids::{GroupName, ServerName, VolumeName},
     registry::{
         State,
-        former::{FormerResources, current_report, how_to_free, is_cut_off},
+        former::{FormerResources, awaits_fencing, current_report, how_to_free, is_cut_off},
         mirror::volumes_of,
         state::Target,
     },
@@ -102,7 +102,10 @@ impl State {
                 let (by, item) = self.held_by_other(group, config, server)?;
                 let on = &self.held.get(by)?.server;
                 Some(match is_cut_off(self, on) {
-                    true => format!("{by} may still have {item} on {on}; {}", how_to_free(on)),
+                    true => format!(
+                        "{by} may still have {item} on {on}; {}",
+                        how_to_free(on, awaits_fencing(self, on))
+                    ),
                     false => format!("{by} has not released {item} yet"),
                 })
             })

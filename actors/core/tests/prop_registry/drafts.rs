@@ -2,36 +2,14 @@
 
 use proptest::{collection, prelude::*};
 use tasuki_core::{
-    ids::ServerName,
     internal::added_commands::{AddedCommand, IncidentUpdate},
-    registry::{
-        Author, Command, Proposal, Reply, State, apply,
-        level::{KNOWN, SupportedVersion},
-    },
-    time::WallTime,
+    registry::{Command, Level, Proposal, State, apply, level::KNOWN},
 };
 
-use super::script::{SERVERS, play, proposal, step, steps};
-
-fn plain(state: &State, command: Command) -> Proposal {
-    let (author, lineage) = (Author::Server("kiki".into()), state.lineage.clone());
-    Proposal { id: None, author, at: WallTime(1), lineage, read: Vec::new(), reason: None, command }
-}
-
-fn at_newest_level() -> State {
-    let mut state = play(&[], |_, _, _, _| {});
-    let announce = |server: &&str| {
-        let server = ServerName::from(*server);
-        let incarnation = state.presence(&server).unwrap().incarnation;
-        Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") }
-    };
-    let announcements: Vec<Command> = SERVERS[..3].iter().map(announce).collect();
-    for command in announcements.into_iter().chain([Command::RaiseLevel { level: KNOWN }]) {
-        let proposal = plain(&state, command);
-        assert!(matches!(apply(&mut state, &proposal), Reply::Applied { .. }));
-    }
-    state
-}
+use super::{
+    former::Story,
+    script::{at_level, plain, proposal, step},
+};
 
 fn commit_of(state: &State) -> Option<Proposal> {
     let update = Box::new(IncidentUpdate::of(state)?);
@@ -54,7 +32,7 @@ proptest! {
     fn commits_lose_and_double_nothing_whenever_they_arrive(
         steps in collection::vec((step(), collection::vec(0..8_usize, 0..3)), 1..80),
     ) {
-        let mut state = at_newest_level();
+        let mut state = at_level(KNOWN);
         let (mut never_committed, mut sent) = (state.clone(), Vec::new());
         for (now, (step, arrivals)) in (10..).zip(&steps) {
             let proposal = proposal(&state, step, now * 1000);
@@ -71,15 +49,23 @@ proptest! {
         prop_assert_eq!(state.events(), never_committed.events());
         prop_assert_eq!(state.without_events(), never_committed.without_events());
     }
+}
 
-    /// Otherwise servers of different versions would diverge.
-    #[test]
-    fn no_rule_of_the_registry_reads_the_draft(steps in steps()) {
-        let mut state = at_newest_level();
-        for (now, step) in (10..).zip(&steps) {
-            let (proposal, mut other) = (proposal(&state, step, now * 1000), without_records(&state));
-            prop_assert_eq!(apply(&mut state, &proposal), apply(&mut other, &proposal));
-            prop_assert_eq!(without_records(&state), without_records(&other));
+/// Otherwise servers of different versions would diverge. Below level 31 a restart does read the incidents, which
+/// shows that these commands reach such a rule.
+#[test]
+fn no_rule_of_the_registry_reads_the_draft() {
+    let restart = || Command::Restart { group: "mail".into(), member: None, force: false };
+    for level in [Level::QUORUM_SHUTDOWN, Level::COMMITTED_INCIDENTS, KNOWN] {
+        for fault in [Story::fence_for_silence, Story::shut_down_by_final_action] {
+            let mut story = Story::with_unreported_task(level);
+            fault(&mut story);
+            story.give_task_to_mail();
+            let (mut state, mut other) = (story.0.clone(), without_records(&story.0));
+            let proposal = plain(&state, restart());
+            let is_same = apply(&mut state, &proposal) == apply(&mut other, &proposal)
+                && without_records(&state) == without_records(&other);
+            assert_eq!(is_same, level >= Level::COMMITTED_INCIDENTS, "at level {level}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod desired_state;
 mod drafts;
+mod former;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};

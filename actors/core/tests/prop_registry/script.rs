@@ -9,8 +9,9 @@ use tasuki_core::{
     placement::pools::fill,
     reason::Reason,
     registry::{
-        Author, Command, Key, Proposal, Reply, State, apply,
+        Author, Command, Key, Level, Proposal, Reply, State, apply,
         command::Charge,
+        level::SupportedVersion,
         state::{
             AfterStop, ClusterMode, FailureKind, GroupReport, GroupState, MonitorReport, MonitorState,
             ResourceReport, ResourceState, StartEvent,
@@ -317,6 +318,27 @@ pub fn play(steps: &[Step], mut inspect: impl FnMut(&State, &Proposal, &Reply, &
         let before = state.clone();
         let reply = apply(&mut state, &proposal);
         inspect(&before, &proposal, &reply, &state);
+    }
+    state
+}
+
+pub fn plain(state: &State, command: Command) -> Proposal {
+    let (author, lineage) = (Author::Server("kiki".into()), state.lineage.clone());
+    Proposal { id: None, author, at: WallTime(1), lineage, read: Vec::new(), reason: None, command }
+}
+
+/// The registry that [`play`] begins with, at a feature level.
+pub fn at_level(level: Level) -> State {
+    let mut state = play(&[], |_, _, _, _| {});
+    let announce = |server: &&str| {
+        let server = ServerName::from(*server);
+        let incarnation = state.presence(&server).unwrap().incarnation;
+        Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") }
+    };
+    let announcements: Vec<Command> = SERVERS[..3].iter().map(announce).collect();
+    for command in announcements.into_iter().chain([Command::RaiseLevel { level }]) {
+        let proposal = plain(&state, command);
+        assert!(matches!(apply(&mut state, &proposal), Reply::Applied { .. }));
     }
     state
 }
