@@ -45,12 +45,18 @@ impl AddedCommand {
         enveloped.filter(|added| !matches!(added, Self::SetQuorumEndsWith { .. }))
     }
 
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Self::SetQuorumEndsWith { .. } => Level::QUORUM_SHUTDOWN,
+            Self::CommitIncidents { .. } => Level::COMMITTED_INCIDENTS,
+        }
+    }
+
     /// The feature level that a [`Command::Note`] needs for what it carries. `None` for an ordinary attribute.
     pub(crate) fn level_of(command: &Command) -> Option<Level> {
         let Command::Note { name, .. } = command else { return None };
         match Self::of(command) {
-            Some(Self::SetQuorumEndsWith { .. }) => Some(Level::QUORUM_SHUTDOWN),
-            Some(Self::CommitIncidents { .. }) => Some(Level::COMMITTED_INCIDENTS),
+            Some(added) => Some(added.level()),
             None if name == QUORUM_ENDS_WITH.name() => Some(Level::QUORUM_SHUTDOWN),
             None => (name == ENVELOPE).then_some(Level::UNKNOWN),
         }

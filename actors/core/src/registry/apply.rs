@@ -84,18 +84,35 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
             return Err(Refusal::MovedOn { key: key.clone(), then: *then, now });
         }
     }
-    let needs = level::needs(&proposal.command, proposal.reason.as_ref());
+    let (added, reason) = (AddedCommand::of(&proposal.command), proposal.reason.as_ref());
+    let needs = match &added {
+        Some(added) => level::needs_added(added, reason),
+        None => level::needs(&proposal.command, reason),
+    };
     if needs > state.level() {
         return Err(state.not_yet(needs));
     }
-    // These two change no key, so they get no revision.
+    // A part and a commit of incidents change no key, so they get no revision.
     let stored = Reply::Applied { revision: state.revision, raft_id: None };
     if let Command::Part { of, number, text } = &proposal.command {
         return if state.parts.add(*of, *number, text) { Ok(stored) } else { Err(Refusal::NotWhole) };
     }
-    if let Some(AddedCommand::CommitIncidents { update }) = AddedCommand::of(&proposal.command) {
-        return update.apply(state).map(|()| stored);
+    match added {
+        Some(AddedCommand::CommitIncidents { update }) => update.apply(state).map(|()| stored),
+        Some(AddedCommand::SetQuorumEndsWith { member }) => {
+            make_change(state, proposal, &|change| change.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref()))
+        }
+        None => make_change(state, proposal, &|change| change.perform(proposal)),
     }
+}
+
+/// Changes the state by the command's `rule`. An accepted change gets a revision and, unless it is frequent, an entry in
+/// the history.
+fn make_change(
+    state: &mut State,
+    proposal: &Proposal,
+    rule: &dyn Fn(&mut Change<'_>) -> Result<(), Refusal>,
+) -> Result<Reply, Refusal> {
     let (timing, level) = (state.timing(), state.level());
     let is_delivery = matches!(proposal.command, Command::Alerts { command: AlertCommand::Delivered { .. } });
     // Such changes stay out of the history.
@@ -109,7 +126,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     let draft = (level >= Level::COMMITTED_INCIDENTS)
         .then(|| (mem::take(&mut state.incidents), mem::take(&mut state.alerts)));
     let mut change = Change::new(state, proposal.at);
-    let outcome = change.perform(proposal).map(|()| change.carry_lease_bounds(timing, level));
+    let outcome = rule(&mut change).map(|()| change.carry_lease_bounds(timing, level));
     let Change { keys, raft_id, alert_commands, .. } = change;
     if let Some(draft) = draft {
         (state.incidents, state.alerts) = draft;
@@ -253,10 +270,7 @@ impl<'a> Change<'a> {
             Command::MonitorResume { monitor } => self.monitor_resume(monitor),
             Command::MonitorFail { monitor, server } => self.monitor_fail(monitor, server),
             Command::Note { name, server, value, until_reboot } => {
-                match AddedCommand::of(&proposal.command) {
-                    Some(added) => self.perform_added(added),
-                    None => self.set_attribute(name, server.as_ref(), value.as_ref(), *until_reboot),
-                }
+                self.set_attribute(name, server.as_ref(), value.as_ref(), *until_reboot)
             }
             Command::Alerts { command } => {
                 self.alerts(command.clone());
@@ -313,15 +327,6 @@ impl<'a> Change<'a> {
             }
             // The log's reader replaces `Whole` with the reassembled command, unless parts are missing.
             Command::Part { .. } | Command::Whole { .. } => Err(Refusal::NotWhole),
-        }
-    }
-
-    fn perform_added(&mut self, command: AddedCommand) -> Result<(), Refusal> {
-        match command {
-            AddedCommand::SetQuorumEndsWith { member } => {
-                self.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref())
-            }
-            AddedCommand::CommitIncidents { .. } => Ok(()), // it is stored without a change
         }
     }
 }

@@ -29,6 +29,11 @@ pub fn needs(command: &Command, reason: Option<&Reason>) -> Level {
     of_command(command).max(reason.map_or(Level::BASE, of_reason))
 }
 
+/// Like [`needs`], for an added command that has been decoded already.
+pub(super) fn needs_added(command: &AddedCommand, reason: Option<&Reason>) -> Level {
+    command.level().max(reason.map_or(Level::BASE, of_reason))
+}
+
 fn of_command(command: &Command) -> Level {
     match command {
         Command::SetConfig { config } | Command::RemoveServer { config, text: None, .. } => of_config(config),
