@@ -11,7 +11,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     ids::{ResourceName, ServerName},
-    internal::replica_requests::{ReplicaRequest, primary_at},
+    internal::replica_requests::ReplicaRequest,
     postgresql::record::Request,
     registry::State,
 };
@@ -158,9 +158,7 @@ async fn rebuild(
         Some(accepted) => accepted,
         None => ask_older_node(client, &database.resource, server, Request::Rebuild, false).await?,
     };
-    // The request has been made, so a failure here only costs the name.
-    let state = read_state(client).await.unwrap_or_default();
-    let primary = primary_at(&state, resource, accepted.revision).map_or("the primary", ServerName::as_str);
+    let primary = database.with_role(Role::Primary).next().map_or("the primary", ServerName::as_str);
     let when = if database.on(server)?.is_running { "" } else { " when its instance starts" };
     show_next(context, &accepted, resource, &format!("{server} will copy the database from {primary}{when}"))
 }

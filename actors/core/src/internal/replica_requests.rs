@@ -79,14 +79,6 @@ impl ReplicaRequest<'_> {
     }
 }
 
-/// The primary that a rebuild was checked against, which was accepted at `revision`. `None` if the primary's group has
-/// changed its owner since.
-#[must_use]
-pub fn primary_at<'a>(state: &'a State, resource: &str, revision: Revision) -> Option<&'a ServerName> {
-    let ownership = &state.groups.get(state.promoter(resource)?)?.ownership;
-    ownership.value.owner.as_ref().filter(|_| ownership.modified <= revision && revision <= state.revision)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -209,17 +201,5 @@ mod tests {
         assert!(holds(&story));
         report(&mut story, GroupState::Online);
         assert!(!holds(&story));
-    }
-
-    #[test]
-    fn the_primary_of_a_rebuild_is_named_only_while_its_ownership_is_unchanged() {
-        let mut story = database(GroupState::Online);
-        let accepted = story.0.revision;
-        assert_eq!(primary_at(&story.0, "pg", accepted), Some(&"kiki".into()));
-        assert_eq!(primary_at(&story.0, "pg", accepted.next()), None, "this copy lags");
-        story.operator(Command::StopGroup { group: "web".into(), force: true });
-        let (group, epoch, server) = ("web".into(), Epoch(1), "kiki".into());
-        story.server("kiki", Command::Released { group, epoch, server });
-        assert_eq!(primary_at(&story.0, "pg", accepted), None);
     }
 }
