@@ -41,7 +41,10 @@ use tasuki_net::{
     names,
     peer::{Cuts, GrpcPeers, HeartbeatPaths, PeerSettings, peer_service},
 };
-use tasuki_rpc::server::{PeerFleet, local_roles::LocalRoles, routes, serve_users};
+use tasuki_rpc::{
+    internal::health::QuorumHealth,
+    server::{PeerFleet, local_roles::LocalRoles, routes, serve_users},
+};
 use tasuki_storage::votes;
 use tasuki_system::{guard, layout::Layout, scheduling};
 use tokio::{net::TcpListener, runtime::Handle, time::timeout};
@@ -259,8 +262,15 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(telemetry)));
     let rehearsals = app.clone().rehearse_regularly();
     drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(rehearsals)));
-    let (api_routes, _health) =
+    let (api_routes, health) =
         routes(app, identity.lineage().clone()).await.map_err(|e| NodeError::Tree(e.to_string()))?;
+    let lease_holder = node.clone();
+    let holds_lease = move || {
+        let status = lease_holder.status();
+        status.lease_end.is_some_and(|end| status.now < end)
+    };
+    let health = QuorumHealth::new(health).await.follow(holds_lease);
+    drop(handles.faces.spawn(shutdown.clone().run_until_cancelled_owned(health)));
     let everything: Routes = api_routes.clone().add_service(peer_service(node.clone(), &identity, cuts));
     let local = in_runtime(&handles.faces, || bind_uds(&data.join("tasuki.sock")))?;
     match LocalRoles::of_this_server() {

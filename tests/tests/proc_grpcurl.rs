@@ -76,6 +76,13 @@ impl<'a> Outside<'a> {
         String::from_utf8(output.stderr).unwrap()
     }
 
+    /// Whether a server's health service says SERVING for `service`.
+    fn serves(&self, server: usize, service: &str) -> bool {
+        let request = format!(r#"{{"service": "{service}"}}"#);
+        let answer = self.ask_at(server, "grpc.health.v1.Health/Check", &request);
+        serde_json::from_slice::<Value>(&answer.stdout).unwrap()["status"] == "SERVING"
+    }
+
     /// Where the group is online.
     fn online_server(&self) -> Option<String> {
         let status = self.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#);
@@ -135,6 +142,8 @@ fn an_external_client_reads_watches_and_moves_a_group() {
     bad_certificates_are_rejected(&trio, &operator);
     let mut errors = mistakes_are_named(&trio, &operator);
 
+    assert!(operator.serves(2, "tasuki.v1.Group"));
+
     // Two of three are lost: the survivor reports that and refuses changes.
     let before = operator.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#);
     for server in &mut trio.servers[..2] {
@@ -153,6 +162,8 @@ fn an_external_client_reads_watches_and_moves_a_group() {
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(status["confirmed"], Value::Null, "{status}");
     assert_eq!(status["groups"][0]["epoch"], before["epoch"], "{status}");
+    await_true("the survivor's health check fails", || Ok(!operator.serves(2, "tasuki.v1.Group"))).unwrap();
+    assert!(operator.serves(2, ""), "its node is alive");
 
     golden(&trio, &errors);
 }

@@ -5,5 +5,7 @@
 //! The wire types are in `tasuki-proto`, and the listeners in `tasuki-net`.
 
 pub mod client;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod server;
 mod wire;

@@ -116,6 +116,11 @@ fn handler_table() -> HandlerTable {
     served
 }
 
+/// The name of every service, such as `tasuki.v1.Group`.
+pub(crate) fn service_names() -> Vec<&'static str> {
+    handler_table().services()
+}
+
 /// Every call, as `Group/Start`, with the name of its method on [`App`] and
 /// [`Client`](crate::client::Client).
 #[must_use]
