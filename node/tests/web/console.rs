@@ -1,17 +1,22 @@
 //! The picture, the incident cards, the timeline and the order of groups, as served.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use axum::http::StatusCode;
 use tasuki_app::{Role, plan::PlanScenario, wall_now};
 use tasuki_core::{
-    config::{ClusterConfig, MirrorDiskConfig, ResourceConfig, ResourceKind, ServerConfig},
+    config::{
+        ClusterConfig, FinalAction, MirrorDiskConfig, MonitorConfig, MonitorKind, MonitorTiming,
+        RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceKind, ServerConfig,
+    },
     ids::{Epoch, Generation, GroupName, Incarnation, Lineage, ServerName},
     reason::Reason,
     registry::{
         Author, Command, Item,
         mirror::Volume,
-        state::{FailureKind, GroupReport, GroupState, ResourceReport, ResourceState},
+        state::{
+            FailureKind, GroupReport, GroupState, MonitorReport, MonitorState, ResourceReport, ResourceState,
+        },
     },
     time::WallTime,
 };
@@ -173,6 +178,48 @@ async fn a_group_that_the_banner_calls_down_does_not_look_healthy() {
     let lacks = Command::Lacks { group, epoch: Epoch(1), resource, server: server.clone(), what };
     registry.must(Author::Server(server), None, lacks);
     assert_shown(&registry, "caution", "Online, with failures").await;
+}
+
+#[tokio::test]
+async fn a_failing_monitor_that_is_no_health_check_is_shown_beside_its_online_group() {
+    let ip = MonitorKind::Ip { addresses: vec![IpAddr::from([127, 0, 0, 1])] };
+    let kinds = [(MonitorKind::Pid, "app"), (ip, "app"), (MonitorKind::Mirror, "disk")];
+    for (kind, target) in kinds {
+        let mut config = if target == "disk" { mirrored(target) } else { support::config() };
+        let monitor = MonitorConfig {
+            comment: String::new(),
+            kind,
+            interval: Duration::from_secs(5),
+            timeout: Duration::from_secs(5),
+            retries: 0,
+            start_delay: Duration::ZERO,
+            timing: MonitorTiming::Always,
+            target: Some(target.into()),
+            nice: 0,
+            servers: Vec::new(),
+            recovery: RecoveryConfig {
+                target: RecoveryTarget::Cluster,
+                restarts: 0,
+                failovers: 0,
+                last: FinalAction::None,
+            },
+        };
+        config.monitors.insert("watcher".into(), monitor);
+        let mut registry = running(config, "kiki");
+        for (state, badge) in [(MonitorState::Normal, "state good"), (MonitorState::Error, "state bad")] {
+            let (server, report) = (ServerName::new("kiki"), MonitorReport { state, detail: String::new() });
+            let reported =
+                Command::MonitorReport { monitor: "watcher".into(), server: server.clone(), report };
+            registry.must(Author::Server(server), None, reported);
+            assert_shown(&registry, "good", "Online").await;
+            let server = Server::before(registry.clone());
+            let group = page(&server, "/group/web").await;
+            assert!(between(&group, "<li>watcher", "</li>").contains(badge), "{group}");
+            let overview = page(&server, "/").await;
+            let is_named = part(&overview, "top").contains("monitor watcher is Error");
+            assert_eq!(is_named, state == MonitorState::Error, "{overview}");
+        }
+    }
 }
 
 #[tokio::test]
