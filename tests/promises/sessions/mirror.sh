@@ -2,12 +2,13 @@
 # A mirrored disk.
 . "$(dirname "$0")/common.sh"
 
+cp /bin/true app
 configure <<END
 [[group]]
 name = "db"
 servers = ["kiki", "lala"]
 startup = "manual"
-resource = [{ name = "app", type = "exec", start = "/bin/true" }]
+resource = [{ name = "app", type = "exec", start = "$PWD/app" }]
 END
 form
 mkdir mnt
@@ -19,7 +20,13 @@ pin mirror create disk --group=db --data-area="$PWD/kiki.data" --metadata-area="
 await tasuki group start db --on=kiki --idempotent
 in_sync
 dd if=/dev/urandom of=mnt/file bs=4k count=20 oflag=sync status=none
-await scrape tasuki_mirror_
+chmod -x app
+tasuki --json check --now >last || true
+record check --now
+pin status
+await scrape 'tasuki_(mirror|rehearsal|file_system)_'
+chmod +x app
+tasuki check --now || true
 pin mirror verify disk
 pin mirror status
 pin mirror detail disk
