@@ -36,6 +36,8 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 /// Bound on a secret's length, in bytes.
 const MAX_SECRET_BYTES: u64 = 16 << 10;
+/// Some editors begin a file with it. It is no part of the secret.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// The keys that name a secret file, each with the value as which a probe receives the content.
 const SECRET_FILES: [(&str, &str); 4] = [
     (PASSWORD_FILE.name, "password"),
@@ -93,9 +95,13 @@ fn read_secret(file: &str, name: &str) -> Result<String, String> {
     let wrong = |why: &dyn std::fmt::Display| format!("the {name} in {file} cannot be used: {why}");
     let mut text = Vec::new();
     let opened = File::open(file).map_err(|error| wrong(&error))?;
-    opened.take(MAX_SECRET_BYTES).read_to_end(&mut text).map_err(|error| wrong(&error))?;
+    opened
+        .take(MAX_SECRET_BYTES + BYTE_ORDER_MARK.len() as u64)
+        .read_to_end(&mut text)
+        .map_err(|error| wrong(&error))?;
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text);
     let (secret, part) = match name {
-        HEADERS => (&text[..], "the file"),
+        HEADERS => (text, "the file"),
         _ => (text.split(|byte| *byte == b'\n').next().unwrap_or_default(), "the first line"),
     };
     match String::from_utf8(secret.strip_suffix(b"\r").unwrap_or(secret).to_vec()) {
@@ -135,9 +141,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         let file = file.to_str().unwrap();
-        for (text, known) in
-            [("s ü§\r\nnotes", Some("s ü§")), ("x", Some("x")), ("\nx", None), ("a\0b", None)]
-        {
+        for (text, known) in [
+            ("s ü§\r\nnotes", Some("s ü§")),
+            ("x", Some("x")),
+            ("\u{feff}x\r\n", Some("x")),
+            ("\nx", None),
+            ("a\0b", None),
+        ] {
             fs::write(file, text).unwrap();
             assert_eq!(read_secret(file, "password").ok().as_deref(), known, "{text:?}");
         }
