@@ -27,6 +27,8 @@ pub mod directory;
 mod follow;
 pub mod handle;
 mod incident_commits;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 mod isolation;
 pub mod journal;
 mod lease_gaps;

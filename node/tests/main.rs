@@ -34,6 +34,7 @@ mod log_collect;
 mod names;
 mod names_link;
 mod postgresql;
+mod receivers;
 mod reflection;
 mod resource_golden;
 mod resource_log;

@@ -18,7 +18,7 @@
 //! | [`tls`] | TLS and the verification of certificates |
 //! | [`pool`] | the node's side: starts, calls and replaces helpers |
 //! | [`password`] | reads passwords and other secrets for the unprivileged helper |
-//! | [`mail`], [`post`] | not health checks: the delivery of notifications |
+//! | [`mail`], [`post`], [`receiver`] | not health checks: the delivery of notifications, and its rehearsal |
 //! | [`helper`] | the helper's side |
 //! | [`slots`] | limits work that may hang in uninterruptible I/O |
 //! | [`current_step`] | the current step of a probe, for its timeout message |
@@ -49,6 +49,7 @@ mod pop3;
 mod post;
 mod postgresql;
 mod process;
+mod receiver;
 mod rights;
 mod samba;
 pub mod slots;

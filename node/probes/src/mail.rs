@@ -57,17 +57,27 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 /// How long the server has to answer `QUIT`.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+/// Everything before the connection: checks the settings, and reads the certificates.
+pub(crate) async fn prepare(
+    request: &ProbeRequest,
+    slots: &BlockingSlots,
+) -> Result<(Server, Option<Connector>), ProbeError> {
     let (mail, limit) = (&request.what, request.limit);
     let server = Server::remote(mail, (25, 465)).map_err(dialogue::invalid_setting)?;
     let tls = if mail.flag("tls") {
         let trust = Trust::of(mail).map_err(dialogue::invalid_setting)?;
-        Some(Connector::load(&trust, &server.address, &slots, limit).await?)
+        Some(Connector::load(&trust, &server.address, slots, limit).await?)
     } else if mail.text("user").is_empty() {
         None
     } else {
         return Err(ProbeError::NotRun("the password would be sent unencrypted".to_owned()));
     };
+    Ok((server, tls))
+}
+
+async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let (mail, limit) = (&request.what, request.limit);
+    let (server, tls) = prepare(&request, &slots).await?;
     let session = Session { mail, at: server.endpoint(), doing: CurrentStep::default() };
     let steps = async {
         let connecting = async {

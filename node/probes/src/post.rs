@@ -30,6 +30,7 @@ use crate::{
     rights::Rights,
     slots::BlockingSlots,
     table::ProbeType,
+    tls::Connector,
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -57,8 +58,20 @@ pub(crate) fn output(result: &impl Serialize) -> Result<ProbeOutput, ProbeError>
     Ok(ProbeOutput { code: 0, first_line })
 }
 
-async fn send(mut request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    request.what.values.insert("status".to_owned(), Value::String("200-299".to_owned()));
+/// Everything before the connection: checks the URL and the headers, and reads the certificates.
+pub(crate) async fn prepare(
+    request: &ProbeRequest,
+    slots: &BlockingSlots,
+) -> Result<(Target, Option<Connector>), ProbeError> {
+    let mut given = request.what.clone();
+    given.values.insert("status".to_owned(), Value::String("200-299".to_owned()));
+    let mut target = Target::from_config(&given).map_err(invalid_setting)?;
+    target.headers = parse_headers(&given).map_err(ProbeError::NotRun)?;
+    let tls = target.connector(slots, request.limit).await?;
+    Ok((target, tls))
+}
+
+async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let given = &request.what;
     let format = HttpFormat::ALL.into_iter().find(|format| format.word() == given.text("format"));
     let payloads = match (format, given.text("template").to_owned(), given.text("body").to_owned()) {
@@ -113,20 +126,18 @@ async fn exchange(
     doing: &CurrentStep,
 ) -> Result<Answer, ProbeError> {
     let given = &request.what;
-    let mut target = Target::from_config(given).map_err(invalid_setting)?;
+    let (mut target, tls) = prepare(request, slots).await?;
     let path = target.path.clone();
-    let mut headers = parse_headers(given).map_err(ProbeError::NotRun)?;
     // This header is for the proxy alone.
-    let proxy_login = headers.remove(PROXY_AUTHORIZATION);
+    let proxy_login = target.headers.remove(PROXY_AUTHORIZATION);
     if let Some(Payload { query, content_type, body }) = payload {
-        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+        target.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
         if !query.is_empty() {
             target.path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
         }
         target.body = Some(body);
     }
-    target.headers = headers;
-    let (tls, at) = (target.connector(slots, request.limit).await?, target.host_and_port());
+    let at = target.host_and_port();
     let Reply { status, body, retry_after } = match (given.text("proxy"), tls) {
         ("", tls) => http::fetch(&target, tls, doing, request.limit).await?,
         // Proxies commonly allow `CONNECT` only for TLS, and forward a plain request by its absolute URL.

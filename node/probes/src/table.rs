@@ -11,7 +11,7 @@ use tasuki_core::{
 
 use crate::{
     disk, dns, exec, floating_ip, ftp, http, imap4, ip, ldap, mail, multi, mysql, nfs, nic, oracle, password,
-    pop3, post, postgresql, process, rights::Rights, samba, slots::BlockingSlots, smtp, tcp,
+    pop3, post, postgresql, process, receiver, rights::Rights, samba, slots::BlockingSlots, smtp, tcp,
 };
 
 /// All probe types.
@@ -22,6 +22,7 @@ pub static PROBE_TYPES: &[ProbeType] = &[
     password::PROBE,
     mail::PROBE,
     post::PROBE,
+    receiver::PROBE,
     http::PROBE,
     tcp::PROBE,
     smtp::PROBE,

@@ -27,7 +27,8 @@ use tasuki_core::{
 use tasuki_storage::journal;
 use tokio::sync::watch;
 
-use self::deliver::{Job, PING, Sender};
+pub(crate) use self::deliver::PING;
+use self::deliver::{Job, Sender};
 pub use self::deliver::{test_receivers, try_all};
 use crate::{context::Context, follow::TaskGuard, task};
 

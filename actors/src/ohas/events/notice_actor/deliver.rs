@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The name of the dead man's switch, which no receiver may have.
-pub(super) const PING: &str = "ping";
+pub(crate) const PING: &str = "ping";
 /// Attempts to record a delivery in the registry.
 const RECORD_ATTEMPTS: usize = 3;
 
