@@ -30,6 +30,7 @@ use crate::{
     programs,
     promote::promote,
     registry::Registry,
+    rehearsal,
     runtime::{FAILED, Runtime},
     supervisor, until,
 };
@@ -88,6 +89,9 @@ fn perform(action: &str, environment: &Environment) -> Result<u8> {
         }
         "notify" => return Ok(SUCCESS),
         "validate-all" => return validate(&Parameters::read(environment)?, environment).map(|()| SUCCESS),
+        "rehearse" => {
+            |call| rehearsal::run(call.parameters, call.runtime, call.environment).map(|()| SUCCESS)
+        }
         "monitor" => |call| call.monitor(),
         "start" => |call| call.start().map(|()| SUCCESS),
         "stop" => |call| call.stop().map(|()| SUCCESS),

@@ -6,7 +6,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `actions`, `promote` | what the cluster calls |
+//! | `actions`, `promote`, `rehearsal` | what the cluster calls |
 //! | `supervisor` | the rounds of a primary and of a standby |
 //! | `postgres` | the local server: its files, processes, configuration and evidence |
 //! | `peers` | the evidence of other servers |
@@ -21,6 +21,7 @@ mod postgres;
 mod programs;
 mod promote;
 mod registry;
+mod rehearsal;
 mod runtime;
 mod supervisor;
 

@@ -5,7 +5,7 @@ use std::{
     io::Write as _,
     net::{IpAddr, SocketAddr, TcpStream},
     path::PathBuf,
-    process::Stdio,
+    process::{Command, Stdio},
     thread,
     time::Duration,
 };
@@ -38,6 +38,11 @@ pub(crate) const FOR_REJOIN: Timeouts = Timeouts(Duration::from_millis(1500), Du
 const FOR_PROMOTION: Timeouts = Timeouts(Duration::from_millis(300), Duration::from_millis(1500));
 /// It is usually dead or frozen, and the failover waits for these.
 const FOR_FORMER_PRIMARY: Timeouts = Timeouts(Duration::from_millis(50), Duration::from_millis(400));
+/// For each login of a rehearsal.
+const REHEARSAL_TIMEOUT: Duration = Duration::from_millis(2500);
+
+const LOGICAL_SLOTS: &str = "SELECT to_json(ARRAY(SELECT slot_name FROM pg_replication_slots slot \
+     WHERE slot_type = 'logical' AND to_jsonb(slot) ->> 'invalidation_reason' IS NULL));";
 
 /// A standby asks for WAL, even of a dead server, only when it has replayed its own. A former primary has done that before it
 /// answers. Both are read before the position.
@@ -118,13 +123,22 @@ pub(crate) fn ask(
 
 fn run_script(parameters: &Parameters, address: IpAddr, script: &str, limit: Duration) -> Result<String> {
     // A WAL sender is available even when clients have used up `max_connections`.
-    let conninfo = format!("{} replication=database", parameters.conninfo(address));
+    feed(psql(parameters, address, "database"), address, script, limit)
+}
+
+/// `replication` is libpq's parameter of that name.
+fn psql(parameters: &Parameters, address: IpAddr, replication: &str) -> Command {
+    let conninfo = format!("{} replication={replication}", parameters.conninfo(address));
     // Only a superuser may set the others.
     let options = SESSION_OPTIONS.split_once(" -c log_").map_or("", |(common, _)| common);
     let mut psql = parameters.program("psql");
     psql.args(["-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", &conninfo])
         .env("PGOPTIONS", options)
         .stdin(Stdio::piped());
+    psql
+}
+
+fn feed(mut psql: Command, address: IpAddr, script: &str, limit: Duration) -> Result<String> {
     let mut child = spawn(&mut psql)?;
     let _its_exit_says_more = child.stdin.take().map(|mut input| input.write_all(script.as_bytes()));
     let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
@@ -136,6 +150,20 @@ fn run_script(parameters: &Parameters, address: IpAddr, script: &str, limit: Dur
         }
         reader.join().unwrap_or_else(|_| fail("psql could not be read"))
     })
+}
+
+/// Logs in as a failover would: for the evidence, and to stream. Creates nothing, and returns the names of the server's
+/// valid logical slots.
+pub(crate) fn try_logins(parameters: &Parameters, address: IpAddr, password: &str) -> Result<Vec<String>> {
+    let run = |replication, script: &str| {
+        let mut psql = psql(parameters, address, replication);
+        // This overrides `pgpass`, which only a running supervisor keeps up to date.
+        psql.env("PGPASSWORD", password);
+        feed(psql, address, script, REHEARSAL_TIMEOUT)
+    };
+    let answer = run("database", &format!("{SCRIPT}{LOGICAL_SLOTS}"))?;
+    run("true", "IDENTIFY_SYSTEM;")?;
+    json(answer.lines().last().unwrap_or_default())
 }
 
 /// A history file in the form of [`files::read`]; `None` if the peer lacks it.

@@ -54,7 +54,7 @@ impl Parameters {
         let ask = |name: &&str| {
             spawn(
                 self.program("postgres")
-                    .args(["-C", name, "-D"])
+                    .args(["-C", name, "--lc_messages=C", "-D"])
                     .arg(&self.config_directory)
                     .args(self.locations()),
             )
@@ -134,6 +134,7 @@ pub(crate) fn finish(name: &str, child: Child) -> Result<String> {
 /// The first error is the cause; the other lines are progress, hints and consequences.
 fn cause(errors: &str) -> Option<&str> {
     let marks = ["error: ", "ERROR: ", "FATAL: ", "LOG: "];
-    let marked = errors.lines().find_map(|line| marks.iter().find_map(|mark| Some(line.split_once(mark)?.1)));
+    let mut lines = errors.lines().filter(|line| !line.contains("skipping missing configuration file"));
+    let marked = lines.find_map(|line| marks.iter().find_map(|mark| Some(line.split_once(mark)?.1)));
     marked.or_else(|| errors.lines().rfind(|line| !line.trim().is_empty())).map(str::trim)
 }

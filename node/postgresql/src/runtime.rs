@@ -55,17 +55,7 @@ impl Drop for Locked<'_> {
 
 impl Runtime {
     pub fn open(environment: &Environment) -> Result<Self> {
-        let (Some(directory), Some(resource)) =
-            (environment.get("HA_RSCTMP"), environment.get("OCF_RESOURCE_INSTANCE"))
-        else {
-            return fail("only the cluster can run this agent");
-        };
-        let open = |suffix| {
-            let path = format!("{directory}/postgresql-{resource}.{suffix}");
-            let file =
-                File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
-            file.map_err(at(path.as_ref()))
-        };
+        let open = |suffix| open_file(environment, suffix);
         Ok(Self {
             pid: open("pid")?,
             actions: open("lock")?,
@@ -161,6 +151,18 @@ impl Started {
     pub fn is_running(self) -> bool {
         fs::read_link(format!("/proc/{}/cwd", self.postmaster)).is_ok()
     }
+}
+
+/// Opens or creates one of the resource's files.
+pub(crate) fn open_file(environment: &Environment, suffix: &str) -> Result<File> {
+    let (Some(directory), Some(resource)) =
+        (environment.get("HA_RSCTMP"), environment.get("OCF_RESOURCE_INSTANCE"))
+    else {
+        return fail("only the cluster can run this agent");
+    };
+    let path = format!("{directory}/postgresql-{resource}.{suffix}");
+    let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+    Ok(file.map_err(at(path.as_ref()))?)
 }
 
 fn read(file: &File) -> String {
