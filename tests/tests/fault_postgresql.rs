@@ -5,6 +5,7 @@ mod archive;
 mod damage;
 mod forced;
 mod maintenance;
+mod rehearsal;
 mod snapshot;
 mod stage;
 mod upgrade;

@@ -90,7 +90,7 @@ fn debians_layout_with_a_tablespace_linked_wal_and_tls_is_taken_over() {
     );
     stage.write();
     assert_eq!(
-        stage.sql(1, "SELECT count(*) FROM pg_stat_ssl JOIN pg_stat_replication USING (pid) WHERE ssl"),
+        stage.sql(1, "SELECT count(*) FROM pg_stat_ssl JOIN pg_stat_replication USING (pid) WHERE ssl AND state <> 'startup'"),
         "2"
     );
     stage.switch_over(0);

@@ -64,7 +64,8 @@ fn a_standby_that_cannot_start_is_rebuilt_only_on_request() {
 
 /// The primary fails with a row that the standbys never get, and rejoins.
 fn diverge(stage: &mut Stage, primary: usize) {
-    let stop = "kill -STOP $(psql -XAtc 'SELECT pid FROM pg_stat_replication' postgres)";
+    let stop =
+        r#"kill -STOP $(psql -XAtc "SELECT pid FROM pg_stat_replication WHERE state <> 'startup'" postgres)"#;
     let insert = "SET synchronous_commit = local; INSERT INTO public.t VALUES (0)";
     stage.sh(primary, &format!("{stop}; psql -Xc '{insert}' postgres"));
     stage.power_off(primary);

@@ -152,7 +152,7 @@ impl Stage {
         self.database.power_on(server).unwrap();
     }
 
-    fn run(&self, line: &str) -> Output {
+    pub fn run(&self, line: &str) -> Output {
         let server = (0..SERVERS.len()).find(|server| self.lab().is_on(*server)).unwrap();
         self.database.cluster().tasuki(server, &line.split(' ').collect::<Vec<_>>()).unwrap()
     }
