@@ -9,6 +9,7 @@ use super::stage::{Stage, until};
 /// The warnings after a new rehearsal on every server.
 fn warnings(stage: &Stage) -> Vec<String> {
     let printed = String::from_utf8(stage.run("check --now").stdout).unwrap();
+    assert!(["OK", "WARNING", "CRITICAL"].iter().any(|verdict| printed.contains(verdict)), "{printed}");
     printed.lines().filter(|line| line.contains("TSK-1990")).map(str::to_owned).collect()
 }
 
