@@ -90,7 +90,11 @@ fn no_acknowledged_row_is_lost_in_a_switchover_a_failover_and_the_rejoin() {
         let is_recorded = records.contains("standbys=momo ") && !records.contains("standbys= ");
         is_recorded || !lala.is(&format!("kill -CONT {supervisor}"))
     });
-    let senders = sql(&site, "lala", "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication");
+    let senders = sql(
+        &site,
+        "lala",
+        "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication WHERE state <> 'startup'",
+    );
     lala.sh(&format!("kill -STOP {senders}")).unwrap();
     sql(&site, "lala", "SET synchronous_commit = local; INSERT INTO orders VALUES (0)");
     site.power_off("lala");

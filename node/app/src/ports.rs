@@ -32,7 +32,7 @@ use tasuki_core::{
         FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
     incidents::Incident,
-    internal::rehearsal::Rehearsal,
+    internal::rehearsal::{Finding, Rehearsal},
     membership::view::View,
     reason::Reason,
     registry::{
@@ -125,6 +125,11 @@ pub trait Node: Send + Sync + 'static {
     #[doc(hidden)]
     async fn rehearse_fence(&self, device: &FenceName, _target: &ServerName) -> Result<(), String> {
         self.test_fence(device).await
+    }
+    /// What this server lacks to notify the receivers. It contacts none of them.
+    #[doc(hidden)]
+    async fn rehearse_receivers(&self, _state: &State) -> Vec<Finding> {
+        Vec::new()
     }
     /// The voting files as the synchronisation service finds them.
     fn voting_files(&self) -> Vec<FileView> {
@@ -233,6 +238,10 @@ impl Node for NodeHandle {
 
     async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
         NodeHandle::rehearse_fence(self, device, target).await
+    }
+
+    async fn rehearse_receivers(&self, state: &State) -> Vec<Finding> {
+        tasuki_actors::internal::rehearse_receivers(state, &*self.context().ports.prober).await
     }
 
     fn voting_files(&self) -> Vec<FileView> {

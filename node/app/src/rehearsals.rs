@@ -1,10 +1,10 @@
 //! Runs this server's [rehearsals](tasuki_core::internal::rehearsal), and has all servers rehearse on request.
 //!
-//! The checks are those of a push (`config/local.rs`), the fencing devices, and whatever the resource agents add.
+//! The checks are those of a push (`config/local.rs`), the fencing devices, the receivers, and whatever the resource agents add.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use tasuki_core::{
     config::{ClusterConfig, GroupConfig, instances::units},
     ids::{FenceName, ServerName},
@@ -125,7 +125,9 @@ impl App {
             let work = spawn_blocking(move || (file_findings(&mine, &me, &base), permit).0);
             timeout(FILES_TIMEOUT, work).await.ok()?.ok()
         };
-        let (mut rehearsal, files) = join(agents, files).await;
+        let (mut rehearsal, files, receivers) =
+            join3(agents, files, self.node.rehearse_receivers(state)).await;
+        rehearsal.findings.extend(receivers);
         rehearsal.findings.extend(files.unwrap_or_else(|| {
             let text = "a file system with one of the programs does not answer; look for a hung mount";
             vec![Finding::unknown(Subject::Server, Part::Program, text)]
