@@ -13,6 +13,7 @@ use tasuki_core::{
         ClusterConfig, FenceConfig, HIDDEN, MonitorKind, Notify, ResourceKind, hide_passwords, is_secret,
     },
     ids::{GroupName, ResourceName, Revision},
+    internal::added_keys,
     registry::State,
     secrets::{SecretValues, hide_variable},
     types::PARAMETER,
@@ -136,6 +137,7 @@ fn hide_agent_secrets(config: &mut ClusterConfig) {
     let members = config.groups.values_mut().flat_map(|group| group.resources.values_mut());
     let alone = config.resources.values_mut().map(|definition| &mut definition.resource);
     members.chain(alone).for_each(|resource| resource.kind.hide_secrets());
+    config.types.values_mut().for_each(|entry| added_keys::hide_secrets(&mut entry.comment));
 }
 
 fn hide_monitor_secrets(kind: &mut MonitorKind) {
@@ -162,6 +164,7 @@ pub fn hidden(state: &State) -> State {
     for definition in state.definitions.values_mut() {
         definition.value.resource.kind.hide_secrets();
     }
+    state.types.values_mut().for_each(|entry| added_keys::hide_secrets(&mut entry.value.comment));
     state.monitors.values_mut().for_each(|entry| hide_monitor_secrets(&mut entry.config.value.kind));
     for version in &mut state.versions {
         let version = Arc::make_mut(version);
@@ -190,6 +193,8 @@ pub fn hide(value: &mut Value) {
                 } else if name == "digest" && value.as_str().is_some_and(|digest| digest.starts_with('$')) {
                     // A password hash would allow offline guessing.
                     *value = Value::String(HIDDEN.to_owned());
+                } else if let ("comment", Value::String(comment)) = (name.as_str(), &mut *value) {
+                    added_keys::hide_secrets(comment);
                 } else if let Some(name) = name.strip_prefix(PARAMETER) {
                     hide_json_variable(name, value);
                 } else if ["start", "stop", "recover", "command"].contains(&name.as_str())
@@ -240,6 +245,7 @@ mod tests {
             {"ip":"10.0.0.9","passwd":"hunter2"}}}},"more":[{"parameters":{"password":"hunter2"}}],
             "exec":{"environment":{"PGPASSWORD":"hunter2"},"start":["app","--password=hunter2"],"stop":null,
                 "check":{"command":["sh","-c","PGPASSWORD=hunter2 psql"]}},
+            "types":{"@resource:db":{"comment":"{\"ready\":[\"app\",\"--password=hunter2\"]}"}},
             "values":{"parameters.passwd":{"string":"hunter2"},"parameters.ip":{"string":"10.0.0.9"}},
             "notify":{"ping":{"endpoint":{"url":"https://10.0.0.8?key=hunter2"},"interval":1000},
                 "receivers":{"chat":{"http":{"format":"webhook","endpoint":{"url":"https://10.0.0.7/hunter2/a"},

@@ -83,11 +83,15 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     for group in draft.groups {
         let name: GroupName = name_of(&group)?;
         group.parts.added.store(&mut types, name.as_str());
+        for member in &group.parts.resources {
+            member.parts.added.store(&mut types, member.name.as_ref()?.get_ref());
+        }
         groups.insert(name, assemble_group(group, &settings.networks, &mut spans)?);
     }
     let mut resources = BTreeMap::new();
     for definition in draft.definitions {
         let name: ResourceName = name_of(&definition)?;
+        definition.parts.resource.parts.added.store(&mut types, name.as_str());
         record_script_spans(&definition.parts.resource, &Owner::Resource(name.to_string()), &mut spans);
         resources.insert(name, assemble_definition(definition, &settings.networks)?);
     }
@@ -204,6 +208,7 @@ fn assemble_heartbeat(path: HeartbeatDraft) -> Option<HeartbeatPath> {
 
 /// Records the spans of a resource's commands.
 fn record_script_spans(resource: &ResourceDraft, owner: &Owner, spans: &mut ScriptSpans) {
+    spans.extend(resource.parts.ready_span.clone().map(|span| ((owner.clone(), "ready"), span)));
     let Some(KindDraft::Exec(exec)) = &resource.parts.kind else { return };
     for key in ["start", "stop", "check", "recover"] {
         spans.extend(exec.key_span(key).map(|span| ((owner.clone(), key), span)));

@@ -10,6 +10,7 @@ use tasuki_core::{
         PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
         TypeConfig, TypedConfig, Value, Votes,
     },
+    internal::added_keys::ResourceKeys,
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, NETWORK, Rank, ResourceType},
 };
@@ -291,6 +292,9 @@ pub(crate) struct ResourceParts {
     /// The attributes that its type adds.
     pub(crate) attributes: BTreeMap<String, Spanned<Value>>,
     pub(crate) kind: Option<KindDraft>,
+    pub(crate) added: ResourceKeys,
+    /// The span of the key `ready`.
+    pub(crate) ready_span: Option<Span>,
 }
 
 impl ResourceDraft {

@@ -13,6 +13,7 @@ use std::{
 use tasuki_core::{
     config::{ClusterConfig, ExecConfig, FenceKind, MonitorKind, ResourceKind},
     ids::ResourceName,
+    internal::added_keys::{AddedKeys as _, ResourceKeys},
     types::{SCRIPT, init_script},
 };
 
@@ -80,6 +81,9 @@ fn check(
     let own_path: BTreeSet<Owner> = own_path.map(|(owner, _)| owner).collect();
     let commands = all_commands(config);
     let commands = commands.iter().map(|(owner, key, command)| (owner.clone(), *key, &command[..]));
+    let ready = ready_commands(config);
+    let commands =
+        commands.chain(ready.iter().map(|(owner, command)| (owner.clone(), "ready", &command[..])));
     let single: Vec<_> = fence_programs(config).into_iter().chain(action_scripts(config)).collect();
     let single =
         single.iter().map(|(owner, key, program)| (owner.clone(), *key, std::slice::from_ref(program)));
@@ -150,6 +154,14 @@ fn all_commands(config: &ClusterConfig) -> Vec<(Owner, &'static str, &Vec<String
         }
     }
     found
+}
+
+fn ready_commands(config: &ClusterConfig) -> Vec<(Owner, Vec<String>)> {
+    let command = |(owner, _)| {
+        let (Owner::Member(_, name) | Owner::Resource(name)) = &owner else { return None };
+        ResourceKeys::of(config, name).ready.map(|command| (owner, command))
+    };
+    resource_kinds(config).filter_map(command).collect()
 }
 
 /// The programs of fencing devices: on every server, because any of them may have to fence.
@@ -236,6 +248,10 @@ pub(crate) fn make_absolute(config: &mut ClusterConfig, base: &Path) {
         absolute_program(exec.stop.as_mut(), base);
         absolute_program(exec.check.as_mut().map(|check| &mut check.command), base);
         absolute_program(exec.recover.as_mut(), base);
+    }
+    for (name, mut keys) in ResourceKeys::all(config) {
+        absolute_program(keys.ready.as_mut(), base);
+        keys.store(&mut config.types, name.as_str());
     }
     for fence in config.settings.fences.values_mut() {
         let (FenceKind::Agent { program, .. } | FenceKind::Script { program }) = &mut fence.kind else {

@@ -16,6 +16,7 @@ mod lsb;
 mod mirror_level;
 mod prefer_healthy;
 mod properties;
+mod ready;
 mod reference;
 mod rewrite;
 mod rules;

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::json::{RESERVED_PREFIX, to_json};
 use crate::{
-    config::{ClusterConfig, TypeConfig},
-    ids::TypeName,
+    config::{ClusterConfig, TypeConfig, hide_passwords},
+    ids::{ResourceName, TypeName},
     registry::{Item, Level},
     types::CLUSTER,
 };
@@ -64,6 +64,32 @@ added_keys! {
         /// Lets this crate's tests use the mechanism.
         #[cfg(test)]
         example: u32 => Level::QUORUM_SHUTDOWN,
+    }
+    /// The added keys of a resource, in a group or standalone. Their rows are `ADDED_KEYS` in
+    /// `node/config/src/section/resource.rs`.
+    ResourceKeys = "resource" {
+        /// The command that says whether a server is ready to start the resource.
+        ready: Option<Vec<String>> => Level::REHEARSALS,
+    }
+}
+
+impl ResourceKeys {
+    /// The keys of every resource in a configuration.
+    #[must_use]
+    pub fn all(config: &ClusterConfig) -> BTreeMap<ResourceName, Self> {
+        let members = config.groups.values().flat_map(|group| group.resources.keys());
+        members
+            .chain(config.resources.keys())
+            .map(|name| (name.clone(), Self::of(config, name.as_str())))
+            .collect()
+    }
+}
+
+/// Masks the passwords in the stored form of added keys, which is the `comment` of their entry. Other text is unchanged.
+pub fn hide_secrets(comment: &mut String) {
+    if let Ok(mut keys @ ResourceKeys { ready: Some(_) }) = serde_json::from_str(comment) {
+        keys.ready.iter_mut().for_each(hide_passwords);
+        *comment = to_json(&keys);
     }
 }
 

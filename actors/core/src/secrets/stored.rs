@@ -8,6 +8,7 @@ use crate::{
     alerts::derived::MAX_TEXT_CHARS,
     config::{ClusterConfig, FenceKind, HIDDEN, MonitorKind, Receiver, ResourceKind, Value, passwords_in},
     incidents::Cause,
+    internal::added_keys::ResourceKeys,
     registry::{Author, Change, State},
 };
 
@@ -146,7 +147,8 @@ impl SecretValues {
 
 fn secrets_of(config: &ClusterConfig) -> Vec<String> {
     let mut variables: Vec<(&String, &String)> = Vec::new();
-    let mut commands: Vec<&Vec<String>> = Vec::new();
+    let added = ResourceKeys::all(config);
+    let mut commands: Vec<&Vec<String>> = added.values().filter_map(|keys| keys.ready.as_ref()).collect();
     for resource in config.all_resources() {
         variables.extend(&resource.attributes);
         if let ResourceKind::Exec(exec) = &resource.kind {

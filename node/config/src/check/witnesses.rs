@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use tasuki_core::config::ClusterConfig;
+use tasuki_core::{
+    config::{ClusterConfig, passwords_in},
+    internal::added_keys::{AddedKeys as _, ResourceKeys},
+};
 
 use crate::{
     draft::{Draft, Name, WitnessDraft, WitnessKind},
@@ -51,7 +54,8 @@ pub(super) fn secrets_warning(
     found.extend(members.chain(alone).filter_map(|(name, resource)| {
         let mut kind = resource.kind.clone();
         kind.hide_secrets();
-        (kind != resource.kind).then(|| format!("resource {name}"))
+        let ready = ResourceKeys::of(config, name.as_str()).ready.unwrap_or_default();
+        (kind != resource.kind || !passwords_in(&ready).is_empty()).then(|| format!("resource {name}"))
     }));
     let what = found.join(", ");
     (!found.is_empty()).then(|| {

@@ -20,6 +20,7 @@ use tasuki_core::{
         type_tree::TypeTree,
     },
     ids::MonitorName,
+    internal::added_keys::{AddedKeys as _, ResourceKeys},
 };
 
 pub use existing::is_defined_as;
@@ -231,6 +232,9 @@ fn ensure_no_other_changes(
     let mut masked = after.clone();
     match kind {
         Kind::Resource => {
+            for name in ResourceKeys::all(&before).keys().chain(ResourceKeys::all(&after).keys()) {
+                ResourceKeys::of(&before, name.as_str()).store(&mut masked.types, name.as_str());
+            }
             masked.resources.clone_from(&before.resources);
             for (name, group) in &mut masked.groups {
                 let old = before.groups.get(name).map(|old| old.resources.clone());

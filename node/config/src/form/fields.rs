@@ -211,6 +211,7 @@ impl FormDocument<'_> {
             let keys = definition::keys(local, at_home).filter(|key| key.name != "type");
             from_tables.extend(self.table_fields(keys, Some(&definition::defaults(local, at_home))));
         }
+        from_tables.extend(self.table_fields(resource::ADDED_KEYS.iter(), None));
         // `restart_attempts` is equivalent.
         let is_shown =
             |field: &Field| field.key != "on_start_failure.retries" || self.has(section_ref, &field.key);

@@ -65,7 +65,7 @@ pub(crate) static LIMIT_KEYS: LazyLock<Vec<Key<ProgramLimits>>> = LazyLock::new(
     key!(ProgramLimits.cpu_percent, number::<1, 100_000>(), "The CPU limit of all processes of `start` together; 100 is one processor.").since(Level::SET_ASIDE),
 ]);
 
-const COMMAND: Codec<Vec<String>> = Codec {
+pub(super) const COMMAND: Codec<Vec<String>> = Codec {
     input: Input::Command,
     read: command,
     write: |words| Item::Value(string_list(words.iter().map(String::as_str))),

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use tasuki_core::{
     config::{ResourceConfig, Value},
     ids::ResourceName,
+    internal::added_keys::ResourceKeys,
+    registry::Level,
     types::{LSB, MIRROR_DISK, OCF, OcfAgent, ROOT, VIP, init_script},
 };
 use toml::Spanned;
@@ -34,6 +36,12 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
     key!(ResourceConfig.comment, TEXT, "Free text.").front(),
     key!(ResourceConfig.depends_on, MEMBERS, "The members of the same group that must be online first.")
         .default("floating addresses, then disks, then programs").only_for(&["member"]).front(),
+]);
+
+/// The keys that [`ResourceConfig`] has no field for.
+#[rustfmt::skip]
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<ResourceKeys>>> = LazyLock::new(|| vec![
+    key!(ResourceKeys.ready, exec::COMMAND, "A command that says whether a server could start the resource. It runs about once a minute on every server that may run the resource, in `/`, and as the resource's `user` if it has one. It must change nothing. Exit code 0 means ready; any other means not ready, and the first line of output is the reason. After 10 s the result is unknown.").since(Level::REHEARSALS),
 ]);
 
 const MEMBERS: Codec<Vec<ResourceName>> = Codec {
@@ -151,7 +159,10 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
     });
     let keys = KEYS.iter().filter(|key| key.is_common()).chain(policies::KEYS.iter());
     let mut draft = table::read(section, keys, policies::defaults(is_address));
+    let added = table::read(section, ADDED_KEYS.iter(), ResourceKeys::default());
     draft.parts = ResourceParts {
+        ready_span: added.key_span("ready"),
+        added: added.config,
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),

@@ -51,6 +51,7 @@ pub(crate) fn read(mut section: Section<'_>, servers: Vec<Name>) -> Option<Group
         root_type: types::find(FLOATING_IP),
         attributes: Default::default(),
         kind: Some(KindDraft::FloatingIp(Box::new(address))),
+        ..ResourceParts::default()
     };
     let resource =
         ResourceDraft { name: named(WEB_ADDRESS), ..ResourceDraft::new(span.clone(), config, parts) };

@@ -40,8 +40,8 @@ pub fn resource_keys(config: &ClusterConfig, name: &ResourceName) -> Option<Vec<
     let type_defaults = resource::defaults_by_type(&tree);
     let member = config.groups.values().find_map(|group| group.resources.get(name));
     let section = match (member, config.resources.get(name)) {
-        (Some(member), _) => resource::member(name, member, &config.settings, &type_defaults),
-        (None, Some(alone)) => resource::standalone(name, alone, &config.settings, &type_defaults),
+        (Some(member), _) => resource::member(name, member, config, &type_defaults),
+        (None, Some(alone)) => resource::standalone(name, alone, config, &type_defaults),
         (None, None) => return None,
     };
     let others = section.lines.into_iter().filter(|(key, _)| !["name", "type"].contains(&key.as_str()));
@@ -77,14 +77,11 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
         table::write(&mut section, group::ADDED_KEYS.iter(), &added, Some(&GroupKeys::default()));
         sections.push(section);
         let members = group.resources.iter();
-        sections.extend(
-            members.map(|(name, member)| resource::member(name, member, &config.settings, &type_defaults)),
-        );
+        sections.extend(members.map(|(name, member)| resource::member(name, member, config, &type_defaults)));
     }
     let alone = config.resources.iter();
-    sections.extend(
-        alone.map(|(name, resource)| resource::standalone(name, resource, &config.settings, &type_defaults)),
-    );
+    sections
+        .extend(alone.map(|(name, resource)| resource::standalone(name, resource, config, &type_defaults)));
     let automatic = automatic_monitors(config);
     let monitors = config.monitors.iter().filter(|(name, _)| !automatic.contains(name));
     sections.extend(monitors.map(|(name, monitor)| monitor::write(name, monitor)));

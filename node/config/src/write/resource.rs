@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use tasuki_core::{
     config::{
-        ClusterSettings, ResourceConfig, ResourceDefinition, ResourceKind, Value, ValueKind,
+        ClusterConfig, ClusterSettings, ResourceConfig, ResourceDefinition, ResourceKind, Value, ValueKind,
         type_tree::TypeTree,
     },
     ids::{ResourceName, TypeName},
+    internal::added_keys::{AddedKeys as _, ResourceKeys},
     types::{AttributeKind, ResourceType},
 };
 
@@ -22,12 +23,13 @@ type Types = BTreeMap<TypeName, TypeDefaults>;
 pub(super) fn member(
     name: &ResourceName,
     resource: &ResourceConfig,
-    settings: &ClusterSettings,
+    config: &ClusterConfig,
     types: &Types,
 ) -> TomlSection {
     let type_name = resource.type_name.clone().unwrap_or_else(|| resource.kind.type_name().into());
     let mut section = new_section("[[group.resource]]", name, &type_name, resource, types);
-    kind(&mut section, resource, settings);
+    kind(&mut section, resource, &config.settings);
+    added_keys(&mut section, name, config);
     table::write(&mut section, resource::KEYS.iter().filter(|key| !key.is_common()), resource, None);
     policies::write(&mut section, resource, false);
     attributes(&mut section, &type_name, resource, types);
@@ -38,7 +40,7 @@ pub(super) fn member(
 pub(super) fn standalone(
     name: &ResourceName,
     definition: &ResourceDefinition,
-    settings: &ClusterSettings,
+    config: &ClusterConfig,
     types: &Types,
 ) -> TomlSection {
     let resource = &definition.resource;
@@ -49,7 +51,8 @@ pub(super) fn standalone(
     let (start, stop) = dependency_lines(&definition.start, &definition.stop, implicit);
     section.optional_text("start_dependencies", &start);
     section.optional_text("stop_dependencies", &stop);
-    kind(&mut section, resource, settings);
+    kind(&mut section, resource, &config.settings);
+    added_keys(&mut section, name, config);
     policies::write(&mut section, resource, true);
     attributes(&mut section, &definition.type_name, resource, types);
     section
@@ -112,6 +115,10 @@ fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &Cluster
             typed::write(section, of.map(|of| of.attributes).unwrap_or_default(), typed);
         }
     }
+}
+
+fn added_keys(section: &mut TomlSection, name: &ResourceName, config: &ClusterConfig) {
+    table::write(section, resource::ADDED_KEYS.iter(), &ResourceKeys::of(config, name.as_str()), None);
 }
 
 /// Writes the attributes that user types add, from their environment values.
