@@ -26,7 +26,11 @@ use tokio::{
 };
 
 pub(super) use self::claims::Claims;
-use super::{Agent, Name, unsupported_type};
+use super::{
+    Agent, Name,
+    rehearsal::{Candidate, disks, need::Need},
+    unsupported_type,
+};
 use crate::mounted::{
     blocking, drop_cache, failed, filesystem, mounts, problem, thaw_in_background, until_unusable,
 };
@@ -138,6 +142,23 @@ impl Agent for SharedDisks {
         };
         let is_up = mounts::is_mounted(&file_system, &mount).map_err(|error| failed("TSK-1813", error))?;
         Ok(if is_up { RunStatus::Running(self.watch(request)?) } else { RunStatus::Stopped })
+    }
+
+    fn needs(&self, candidate: &Candidate<'_>) -> Vec<Need> {
+        let kind = &candidate.kind;
+        let (ResourceKind::Typed(typed), Some(device), Some(mount)) =
+            (kind, kind.mounted_device(), kind.mount())
+        else {
+            return Vec::new();
+        };
+        let mut needs =
+            vec![disks::shared_device(&device, !typed.names("mount_options").any(|it| it == "ro"))];
+        needs.extend(disks::file_system(typed.text("filesystem"), typed.flag("fsck")));
+        needs.push(match self.claims.is_active(candidate.group, candidate.name) {
+            true => disks::usage(device, mount),
+            false => disks::mount_point(mount, device),
+        });
+        needs
     }
 
     fn connect(&self, node: &Arc<Context>) {

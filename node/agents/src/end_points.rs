@@ -17,6 +17,7 @@ use tasuki_core::{
     config::{ExecConfig, ResourceConfig},
     group::end_points::{EndPointsFile, check, fill},
     ids::ResourceName,
+    internal::rehearsal::Part,
 };
 use tasuki_files::internal::{AtomicFile, Durability};
 use tasuki_system::{
@@ -25,7 +26,13 @@ use tasuki_system::{
 };
 use tokio::task::spawn_blocking;
 
-use super::exec::failed;
+use super::{
+    exec::failed,
+    rehearsal::{
+        Candidate, Objection,
+        need::{Fact, Need},
+    },
+};
 
 /// Maximum template size in bytes.
 const MAX_TEMPLATE_BYTES: u64 = 1 << 20;
@@ -122,11 +129,23 @@ impl EndPoints {
 pub(super) async fn check_template(name: &ResourceName, resource: &ResourceConfig) -> Option<String> {
     let file = EndPointsFile::of(resource)?;
     let (name, resource) = (name.clone(), resource.clone());
-    let checked = blocking(move || {
-        let (template, _) = read(&file.template)?;
-        check(&template, &name, &resource).map_err(|fault| file_error(&file.template, &fault))
-    });
-    checked.await.err().map(|error| error.to_string())
+    blocking(move || validate(&file, &name, &resource)).await.err().map(|error| error.to_string())
+}
+
+/// [`check_template`], for a rehearsal.
+pub(super) fn template_need(candidate: &Candidate<'_>) -> Option<Need> {
+    let resource = candidate.config.resources.get(candidate.name)?;
+    let (file, name, resource) = (EndPointsFile::of(resource)?, candidate.name.clone(), resource.clone());
+    let (what, template) = (format!("the template for {} at", file.file), PathBuf::from(&file.template));
+    Some(Need::at(Part::Program, &what, &template, move |_| {
+        let objection = |error| Objection::failed(Part::Program, format!("{error}; correct the template"));
+        validate(&file, &name, &resource).map(|()| Fact::Nothing).map_err(objection)
+    }))
+}
+
+fn validate(file: &EndPointsFile, name: &ResourceName, resource: &ResourceConfig) -> io::Result<()> {
+    let (template, _) = read(&file.template)?;
+    check(&template, name, resource).map_err(|fault| file_error(&file.template, &fault))
 }
 
 /// Keeps file access off the async threads: a template may be on a hung disk.

@@ -16,7 +16,12 @@ use tasuki_system::{
 };
 use tokio::sync::oneshot;
 
-use super::{Agent, Name, end_points::EndPoints, unsupported_type};
+use super::{
+    Agent, Name,
+    end_points::{self, EndPoints},
+    rehearsal::{Candidate, need::Need},
+    unsupported_type,
+};
 
 #[derive(Debug)]
 pub(super) struct Programs {
@@ -115,6 +120,17 @@ impl Agent for Programs {
     /// Only the end points can be reloaded.
     async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
         self.end_points.reload(request, exec_config(request)?).await
+    }
+
+    fn needs(&self, candidate: &Candidate<'_>) -> Vec<Need> {
+        let ResourceKind::Exec(config) = &candidate.kind else { return Vec::new() };
+        let needs = [
+            config.user.as_deref().map(Need::user),
+            config.directory.as_deref().map(Need::working_directory),
+            config.environment_file.as_deref().map(Need::environment_file),
+            end_points::template_need(candidate),
+        ];
+        needs.into_iter().flatten().collect()
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {

@@ -18,6 +18,7 @@ use tasuki_actors::{
 use tasuki_core::{
     config::{FloatingIpConfig, ResourceKind},
     ids::{BootId, Epoch, GroupName, ResourceName},
+    internal::rehearsal::Part,
 };
 use tasuki_system::{
     address::{
@@ -34,7 +35,16 @@ use tokio::{
 };
 
 use self::owner::{NodeLink, Owner};
-use super::{Agent, Name, record_error, unsupported_type};
+use super::{
+    Agent, Name,
+    preflight::address_objection,
+    record_error,
+    rehearsal::{
+        Candidate,
+        need::{Fact, Need},
+    },
+    unsupported_type,
+};
 
 /// Retry interval, in case a brief network change goes unnoticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -227,6 +237,28 @@ impl Agent for Addresses {
         // If a `network` resource watches the subnet, that resource decides.
         let address = address_config(request).ok().filter(|address| address.extras.network.is_none())?;
         Some(self.network.missing(&spec(address)))
+    }
+
+    fn needs(&self, candidate: &Candidate<'_>) -> Vec<Need> {
+        let ResourceKind::FloatingIp(config) = &candidate.kind else { return Vec::new() };
+        // An address that is held here has its watch.
+        if !matches!(self.read_record(candidate.group, candidate.name), Ok(None)) {
+            return Vec::new();
+        }
+        let (spec, records) = (spec(config), self.records.clone());
+        let name = format!("the interface for {}", spec.address);
+        let need = Need::new(Part::Server, name, move |_| {
+            let is_ours =
+                || records.all().map_or(true, |all| all.iter().any(|it| it.content.address == spec.address));
+            // A start or a stop may run meanwhile. The record exists before the address is added, and until it is gone.
+            let planned = match address::plan(&spec) {
+                Err(AddressError::AlreadyConfigured { .. }) if is_ours() => return Ok(Fact::Nothing),
+                Err(AddressError::AlreadyConfigured { .. }) => address::plan(&spec),
+                planned => planned,
+            };
+            planned.map(|_| Fact::Nothing).map_err(|error| address_objection(&error))
+        });
+        vec![need.providable()]
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {

@@ -78,6 +78,7 @@ use self::{
     network::Networks,
     ocf::Agents,
     promoted::Promotions,
+    rehearsal::{Candidate, Rehearser, Validation, need::Need, rota::Permit},
     route::Routes,
     running_configs::RunningConfigs,
     script::ActionScripts,
@@ -142,6 +143,18 @@ trait Agent: Send + Sync {
     async fn unfit(&self, _typed: &TypedConfig) -> Vec<String> {
         Vec::new()
     }
+    /// What a start needs on this server. Every round of a rehearsal checks it. This reads no more than a record.
+    fn needs(&self, _candidate: &Candidate<'_>) -> Vec<Need> {
+        Vec::new()
+    }
+    /// The estimated CPU time of [`Self::validate`]; `None` if the type has no validation.
+    fn validation_cost(&self) -> Option<Duration> {
+        None
+    }
+    /// The costly part of a rehearsal, for a resource whose needs are met.
+    async fn validate(&self, _candidate: &Candidate<'_>, _permit: Permit) -> Validation {
+        Validation::default()
+    }
 }
 
 /// The agents of the table-defined types.
@@ -180,6 +193,7 @@ pub struct SystemAgent {
     unmanaged: Unmanaged,
     blocked: Blocked,
     running_configs: RunningConfigs,
+    rehearser: Rehearser,
     /// The resources that outlive a node without a lease (R44), by the policy of the previous one.
     exempt: BTreeMap<Name, Epoch>,
     /// Warnings from starts and stops, until they are collected.
@@ -214,6 +228,7 @@ impl SystemAgent {
             unmanaged: Unmanaged::new(&layout, programs.launcher()),
             blocked: Blocked::new(&layout, &boot),
             running_configs: RunningConfigs::new(&layout, boot),
+            rehearser: Rehearser::new(&layout),
             launcher: programs.launcher(),
             isolation: IsolationLock::new(&layout),
             programs,
@@ -245,14 +260,15 @@ impl SystemAgent {
     }
 
     fn agent_for(&self, request: &ResourceRequest) -> Result<&dyn Agent, AgentError> {
-        match &request.kind {
-            ResourceKind::Exec(_) => Ok(&self.programs),
-            ResourceKind::FloatingIp(_) => Ok(&self.addresses),
-            ResourceKind::MirrorDisk(_) => Ok(&self.disks),
-            ResourceKind::Typed(_) => {
-                let agent = request.kind.resource_type().and_then(|of| self.typed_agents.get(of.name));
-                agent.map(|agent| &**agent).ok_or_else(|| unsupported_type(request))
-            }
+        self.agent_of(&request.kind).ok_or_else(|| unsupported_type(request))
+    }
+
+    fn agent_of(&self, kind: &ResourceKind) -> Option<&dyn Agent> {
+        match kind {
+            ResourceKind::Exec(_) => Some(&self.programs),
+            ResourceKind::FloatingIp(_) => Some(&self.addresses),
+            ResourceKind::MirrorDisk(_) => Some(&self.disks),
+            ResourceKind::Typed(_) => Some(&**self.typed_agents.get(kind.resource_type()?.name)?),
         }
     }
 

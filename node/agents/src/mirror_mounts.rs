@@ -468,6 +468,15 @@ impl MirrorDisks {
         Ok(found)
     }
 
+    /// Whether the disk is starting, up or stopping here, and its device once that is attached.
+    pub(super) fn recorded_device(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Option<Option<PathBuf>> {
+        self.read_record(group, resource).map_or(Some(None), |record| Some(record?.device))
+    }
+
     pub(super) fn thaw(&self, group: &GroupName) {
         for record in self.all_records().into_iter().flatten().filter(|record| record.group == *group) {
             if let DiskRecord { device: Some(device), mount: Some(mount), mount_id } = record.content {

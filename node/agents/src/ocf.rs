@@ -7,7 +7,7 @@
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -16,26 +16,37 @@ use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Reload, ResourceRequest, RunStatus};
 use tasuki_app::shim::ALONE;
 use tasuki_core::{
-    config::{AtLeaseEnd, ExecConfig, MountUsers},
+    config::{AtLeaseEnd, ExecConfig, MountUsers, ResourceKind},
     group::cleanup::{AgentStop, monitor_command},
     ids::{BootId, GroupName, ResourceName},
-    types::{Call, OCF, OcfCode, POSTGRESQL_AGENT},
+    types::{Call, OCF, OcfAgent, OcfCode, POSTGRESQL_AGENT},
 };
 use tasuki_system::{
     exec::{ExecError, Launcher, Program, add_machine_variables, read_all, run_check},
     layout::Layout,
     records::{Records, Undo},
 };
+use tasuki_volume::device::DEVICE_DIRECTORY;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},
 };
 
-use super::{Agent, Name, disk::Claims, exec::failed, record_error, unsupported_type};
+use super::{
+    Agent, Name,
+    disk::Claims,
+    exec::failed,
+    record_error,
+    rehearsal::{Candidate, Validation, disks, need::Need, rota::Permit},
+    unsupported_type,
+};
 use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, check_program, error_message, run_action};
 
 /// The pause before an address that has not arrived is taken again.
 const RETAKE_DELAY: Duration = Duration::from_secs(1);
+
+/// The CPU time of `meta-data` and `validate-all` of a shell agent.
+const VALIDATION_COST: Duration = Duration::from_millis(50);
 
 /// The OCF resources on this server.
 #[derive(Debug)]
@@ -358,6 +369,40 @@ impl Agent for Agents {
             return Err(AgentError::Failed(format!("its reload-agent: {}", why.trim_end())));
         }
         self.record(request).map(|()| Reload::Taken)
+    }
+
+    fn needs(&self, candidate: &Candidate<'_>) -> Vec<Need> {
+        let kind = &candidate.kind;
+        let agent = OcfAgent::of(kind.type_name()).filter(|agent| !agent.is_postgresql());
+        let mut needs = Vec::from_iter(agent.map(|agent| Need::agent(agent.program().as_ref())));
+        if let (ResourceKind::Typed(typed), Some(device), Some(mount)) =
+            (kind, kind.mounted_device(), kind.mount_point())
+        {
+            // The agent also finds a label for which udev has made no link. A mirror's device exists only on its primary.
+            if device == Path::new(typed.text("parameters.device"))
+                && device.is_absolute()
+                && !device.starts_with(DEVICE_DIRECTORY)
+            {
+                needs.push(disks::shared_device(&device, false));
+            }
+            if self.disks.is_active(candidate.group, candidate.name) {
+                needs.push(disks::usage(device, mount));
+            }
+        }
+        needs
+    }
+
+    fn validation_cost(&self) -> Option<Duration> {
+        Some(VALIDATION_COST)
+    }
+
+    async fn validate(&self, candidate: &Candidate<'_>, permit: Permit) -> Validation {
+        // A resource has a record only while its dependencies are up. A stop may run meanwhile, so it is read twice.
+        let runs_here = || matches!(self.records.read(candidate.group, candidate.name), Ok(Some(_)));
+        let ran_here = runs_here();
+        let faults = self.catalog.faults_of(candidate, permit).await;
+        let has_run_here = ran_here && runs_here();
+        faults.into_iter().map(|fault| fault.objection(candidate, has_run_here)).collect()
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {

@@ -1,15 +1,18 @@
 //! Checks at `config push` for anything in a configuration that can never work on this server, so that it is
 //! not first discovered during a failover. Transient problems, such as a link that is down, are awaited at
-//! the start instead.
+//! the start instead. A rehearsal repeats the checks of users and addresses.
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
 use nix::unistd::User;
 use tasuki_app::ports::NewRequirements;
-use tasuki_core::config::{FloatingIpConfig, ResourceKind};
+use tasuki_core::{
+    config::{FloatingIpConfig, ResourceKind},
+    internal::rehearsal::{Account, Outcome, Part},
+};
 use tasuki_system::address::{self, AddressError, DeviceState};
 
-use super::floating_ip::spec;
+use super::{floating_ip::spec, rehearsal::Objection};
 
 /// One message per problem. `ours` are the floating addresses that this server holds.
 pub(super) fn missing_requirements(brought: &NewRequirements, ours: &[IpAddr]) -> Vec<String> {
@@ -24,8 +27,8 @@ pub(super) fn missing_requirements(brought: &NewRequirements, ours: &[IpAddr]) -
                     address::plan(&spec(config)).err().filter(is_permanent).map(|error| error.with_remedy())
                 }
                 kind => kind.program_user().flatten().and_then(|user| {
-                    let known = users.entry(user).or_insert_with(|| user_exists(user));
-                    (!*known).then(|| {
+                    let objection = users.entry(user).or_insert_with(|| account(user)).as_ref().err()?;
+                    (objection.outcome == Outcome::Failed).then(|| {
                         format!("there is no user {user} (TSK-1016); create it here too, or correct `user`")
                     })
                 }),
@@ -56,6 +59,26 @@ fn is_permanent(error: &AddressError) -> bool {
     }
 }
 
+/// The error as a rehearsal reports it.
+pub(super) fn address_objection(error: &AddressError) -> Objection {
+    let what = match error {
+        // The error also lists the server's addresses, which change with every move.
+        AddressError::NoInterface { address, prefix, .. } => {
+            format!("no interface is in the subnet of {address}/{prefix}")
+        }
+        AddressError::AlreadyConfigured { address, device } => {
+            format!("{address} is configured on {device}, but not by Tasuki")
+        }
+        other => other.to_string(),
+    };
+    let text = format!("{what}; {}", error.remedy());
+    if is_permanent(error) {
+        Objection::failed(Part::Server, text)
+    } else {
+        Objection::unknown(Part::Server, text)
+    }
+}
+
 fn missing_own_address(own: IpAddr) -> Option<String> {
     matches!(address::interface_of(own), Ok(None)).then(|| {
         format!(
@@ -74,9 +97,21 @@ fn missing_serial_line(line: &Path) -> Option<String> {
     })
 }
 
-/// A failed lookup does not count as a missing user.
-fn user_exists(user: &str) -> bool {
-    !matches!(User::from_name(user), Ok(None))
+/// A failed lookup does not count as a missing user. May block on a directory service.
+pub(super) fn account(user: &str) -> Result<Account, Objection> {
+    match User::from_name(user) {
+        Ok(Some(found)) => {
+            Ok(Account { user: user.to_owned(), uid: found.uid.as_raw(), gid: found.gid.as_raw() })
+        }
+        Ok(None) => Err(Objection::failed(
+            Part::Program,
+            format!("there is no user {user}; create it, with the ids that it has on the other servers"),
+        )),
+        Err(error) => Err(Objection::unknown(
+            Part::Program,
+            format!("the user {user} cannot be looked up: {error}; check the directory service"),
+        )),
+    }
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use super::{
     Agent, Name,
     exec::{failed, to_run_status},
+    rehearsal::{Candidate, need::Need},
     unsupported_type,
 };
 
@@ -133,6 +134,10 @@ impl Agent for ActionScripts {
     async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let (config, _) = programs(request, Call::Probe)?;
         self.launcher.probe(program(request, &config)).map(to_run_status).map_err(failed)
+    }
+
+    fn needs(&self, candidate: &Candidate<'_>) -> Vec<Need> {
+        Vec::from_iter(candidate.kind.program_user().flatten().map(Need::user))
     }
 
     /// Scripts are in the launcher's records, which the `exec` agent lists.

@@ -23,6 +23,7 @@ use tasuki_core::{
     config::{ResourceKind, TypedConfig},
     group::isolation::units::FreezeObstacle,
     ids::{BootId, GroupName, ResourceName},
+    internal::rehearsal::Part,
     types::{OWN_UNIT, unit::Activity},
 };
 use tasuki_system::{
@@ -44,7 +45,11 @@ use self::{
     drop_in::{AtShutdown, DropIns},
     freezing::{Observer, Obstacles},
 };
-use super::{Agent, Name, record_error, unsupported_type};
+use super::{
+    Agent, Name, record_error,
+    rehearsal::{Candidate, Objection, Validation, need::Need, rota::Permit},
+    unsupported_type,
+};
 use crate::mounted::failed;
 
 /// systemd's runtime unit directory.
@@ -55,6 +60,8 @@ const SYSTEM_BUS_SOCKET: &str = "/run/dbus/system_bus_socket";
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for validating a configured unit.
 const VALIDATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The CPU time of a validation, most of it in systemd.
+const VALIDATION_COST: Duration = Duration::from_millis(10);
 /// Timeout for stopping a service that is no longer configured.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for undoing a failed start.
@@ -293,15 +300,33 @@ impl Services {
         }
     }
 
-    async fn check_unit(&self, typed: &TypedConfig) -> Result<Vec<String>, String> {
-        let unit = typed.text("unit");
-        let mut seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
+    /// The error says why systemd could not be asked.
+    async fn check_unit(&self, typed: &TypedConfig) -> Result<Validation, String> {
+        match timeout(VALIDATE_TIMEOUT, self.examine_unit(typed)).await {
+            Ok(result) => result.map_err(|error| error.to_string()),
+            Err(_) => Err("systemd is not responding".to_owned()),
+        }
+    }
+
+    async fn examine_unit(&self, typed: &TypedConfig) -> Result<Validation, BusError> {
+        let mut seen = self.bus.read_state(typed.text("unit")).await?;
         seen.unit.is_managed = self.drop_ins.written_at(&seen.unit.id).is_some();
         if let Some(why) = seen.unit.unfit() {
-            return Ok(vec![why]);
+            return Ok(Validation::from_iter([Objection::failed(Part::Program, why)]));
         }
-        let at_boot = self.bus.started_at_boot_by(&seen.unit.id).await.map_err(|error| error.to_string())?;
-        Ok(seen.unit.harm(typed.time("start_timeout"), typed.time("stop_timeout"), &at_boot))
+        let at_boot = self.bus.started_at_boot_by(&seen.unit.id).await?;
+        // A unit usually starts long before its own timeout, so a shorter one is no certain harm.
+        let certain = seen.unit.harm(Duration::MAX, Duration::MAX, &at_boot);
+        let harm = seen.unit.harm(typed.time("start_timeout"), typed.time("stop_timeout"), &at_boot);
+        let objection = |why: String| match certain.contains(&why) {
+            true => Objection::failed(Part::Program, why),
+            false => Objection::unknown(Part::Program, why),
+        };
+        let daemon = seen.daemon.as_deref().map(Need::program);
+        Ok(Validation {
+            objections: harm.into_iter().map(objection).collect(),
+            needs: seen.user.as_deref().map(Need::user).into_iter().chain(daemon).collect(),
+        })
     }
 }
 
@@ -444,11 +469,34 @@ impl Agent for Services {
         if let Err(why) = self.check_usable() {
             return vec![why];
         }
-        let result = timeout(VALIDATE_TIMEOUT, self.check_unit(typed)).await;
-        match result.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
-            Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
+        match self.check_unit(typed).await {
+            Ok(found) => found.objections.iter().map(|fault| format!("TSK-1342: {}", fault.text)).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],
         }
+    }
+
+    fn needs(&self, _: &Candidate<'_>) -> Vec<Need> {
+        vec![Need::writable(self.drop_ins.directory())]
+    }
+
+    fn validation_cost(&self) -> Option<Duration> {
+        Some(VALIDATION_COST)
+    }
+
+    async fn validate(&self, candidate: &Candidate<'_>, _: Permit) -> Validation {
+        let ResourceKind::Typed(typed) = &candidate.kind else { return Validation::default() };
+        let objection = match self.check_usable() {
+            Err(_) if !self.drop_ins.systemd_runs() => Objection::failed(
+                Part::Server,
+                "systemd does not run; boot with systemd, or use another type",
+            ),
+            Err(why) => Objection::failed(Part::Server, why),
+            Ok(()) => match self.check_unit(typed).await {
+                Ok(found) => return found,
+                Err(why) => Objection::unknown(Part::Program, format!("{why}; see `systemctl status`")),
+            },
+        };
+        Validation::from_iter([objection])
     }
 
     async fn unfit_if_new(&self, typed: &TypedConfig) -> Option<String> {

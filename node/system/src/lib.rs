@@ -36,6 +36,8 @@ pub mod echo;
 pub mod exec;
 pub mod fence;
 pub mod guard;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod isolation;
 pub mod job;
 pub mod layout;

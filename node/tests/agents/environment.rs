@@ -14,10 +14,13 @@ use nix::{
 };
 use tasuki_actors::ports::{AgentError, Reload, ResourceAgent as _, ResourceRequest, RunStatus};
 use tasuki_agents::SystemAgent;
-use tasuki_app::ports::ResourceCheck;
+use tasuki_app::{internal::rehearsal::Scope, ports::ResourceCheck};
 use tasuki_core::{
-    config::{AtLeaseEnd, GroupConfig, ResourceKind, TypedConfig, Value},
-    ids::{BootId, Epoch, GroupName},
+    config::{AtLeaseEnd, ClusterConfig, GroupConfig, ResourceKind, TypedConfig, Value},
+    ids::{BootId, Epoch, GroupName, Revision},
+    internal::rehearsal::Rehearsal,
+    registry::{Item, State},
+    time::WallTime,
     types,
 };
 use tasuki_system::{confinement::Confinement, layout::Layout};
@@ -162,6 +165,18 @@ impl Server {
     /// The validation errors of a configuration.
     pub fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
         self.runtime.block_on(ResourceCheck::unfit(self.ours(), groups))
+    }
+
+    /// One round on the server `kiki`.
+    pub fn rehearse(&self, config: &ClusterConfig) -> Rehearsal {
+        let (revision, mut state) = (Revision::default(), State::default());
+        for (name, value) in config.types.clone() {
+            state
+                .types
+                .insert(name, Item { value, created: revision, modified: revision, at: WallTime::default() });
+        }
+        let scope = Scope { state: &state, server: &"kiki".into(), groups: &config.groups };
+        self.runtime.block_on(self.ours().rehearse(scope))
     }
 
     pub fn running(&self) -> usize {

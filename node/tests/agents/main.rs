@@ -9,6 +9,7 @@ mod end_points;
 mod environment;
 mod lsb;
 mod ocf;
+mod rehearsal;
 mod script;
 
 use std::{
@@ -34,7 +35,9 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
     let all = || {
-        ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS).chain(lsb::TESTS).chain(cloud::TESTS)
+        [ocf::TESTS, script::TESTS, end_points::TESTS, lsb::TESTS, cloud::TESTS, rehearsal::TESTS]
+            .into_iter()
+            .flatten()
     };
     let has = |flag: &str| args.iter().any(|arg| arg == flag);
     if has("--list") {

@@ -64,6 +64,13 @@ impl Claims {
         self.records.all().map_err(record_error)
     }
 
+    /// Whether a resource may be using its disk here. Unlike [`Self::read`], this does not examine the device.
+    pub(crate) fn is_active(&self, group: &GroupName, resource: &ResourceName) -> bool {
+        self.records
+            .read(group, resource)
+            .map_or(true, |record| record.is_some_and(|it| !it.content.is_passive))
+    }
+
     pub(super) fn read(
         &self,
         group: &GroupName,

@@ -34,7 +34,11 @@ pub fn is_blank(device: &Path) -> io::Result<bool> {
 
 /// Whether the program is installed that [`make`] needs.
 pub fn can_make(name: &str) -> bool {
-    std::env::split_paths(&search_path()).any(|directory| directory.join(format!("mkfs.{name}")).exists())
+    is_installed(&format!("mkfs.{name}"))
+}
+
+pub fn is_installed(program: &str) -> bool {
+    std::env::split_paths(&search_path()).any(|directory| directory.join(program).exists())
 }
 
 fn search_path() -> String {
@@ -137,15 +141,20 @@ pub async fn make(name: &str, device: &Path) -> Result<(), String> {
     if code == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {output}")) }
 }
 
-/// Runs `fsck` with automatic repair. Other file systems replay their journal when mounted.
-pub async fn check(name: &str, device: &Path) -> Result<(), String> {
-    let arguments: &[&str] = match name {
-        "ext2" | "ext3" | "ext4" => &["-p"],
-        "reiserfs" => &["-a"],
-        _ => return Ok(()),
+/// The `fsck` of a file system, and its option for automatic repair. Others replay their journal when mounted.
+pub fn checker(name: &str) -> Option<(String, &'static str)> {
+    let option = match name {
+        "ext2" | "ext3" | "ext4" => "-p",
+        "reiserfs" => "-a",
+        _ => return None,
     };
-    let program = format!("fsck.{name}");
-    let (code, output) = run(&program, arguments, device).await?;
+    Some((format!("fsck.{name}"), option))
+}
+
+/// Runs the file system's [`checker`], if it has one.
+pub async fn check(name: &str, device: &Path) -> Result<(), String> {
+    let Some((program, option)) = checker(name) else { return Ok(()) };
+    let (code, output) = run(&program, &[option], device).await?;
     tracing::info!(device = %device.display(), %program, code, output, "the file system was checked");
     // 1: repaired. 2: repaired, and a remount would be needed if it were mounted.
     if code & !3 == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {output}")) }

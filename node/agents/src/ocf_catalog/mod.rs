@@ -19,12 +19,19 @@ use tasuki_app::{
 use tasuki_core::{
     config::{AgentMetadata, AgentParameter, ExecConfig, GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName, TypeName},
+    internal::rehearsal::Part,
     types::{Call, OcfAgent, OcfCode, PARAMETER, POSTGRESQL_AGENT, REASON, postgresql_metadata},
 };
 use tasuki_system::{
     agent_metadata,
-    exec::{CheckOutput, CheckProgram, ExecError, read_all, run_check},
+    exec::{CheckOutput, CheckProgram, ExecError, run_check},
+    internal::read_all_with_permit,
     layout::Layout,
+};
+
+use crate::rehearsal::{
+    Candidate, Objection,
+    rota::{Permit, too_slow},
 };
 
 /// Size limit of an agent's output, and the timeout of a query.
@@ -128,11 +135,60 @@ pub(super) fn check_program<'a>(
     CheckProgram { command, user: None, directory: None, nice: 0, limit, environment }
 }
 
-/// Why an agent returned no metadata.
-struct MetadataError {
+/// Why an agent returned no metadata, or why it could not run a resource.
+#[derive(Clone)]
+pub(super) struct Fault {
     why: String,
-    /// The agent may work nevertheless: it timed out, or printed malformed XML.
-    tolerable: bool,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The agent itself is missing or broken.
+    Agent,
+    /// The agent misses a program, a file or a privilege.
+    Installation,
+    /// The agent rejects a parameter: exit codes 2 and 6.
+    Parameters,
+    /// A start may work nevertheless: metadata is often wrong, and a query can fail by itself.
+    Uncertain,
+    MalformedMetadata,
+    Timeout,
+}
+
+impl Cause {
+    fn of(error: &ExecError) -> Self {
+        match error {
+            ExecError::Missing { .. } | ExecError::NotExecutable { .. } | ExecError::NotExecuted { .. } => {
+                Self::Agent
+            }
+            ExecError::Timeout { .. } => Self::Timeout,
+            _ => Self::Uncertain,
+        }
+    }
+
+    /// Whether a push accepts it. A busy machine is no reason to refuse a configuration.
+    fn is_tolerable(self) -> bool {
+        matches!(self, Self::MalformedMetadata | Self::Timeout)
+    }
+}
+
+impl Fault {
+    /// The fault as a rehearsal reports it. `runs_here` proves that the resource's dependencies are up.
+    pub(super) fn objection(self, candidate: &Candidate<'_>, runs_here: bool) -> Objection {
+        let text = |remedy: &str| format!("{}; {remedy}", self.why);
+        let may_be_provided = match self.cause {
+            Cause::Agent => return Objection::failed(Part::Program, text("reinstall the agent")),
+            Cause::Timeout => return too_slow(Part::Program),
+            Cause::Uncertain | Cause::MalformedMetadata => {
+                return Objection::unknown(Part::Program, text("run the agent by hand"));
+            }
+            Cause::Installation => candidate.has_provider,
+            Cause::Parameters => candidate.has_dependencies,
+        };
+        let refusal = Objection::failed(Part::Program, text("supply what it asks for"));
+        if may_be_provided && !runs_here { refusal.unless_provided() } else { refusal }
+    }
 }
 
 /// Queries agents before they run any resource.
@@ -147,8 +203,12 @@ impl OcfAgents {
         Self { dirs: AgentDirs::of(layout), base: layout.data_dir().to_owned() }
     }
 
-    async fn metadata(&self, name: &TypeName) -> Result<AgentMetadata, MetadataError> {
-        let silence = |why| MetadataError { why, tolerable: false };
+    async fn metadata(&self, name: &TypeName) -> Result<AgentMetadata, Fault> {
+        self.query_metadata(name, None).await
+    }
+
+    async fn query_metadata(&self, name: &TypeName, permit: Option<Permit>) -> Result<AgentMetadata, Fault> {
+        let silence = |why| Fault { why, cause: Cause::Agent };
         let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
         if agent.is_postgresql() {
             return agent_metadata::parse(&postgresql_metadata()).map_err(|error| silence(error.to_string()));
@@ -159,45 +219,83 @@ impl OcfAgents {
         let mut environment = programs.map(|programs| programs.environment.clone()).unwrap_or_default();
         self.dirs.add_to_environment(&mut environment);
         let command = [agent.program(), "meta-data".to_owned()];
-        let (code, output) =
-            read_all(check_program(&command, QUERY_TIMEOUT, &environment), &self.base, MAX_OUTPUT)
-                .await
-                .map_err(|error| match error {
-                    ExecError::Missing { path } => silence(format!(
-                        "there is no agent {} on this server; install the package that has it, such as \
+        let (code, output) = read_all_with_permit(
+            check_program(&command, QUERY_TIMEOUT, &environment),
+            &self.base,
+            MAX_OUTPUT,
+            permit,
+        )
+        .await
+        .map_err(|error| match error {
+            ExecError::Missing { path } => silence(format!(
+                "there is no agent {} on this server; install the package that has it, such as \
                      resource-agents",
-                        path.display()
-                    )),
-                    ExecError::Timeout { .. } => MetadataError { why: error.to_string(), tolerable: true },
-                    other => silence(other.to_string()),
-                })?;
-        agent_metadata::parse(&output).map_err(|error| MetadataError {
+                path.display()
+            )),
+            other => Fault { why: other.to_string(), cause: Cause::of(&other) },
+        })?;
+        agent_metadata::parse(&output).map_err(|error| Fault {
             why: format!("{} printed no valid metadata (exit code {code}): {error}", agent.program()),
-            tolerable: code == 0,
+            cause: if code == 0 { Cause::MalformedMetadata } else { Cause::Agent },
         })
     }
 
-    /// The agent's objection to a resource, from `validate-all`, and whether it is about the parameters (exit
-    /// codes 2 and 6) and not about the installation.
-    async fn validation_error(&self, of: &OcfResource<'_>) -> Option<(String, bool)> {
+    /// The agent's objection to a resource, from `validate-all`.
+    async fn validation_error(&self, of: &OcfResource<'_>, permit: Option<Permit>) -> Option<Fault> {
         let mut programs =
             ResourceKind::Typed(of.typed.clone()).programs(of.name, Call::Validate)?.into_owned();
         self.dirs.add_to_environment(&mut programs.environment);
         let check = programs.check?;
         let program = check_program(&check.command, check.timeout.min(QUERY_TIMEOUT), &programs.environment);
-        match read_all(program, &self.base, MAX_OUTPUT).await {
-            // A busy machine is no reason to refuse a configuration.
-            Err(ExecError::Timeout { .. }) => None,
+        match read_all_with_permit(program, &self.base, MAX_OUTPUT, permit).await {
             Ok((code, output)) => match OcfCode::of(code) {
                 OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => {
                     let (meaning, why) = (OcfCode::meaning(code), error_message(&output));
-                    let message = format!("its agent refuses it: {meaning} (exit code {code}): {why}");
-                    Some((message, matches!(code, 2 | 6)))
+                    let cause = if matches!(code, 2 | 6) { Cause::Parameters } else { Cause::Installation };
+                    Some(Fault {
+                        why: format!("its agent refuses it: {meaning} (exit code {code}): {why}"),
+                        cause,
+                    })
                 }
                 // Not every agent implements validation.
                 _ => None,
             },
-            Err(error) => Some((format!("its agent could not check it: {error}"), false)),
+            Err(error) => Some(Fault {
+                why: format!("its agent could not check it: {error}"),
+                cause: Cause::of(&error),
+            }),
+        }
+    }
+
+    /// What is wrong with a resource: its agent, a missing parameter, or whatever `validate-all` objects to.
+    async fn faults(
+        &self,
+        of: &OcfResource<'_>,
+        metadata: &Result<AgentMetadata, Fault>,
+        permit: Option<Permit>,
+    ) -> Vec<Fault> {
+        let mut found = match metadata {
+            Ok(metadata) => {
+                let absent = missing(&to_views(&of.typed.name, metadata), &of.typed);
+                absent.into_iter().map(|why| Fault { why, cause: Cause::Uncertain }).collect()
+            }
+            Err(fault) if fault.cause.is_tolerable() => Vec::new(),
+            Err(fault) => vec![fault.clone()],
+        };
+        // The agent may need files on a disk that is not mounted here now.
+        if found.is_empty() && !of.group_has_storage {
+            found.extend(self.validation_error(of, permit).await);
+        }
+        found
+    }
+
+    /// [`Self::faults`], for a rehearsal.
+    pub(super) async fn faults_of(&self, candidate: &Candidate<'_>, permit: Permit) -> Vec<Fault> {
+        let ResourceKind::Typed(typed) = candidate.kind.clone() else { return Vec::new() };
+        let one = OcfResource { name: candidate.name, typed, group_has_storage: candidate.has_storage() };
+        match self.query_metadata(&one.typed.name, Some(permit.clone())).await {
+            Err(fault) if fault.cause == Cause::Timeout => vec![fault],
+            metadata => self.faults(&one, &metadata, Some(permit)).await,
         }
     }
 
@@ -209,26 +307,18 @@ impl OcfAgents {
             groups.values().flat_map(ocf_resources).filter(|one| seen.insert(one.name)).collect();
         let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
         let metadata_by_type = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
-        let metadata_by_type: BTreeMap<&TypeName, Result<AgentMetadata, MetadataError>> =
+        let metadata_by_type: BTreeMap<&TypeName, Result<AgentMetadata, Fault>> =
             join_all(metadata_by_type).await.into_iter().collect();
-        let found = all.iter().map(|one| {
-            let (mut found, hints) = match metadata_by_type.get(&one.typed.name) {
-                Some(Ok(metadata)) => {
-                    let declared = to_views(&one.typed.name, metadata);
-                    (missing(&declared, &one.typed), mismatches(&declared, &one.typed))
-                }
-                Some(Err(silence)) if !silence.tolerable => (vec![silence.why.clone()], Vec::new()),
-                _ => (Vec::new(), Vec::new()),
-            };
-            async move {
-                // The agent may need files on a disk that is not mounted here now.
-                let asked = found.is_empty() && !one.group_has_storage;
-                let refused = if asked { self.validation_error(one).await } else { None };
-                let presumes_dependencies = matches!(refused, Some((_, true)));
-                found.extend(refused.map(|(why, _)| why));
+        let found = all.iter().filter_map(|one| {
+            let metadata = metadata_by_type.get(&one.typed.name)?;
+            Some(async move {
+                let mut faults = self.faults(one, metadata, None).await;
+                faults.retain(|fault| !fault.cause.is_tolerable());
+                let presumes_dependencies = faults.iter().any(|fault| fault.cause == Cause::Parameters);
+                let mut found: Vec<String> = faults.into_iter().map(|fault| fault.why).collect();
                 // A mismatch alone is only a warning, but it may explain a refusal.
-                if !found.is_empty() {
-                    found.extend(hints);
+                if let (Ok(metadata), false) = (metadata, found.is_empty()) {
+                    found.extend(mismatches(&to_views(&one.typed.name, metadata), &one.typed));
                 }
                 let finding = |what: String| ResourceFinding {
                     resource: Some(one.name.clone()),
@@ -236,7 +326,7 @@ impl OcfAgents {
                     presumes_dependencies,
                 };
                 found.into_iter().map(finding).collect::<Vec<_>>()
-            }
+            })
         });
         join_all(found).await.into_iter().flatten().collect()
     }

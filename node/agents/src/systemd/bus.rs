@@ -90,6 +90,10 @@ pub(super) struct UnitStatus {
     pub(super) started_at: Duration,
     /// The units that it is ordered after.
     pub(super) after: Vec<String>,
+    /// The name in its `User=`, if that user has to exist.
+    pub(super) user: Option<String>,
+    /// The daemon that it runs, if that has to exist at this path before the start.
+    pub(super) daemon: Option<PathBuf>,
     stop_commands: StopCommands,
     /// One of [`Self::commands_to_ensure`] was repeated since the last start, and has failed.
     pub(super) has_failed_to_stop: bool,
@@ -157,8 +161,19 @@ impl Bus {
         let mut own = self.properties(&path, SERVICE).await?;
         let (_, load_error): (String, String) = common.get("LoadError");
         // The program is a command's first field.
-        let start_commands = START_PROPERTIES.iter().flat_map(|of| own.get::<Vec<(String,)>>(of));
-        let mut programs: Vec<String> = start_commands.map(|(program,)| program).collect();
+        let start_commands = START_PROPERTIES.map(|of| own.get::<Vec<(String,)>>(of));
+        let kind: String = own.get("Type");
+        // An earlier command could create the program, and a oneshot unit may allow its commands to fail.
+        let daemon = match start_commands.each_ref().map(Vec::as_slice) {
+            [[], [(program,)], _] if kind != "oneshot" && !own.has_own_files() => {
+                Some(PathBuf::from(program))
+            }
+            _ => None,
+        };
+        let is_dynamic: bool = own.get("DynamicUser");
+        let is_name = |user: &String| !user.chars().all(|letter| letter.is_ascii_digit());
+        let mut programs: Vec<String> =
+            start_commands.into_iter().flatten().map(|(program,)| program).collect();
         let (stop, _) = own.commands("ExecStop");
         let (stop_post, has_failed_to_stop) = own.commands("ExecStopPost");
         programs.extend(stop.iter().chain(&stop_post).map(|command| command.program.clone()));
@@ -175,7 +190,7 @@ impl Bus {
                 load_error,
                 active: common.get("ActiveState"),
                 file: common.get("UnitFileState"),
-                kind: own.get("Type"),
+                kind,
                 remains: own.get("RemainAfterExit"),
                 start_timeout: own.time("TimeoutStartUSec"),
                 stop_timeout: own.time("TimeoutStopUSec"),
@@ -194,6 +209,8 @@ impl Bus {
             started_by: common.started_by(),
             started_at: common.time("InactiveExitTimestamp").unwrap_or_default(),
             after: common.get("After"),
+            user: own.find("User").filter(|user| !is_dynamic && is_name(user)),
+            daemon: daemon.filter(|program| program.is_absolute()),
             stop_commands: StopCommands { stop, stop_post },
             has_failed_to_stop,
         })
@@ -442,6 +459,13 @@ impl Properties {
     fn has_job(&mut self) -> bool {
         let (job, _): (u32, OwnedObjectPath) = self.get("Job");
         job != 0
+    }
+
+    /// Whether a service sees other files than the rest of the server does.
+    fn has_own_files(&mut self) -> bool {
+        let mounts = ["BindPaths", "BindReadOnlyPaths", "MountImages", "ExtensionImages"];
+        ["RootDirectory", "RootImage"].iter().any(|root| !self.get::<String>(root).is_empty())
+            || mounts.iter().any(|list| !self.get::<Vec<(String,)>>(list).is_empty())
     }
 
     fn started_by(&mut self) -> Vec<String> {

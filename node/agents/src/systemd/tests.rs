@@ -195,6 +195,24 @@ async fn a_check_reports_what_would_start_the_unit_outside_the_cluster() {
 }
 
 #[tokio::test]
+async fn a_rehearsal_fails_only_for_what_is_certain_to_do_harm() {
+    use tasuki_core::internal::rehearsal::Outcome::{Failed, Unknown};
+
+    let Some(bench) = bench(Unit::default()).await else { return };
+    let outcomes = async |unit, typed| {
+        bench.systemd.set(UNIT, unit);
+        let found = bench.services.check_unit(&typed).await.unwrap();
+        found.objections.iter().map(|objection| objection.outcome).collect::<Vec<_>>()
+    };
+    assert_eq!(outcomes(Unit::default(), typed(&[])).await, []);
+    assert_eq!(outcomes(Unit { loaded: "not-found", ..Unit::default() }, typed(&[])).await, [Failed]);
+    let hasty = typed(&[("start_timeout", Value::Duration(5000))]);
+    assert_eq!(outcomes(Unit { file: "enabled", ..Unit::default() }, hasty).await, [Failed, Unknown]);
+    let seen = bench.services.bus.read_state(UNIT).await.unwrap();
+    assert_eq!((seen.user, seen.daemon), (None, Some("/usr/sbin/daemon".into())));
+}
+
+#[tokio::test]
 async fn without_systemd_it_is_refused_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let services = services(dir.path());

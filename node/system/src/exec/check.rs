@@ -80,8 +80,21 @@ pub async fn run_check(
 /// # Errors
 /// When it could not be run, took too long, or was killed by a signal.
 pub async fn read_all(check: CheckProgram<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
+    read_all_with_permit(check, base, most, ()).await
+}
+
+/// Like [`read_all`], with a `permit` as for [`run_check`].
+///
+/// # Errors
+/// When it could not be run, took too long, or was killed by a signal.
+pub async fn read_all_with_permit(
+    check: CheckProgram<'_>,
+    base: &Path,
+    most: usize,
+    permit: impl Send + 'static,
+) -> Result<(i32, String), ExecError> {
     let mut printed = OutputBuffer::with_limit(most);
-    let seen = run(check, base, (), &mut printed).await?;
+    let seen = run(check, base, permit, &mut printed).await?;
     Ok((seen.code, printed.masked()))
 }
 

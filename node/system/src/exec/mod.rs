@@ -4,7 +4,7 @@
 //! enters its confinement before it runs, and its output does not depend on the node.
 
 mod change;
-mod check;
+pub(crate) mod check;
 mod daemon;
 mod environment_file;
 mod error;

@@ -1,0 +1,3 @@
+//! Items that only Tasuki's own crates use. They may change in any release.
+
+pub use crate::exec::check::read_all_with_permit;
