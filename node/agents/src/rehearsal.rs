@@ -213,7 +213,7 @@ fn candidates(scope: Scope<'_>) -> Vec<Candidate<'_>> {
         let mut outside = config.start.iter();
         let is_provided_from_outside = outside.any(|dependency| match (&dependency.kind, &dependency.on) {
             (StartKind::Hard { .. } | StartKind::Weak { .. }, DependencyTarget::Resource(name)) => {
-                let mut named = scope.groups.values().filter_map(|other| other.resources.get(name));
+                let mut named = groups_here(scope).filter_map(|other| other.resources.get(name));
                 named.any(|resource| may_provide(&resource.kind))
             }
             (StartKind::Hard { .. } | StartKind::Weak { .. }, DependencyTarget::Type(_)) => true,
@@ -245,7 +245,14 @@ fn may_provide(kind: &ResourceKind) -> bool {
         && ![NETWORK, HEALTH_PORT].contains(&kind.type_name())
 }
 
+/// Includes the groups in maintenance, which are not rehearsed but still provide for others.
+fn groups_here(scope: Scope<'_>) -> impl Iterator<Item = &GroupConfig> {
+    let paused = scope.state.groups.iter().filter(move |(name, _)| scope.state.in_maintenance(name));
+    let paused = paused.filter_map(|(_, entry)| Some(&entry.config.as_ref()?.value));
+    scope.groups.values().chain(paused.filter(move |group| group.servers.contains(scope.server)))
+}
+
 fn mount_points(scope: Scope<'_>) -> Arc<[PathBuf]> {
-    let resources = scope.groups.values().flat_map(|group| group.resources.values());
+    let resources = groups_here(scope).flat_map(|group| group.resources.values());
     resources.filter_map(|resource| resource.kind.mount_point().map(PathBuf::from)).collect()
 }

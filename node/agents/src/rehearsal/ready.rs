@@ -96,6 +96,8 @@ fn objection(ended: Result<CheckOutput, ExecError>) -> Option<Objection> {
             let line: String = first_line.chars().take(MAX_LINE_CHARS).collect();
             failed(format!("says: {line}; correct that"))
         }
+        // `tasuki_config::check_scripts` reports these, with the other programs.
+        Err(ExecError::Missing { .. } | ExecError::NotExecutable { .. }) => return None,
         Err(ExecError::Timeout { .. }) => too_slow(Part::Site),
         Err(ExecError::Io { source, .. }) => Objection::unknown(
             Part::Site,
