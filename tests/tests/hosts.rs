@@ -34,6 +34,7 @@ mod fault_postgresql;
 mod fault_readiness;
 mod fault_recover;
 mod fault_refusals;
+mod fault_rehearsal_disks;
 mod fault_roles;
 mod fault_shared_disk;
 mod fault_strays;
