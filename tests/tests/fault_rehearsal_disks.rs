@@ -4,7 +4,6 @@ use std::{fs, io, path::Path, time::Duration};
 
 use tasuki_tests::{
     hosts::{NAMES, await_true, mirrored::MirroredCluster, witness::Witness},
-    ledger,
     needs::skips,
 };
 
@@ -13,7 +12,7 @@ fn a_mirrored_disk_shows_its_usage_and_a_secondary_that_could_not_mount_it() {
     if skips(MirroredCluster::impossible()) {
         return;
     }
-    let service = |mount: &Path| Ok(format!("{} {}", ledger::program(), mount.join("ledger").display()));
+    let service = |_: &Path| Ok("sh -c 'exec sleep 9999'".to_owned());
     let stage = MirroredCluster::form(Duration::from_secs(4), 32, service).unwrap();
     let _witness = Witness::join(&stage.cluster).unwrap();
     stage.await_whole().unwrap();

@@ -122,9 +122,11 @@ impl Rehearser {
 
 impl SystemAgent {
     pub(super) async fn rehearse_resources(&self, scope: Scope<'_>) -> Rehearsal {
-        let (mut rehearsal, databases) =
+        let (mut rehearsal, of_databases) =
             tokio::join!(self.rehearse_starts(scope), postgresql::rehearse(self, scope));
-        rehearsal.findings.extend(databases);
+        rehearsal.findings.extend(of_databases);
+        rehearsal.findings.sort();
+        rehearsal.findings.dedup();
         rehearsal
     }
 
@@ -181,8 +183,6 @@ impl SystemAgent {
             let findings = objections.into_iter().map(|it| it.about(Subject::Resource(one.name.clone())));
             rehearsal.findings.extend(findings);
         }
-        rehearsal.findings.sort();
-        rehearsal.findings.dedup();
         rehearsal
     }
 }
