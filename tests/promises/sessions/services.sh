@@ -58,7 +58,7 @@ await shows '"restarts":1' monitor status
 await shows '"status":"resolved"' incident list
 pin monitor suspend alive --for=1h
 pin monitor status
-await scrape -v 'tasuki_(mirror|postgresql)_'
+await scrape -v 'tasuki_(mirror|postgresql|rehearsal|file_system)_'
 pin monitor resume alive
 pin explain web
 pin incident list
