@@ -177,7 +177,9 @@ fn file_findings(mine: &ClusterConfig, me: &ServerName, base: &Path) -> Vec<Find
         let Err(errors) = tasuki_config::check_scripts(only, base) else { return };
         findings.extend(errors.problems().iter().map(|problem| {
             let found = problem.found.as_ref().unwrap_or(&problem.message);
-            Finding::failed(subject.clone(), Part::Program, format!("{found}; {}", problem.remedy))
+            // The further hints are about the configuration's text, which has passed a push.
+            let remedy = problem.remedy.split("; ").next().unwrap_or_default();
+            Finding::failed(subject.clone(), Part::Program, format!("{found}; {remedy}"))
         }));
     };
     // A configuration with one resource or monitor at a time, so that each problem has its subject.

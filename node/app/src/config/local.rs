@@ -122,6 +122,8 @@ fn unchanged_part(
     for unit in mine.groups.values_mut() {
         unit.resources.retain(|name, _| resources.contains(name));
     }
+    // The key `ready` is stored among the types.
+    mine.types.clone_from(&stored.types);
     mine.monitors.retain(|name, monitor| stored.monitors.get(name) == Some(monitor));
     mine.settings.fences.retain(|name, fence| {
         let uses_it = |server: &ServerConfig| server.fencing.iter().flatten().any(|used| used == name);
