@@ -365,6 +365,20 @@ impl Cluster {
                 }
                 Some(_) => std::thread::sleep(poll_interval(began)),
             }
+            self.reset_failed_starts();
+        }
+    }
+
+    /// A start that has failed under a fault counts until an operator resets its group. This does so only for a group
+    /// that is online again, so it helps no recovery.
+    fn reset_failed_starts(&self) {
+        let Ok(status) = self.calls.status(&self.data(0)) else { return };
+        for group in status.groups.iter().filter(|group| health::online(group)) {
+            let advice = format!("then run `tasuki group reset {}`", group.name);
+            if let Some(warning) = status.warnings.iter().find(|warning| warning.ends_with(&advice)) {
+                println!("{warning}");
+                drop(self.tasuki(0, &["group", "reset", &group.name]));
+            }
         }
     }
 
