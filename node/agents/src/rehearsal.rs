@@ -170,7 +170,8 @@ impl SystemAgent {
                     Ok(Fact::Account(account)) if one.has_storage() => {
                         rehearsal.accounts.insert(one.name.clone(), account);
                     }
-                    Ok(Fact::Usage(percent)) => {
+                    Ok(Fact::Usage { percent, uid }) => {
+                        rehearsal.owners.insert(one.name.clone(), uid);
                         rehearsal.usage.insert(one.name.clone(), percent);
                     }
                     Ok(_) => {}

@@ -8,7 +8,7 @@ use tasuki_core::{
     config::{Automatic, instances},
     events::Placement,
     ids::{GroupName, ResourceName, ServerName},
-    internal::rehearsal::{Readiness, ServerFinding},
+    internal::rehearsal::{Part, Readiness, ServerFinding},
     membership::{
         fencing::is_guarded,
         lease::takeover::{pause_left, server_delay},
@@ -97,7 +97,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let missing = state.lacking.get(name).map(|missing| &missing.value);
     let readiness = Readiness::of(state);
     let rehearsed = |server: &ServerName| -> Vec<String> {
-        let found = readiness.findings(name, server).cloned();
+        let found = readiness.findings(name, server).filter(|finding| finding.part != Part::Pending).cloned();
         found
             .map(|finding| {
                 worded(&ServerFinding { server: server.clone(), groups: vec![name.clone()], finding })
@@ -106,11 +106,17 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     };
     let not_there = others.map(|(server, status)| {
         let mut other = explain_other_server(state, entry, server, status);
+        // The ranking has no rule of its own for a rehearsal, so the finding takes that sentence's place.
+        if matches!(status, CandidateStatus::Worse { by: Rule::Outside, .. })
+            && !readiness.is_ready(name, server)
+        {
+            other.because.remove(0);
+        }
+        other.because.extend(rehearsed(server));
         if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
             other.because.push(say!("it also lacks something that the group needs: {what}", what));
         }
         other.because.extend(super::rules::unmet_preferences(state, name, server));
-        other.because.extend(rehearsed(server));
         other
     });
     let not_there = not_there.collect();

@@ -9,8 +9,8 @@ use tasuki_core::{
     config::{ClusterConfig, GroupConfig, instances::units},
     ids::{FenceName, ServerName},
     internal::rehearsal::{
-        FenceTrial, Finding, Lane, Occasion, Part, Rehearsal, Schedule, Subject, fence_trials, has_answered,
-        last_request, may_need_fencing, request,
+        FenceTrial, Finding, Lane, Occasion, Part, Rehearsal, Schedule, Subject, fence_trials,
+        fencing_offset, has_answered, last_request, may_need_fencing, request,
     },
     registry::{Author, Level, State, state::ClusterMode},
 };
@@ -75,15 +75,21 @@ impl App {
     async fn run_lane(&self, lane: Lane) {
         let (me, mut registry) = (self.node.status().server, self.node.watch());
         let (mut schedule, file_access) = (Schedule::new(lane), Arc::new(Semaphore::new(1)));
-        while registry.wait_for(|state| Occasion::of(state).is_some()).await.is_ok() {
-            // A quorum read, because the local registry may still hold the results from before a reboot.
+        let occasion_of = |state: &State| Occasion::of(state, &me, lane);
+        while registry.wait_for(|state| occasion_of(state).is_some()).await.is_ok() {
+            // A quorum read, because the local registry may be from before a reboot.
             let state = self.node.read().await.ok();
-            let Some((occasion, state)) = state.and_then(|state| Some((Occasion::of(&state)?, state))) else {
+            let Some((occasion, state)) = state.and_then(|state| Some((occasion_of(&state)?, state))) else {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
+            let is_suspended = state.cluster_mode() == ClusterMode::Suspended;
             let (rehearsal, least_pause) = match lane {
-                _ if state.cluster_mode() == ClusterMode::Suspended => Default::default(),
+                Lane::Fencing if is_suspended => Default::default(),
+                Lane::Resources if is_suspended => {
+                    let findings = vec![left_out(Subject::Server, "the cluster is suspended")];
+                    (Rehearsal { findings, ..Rehearsal::default() }, Duration::ZERO)
+                }
                 Lane::Resources => (self.rehearse_starts(&state, &me, &file_access).await, Duration::ZERO),
                 Lane::Fencing => self.rehearse_fencing(&state, &me).await,
             };
@@ -97,7 +103,7 @@ impl App {
                 pause = RETRY_DELAY;
             }
             let is_due = |now: &Arc<State>| {
-                now.revision >= state.revision && Occasion::of(now).as_ref() != Some(&occasion)
+                now.revision >= state.revision && occasion_of(now).as_ref() != Some(&occasion)
             };
             drop(timeout(pause, registry.wait_for(is_due)).await);
         }
@@ -110,9 +116,18 @@ impl App {
         file_access: &Arc<Semaphore>,
     ) -> Rehearsal {
         let Some(config) = state.config() else { return Rehearsal::default() };
-        let mut units = units(&config);
         // An operator may be replacing their programs.
-        units.retain(|name, _| !state.in_maintenance(name));
+        let (paused, units): (BTreeMap<_, _>, _) =
+            units(&config).into_iter().partition(|(name, _)| state.in_maintenance(name));
+        let paused = paused.into_iter().filter(|(_, unit)| unit.servers.contains(me)).filter_map(
+            |(name, mut unit)| {
+                Some(left_out(
+                    Subject::Resource(unit.resources.pop_first()?.0),
+                    &format!("{name} is in maintenance"),
+                ))
+            },
+        );
+        let paused: Vec<Finding> = paused.collect();
         let mine = Arc::new(local_part(&config, &units, me));
         let agents = async {
             let Some(agents) = self.resources.as_deref() else { return Rehearsal::default() };
@@ -127,7 +142,7 @@ impl App {
         };
         let (mut rehearsal, files, receivers) =
             join3(agents, files, self.node.rehearse_receivers(state)).await;
-        rehearsal.findings.extend(receivers);
+        rehearsal.findings.extend([paused, receivers].concat());
         rehearsal.findings.extend(files.unwrap_or_else(|| {
             let text = "a file system with one of the programs does not answer; look for a hung mount";
             vec![Finding::unknown(Subject::Server, Part::Program, text)]
@@ -140,7 +155,10 @@ impl App {
         let trials =
             state.settings_and_servers().map(|config| fence_trials(state, &config, me)).unwrap_or_default();
         let count = u32::try_from(trials.values().map(Vec::len).sum::<usize>()).unwrap_or(u32::MAX);
-        let all = join_all(trials.iter().map(|(device, trials)| self.try_device(device, trials)));
+        let all = join_all(trials.iter().map(|(device, trials)| async {
+            sleep(fencing_offset(state, me)).await;
+            self.try_device(device, trials).await
+        }));
         let needed = async {
             while !may_need_fencing(&self.applied(), &self.node.view(), me) {
                 sleep(FENCING_POLL_INTERVAL).await;
@@ -168,6 +186,10 @@ impl App {
         }
         findings
     }
+}
+
+fn left_out(subject: Subject, why: &str) -> Finding {
+    Finding::unknown(subject, Part::Pending, format!("nothing is checked, because {why}"))
 }
 
 /// The programs that cannot be run, and the shared disks that a boot would mount. Blocks.

@@ -1,8 +1,8 @@
 //! The action `rehearse`: what would stop the next start, or the next failover, although everything runs now. Running
 //! servers keep their old settings and their open sessions, so only a fresh read and a new login show that.
 //!
-//! It changes nothing in the database or its directories. It prints `failed: TEXT` for a fault that lasts until somebody
-//! repairs it, `unknown: TEXT` if it cannot tell, and nothing for a server that is starting or stopping.
+//! It changes nothing in the database or its directories. It prints `unstartable: TEXT` for a fault that would stop the
+//! next start, `failed: TEXT` for another that lasts until somebody repairs it, `unknown: TEXT` if it cannot tell, and nothing for a server that is starting or stopping.
 
 mod logins;
 mod slots;
@@ -37,23 +37,32 @@ const REFUSALS: [&str; 4] = ["28", "3D", "42", "55000"];
 
 struct Finding {
     has_failed: bool,
+    stops_start: bool,
     what: String,
     remedy: &'static str,
 }
 
 impl Finding {
     fn failed(what: String, remedy: &'static str) -> Self {
-        Self { has_failed: true, what, remedy }
+        Self { has_failed: true, stops_start: false, what, remedy }
+    }
+
+    fn unstartable(why: &str, remedy: &'static str) -> Self {
+        Self { stops_start: true, ..Self::failed(format!("PostgreSQL would not start: {why}"), remedy) }
     }
 
     fn unknown(what: String, remedy: &'static str) -> Self {
-        Self { has_failed: false, what, remedy }
+        Self { has_failed: false, stops_start: false, what, remedy }
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let outcome = if self.has_failed { "failed" } else { "unknown" };
+        let outcome = match (self.stops_start, self.has_failed) {
+            (true, _) => "unstartable",
+            (_, true) => "failed",
+            _ => "unknown",
+        };
         write!(f, "{outcome}: {}; {}", self.what.replace([';', '\n'], ","), self.remedy)
     }
 }
@@ -108,7 +117,7 @@ fn hba_file(postgres: &Postgres<'_>) -> Result<String, Option<Finding>> {
         Err(Error::Failed(why)) if postgres.has_data() => Err(why.strip_prefix("postgres: ").map(|why| {
             // The token may be a part of a password.
             let why = why.split(", near token").next().unwrap_or_default();
-            Finding::failed(format!("PostgreSQL would not start: {why}"), "correct its configuration file")
+            Finding::unstartable(why, "correct its configuration file")
         })),
         // `validate-all` reports a missing program.
         Err(_) => Err(None),
@@ -116,10 +125,7 @@ fn hba_file(postgres: &Postgres<'_>) -> Result<String, Option<Finding>> {
 }
 
 fn hba_mistake(file: &str, line: &str) -> Finding {
-    Finding::failed(
-        format!("PostgreSQL would not start: line {line} of {file} is invalid"),
-        "correct that line",
-    )
+    Finding::unstartable(&format!("line {line} of {file} is invalid"), "correct that line")
 }
 
 /// Only a running server can parse the file. Without one, this finds the plain mistakes.

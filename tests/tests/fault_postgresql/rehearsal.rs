@@ -44,6 +44,14 @@ fn each_hidden_fault_is_reported_until_it_is_repaired() {
     spoil("postgresql.auto.conf", "primary_conninfo = password hunter2", "syntax error");
     spoil("pg_hba.conf", "host all all all ldap hunter2", "pg_hba.conf is invalid");
 
+    // A switchover restarts the former primary.
+    stage.sh(primary, "cp data/postgresql.conf saved; echo 'work_men = 1' >>data/postgresql.conf");
+    await_warning(&stage, "work_men");
+    let refusal = String::from_utf8(stage.run("group move db").stderr).unwrap();
+    assert!(refusal.contains("TSK-1662") && refusal.contains("work_men"), "{refusal}");
+    stage.sh(primary, "mv saved data/postgresql.conf");
+    await_repair(&stage);
+
     let function = "EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean)";
     for (sabotage, expected, repair) in [
         (

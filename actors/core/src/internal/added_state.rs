@@ -97,4 +97,14 @@ impl<T> Entry<T> {
         let differs = value.map(self.encode).as_deref() != self.text(state, server);
         (differs && state.level() >= self.level).then(|| self.set(server, value))
     }
+
+    /// Like [`Self::update`], for a server's value that outlasts a reboot.
+    #[must_use]
+    pub fn update_for_good(&self, state: &State, server: &ServerName, value: Option<&T>) -> Option<Command> {
+        let mut command = self.update(state, Some(server), value)?;
+        if let Command::Note { until_reboot, .. } = &mut command {
+            *until_reboot = false;
+        }
+        Some(command)
+    }
 }

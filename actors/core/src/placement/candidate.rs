@@ -257,7 +257,7 @@ impl Board<'_> {
 
     /// How many of a unit and its local dependants would probably fail to start on a server. Zero on the unit's owner,
     /// so that no rehearsal moves a running unit.
-    pub(super) fn unready_units(&self, unit: UnitId, server: ServerId) -> usize {
+    fn unready_units(&self, unit: UnitId, server: ServerId) -> usize {
         let readiness = self.readiness.get_or_init(|| Readiness::of(self.snapshot.state));
         if readiness.is_empty() || self.snapshot.units[unit].owner == Some(server) {
             return 0;
@@ -267,6 +267,14 @@ impl Board<'_> {
             .into_iter()
             .filter(|one| !readiness.is_ready(units[*one].name, server))
             .count()
+    }
+
+    /// Whether a server has rehearsed a unit and its local dependants with success.
+    pub(super) fn has_passed_rehearsal(&self, unit: UnitId, server: ServerId) -> bool {
+        let readiness = self.readiness.get_or_init(|| Readiness::of(self.snapshot.state));
+        let (units, server) = (&self.snapshot.units, self.snapshot.servers[server].name);
+        readiness.is_empty()
+            || self.with_dependents(unit).iter().all(|one| readiness.has_passed(units[*one].name, server))
     }
 
     /// Whether a start of a unit on a server would wait, for a prerequisite or for a stray on another server.

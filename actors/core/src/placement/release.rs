@@ -407,7 +407,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                         && !self.board.has_or_may_get_any(*target, unit, *server)
                         && self.board.dependencies_hold(unit, *server).is_ok()
                         && self.board.is_healthy_for(unit, *server)
-                        && self.board.unready_units(unit, *server) == 0
+                        && self.board.has_passed_rehearsal(unit, *server)
                 });
             let joined: Vec<(ServerId, usize)> = candidates.collect();
             let (_, server) = *self.board.rank(unit, &joined, None).first()?;
@@ -438,7 +438,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                 && self.board.rules_allow_failback(unit, owner, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()
                 && self.board.is_healthy_for(unit, *server)
-                && self.board.unready_units(unit, *server) == 0
+                && self.board.has_passed_rehearsal(unit, *server)
         });
         let mut both: Vec<(ServerId, usize)> = home.collect();
         both.push((owner, owner_position));

@@ -204,11 +204,13 @@ pub(crate) fn usage(device: PathBuf, mount: &Path) -> Need {
         let is_mounted = || mounts::is_mounted(&file_system, &mount).unwrap_or(false);
         // Before and after, because a start or a stop may run meanwhile.
         let path = is_mounted().then(|| mount.clone())?;
-        let space = run_isolated(&[], move || statvfs(&path)).ok()?.ok().filter(|_| is_mounted())?;
+        let look = move || statvfs(&path).ok().zip(fs::metadata(&path).ok());
+        let (space, root) = run_isolated(&[], look).ok()?.filter(|_| is_mounted())?;
         let blocks = percent(space.f_blocks.saturating_sub(space.f_bfree), space.f_bavail);
-        Some(blocks.max(percent(space.f_files.saturating_sub(space.f_ffree), space.f_ffree)))
+        let inodes = percent(space.f_files.saturating_sub(space.f_ffree), space.f_ffree);
+        Some(Fact::Usage { percent: blocks.max(inodes), uid: root.uid() })
     };
-    Need::new(Part::Disk, name, move |_| Ok(measure().map_or(Fact::Nothing, Fact::Usage)))
+    Need::new(Part::Disk, name, move |_| Ok(measure().unwrap_or(Fact::Nothing)))
 }
 
 /// Like `df`, it rounds up and leaves out what is reserved for root.

@@ -32,8 +32,11 @@ const MAX_LINKS: usize = 8;
 pub(crate) enum Fact {
     Nothing,
     Account(Account),
-    /// In percent.
-    Usage(u8),
+    /// How full a file system is, and the owner of its root directory.
+    Usage {
+        percent: u8,
+        uid: u32,
+    },
     /// The `ctime` of a program, in nanoseconds.
     ChangedAt(#[expect(dead_code, reason = "compared as text")] i128),
 }

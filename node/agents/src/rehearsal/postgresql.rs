@@ -46,6 +46,7 @@ async fn rehearse_one(agent: &SystemAgent, state: &State, request: ResourceReque
     let command = [POSTGRESQL_AGENT.to_owned(), "rehearse".to_owned()];
     let subject = || Subject::Resource(request.resource.clone());
     let finding = |line: &str| match line.split_once(": ")? {
+        ("unstartable", text) => Some(Finding::failed(subject(), Part::Program, text)),
         ("failed", text) => Some(Finding::failed(subject(), Part::Database, text)),
         ("unknown", text) => Some(Finding::unknown(subject(), Part::Database, text)),
         _ => None,

@@ -1,6 +1,6 @@
 //! Which fencing devices a server tries in a rehearsal, and when it must leave them alone.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     config::{AgentDevice, ClusterConfig},
@@ -38,6 +38,17 @@ pub fn fence_trials(
         }
     }
     trials
+}
+
+/// How long a server waits before its trials. A push or a request starts a round on all servers at once, and many devices
+/// take only one session.
+#[must_use]
+pub fn fencing_offset(state: &State, me: &ServerName) -> Duration {
+    const SLOT: Duration = Duration::from_secs(3);
+    const SLOTS: u32 = 8;
+    let before =
+        state.servers.iter().filter(|(name, entry)| *name < me && entry.config.value.role.runs_groups());
+    SLOT * before.fold(0, |slot, _| (slot + 1) % SLOTS)
 }
 
 /// Whether a real fencing is under way or may begin. Many devices take only one session, which a rehearsal must not hold then.

@@ -19,9 +19,9 @@ mod schedule;
 mod tests;
 
 pub(crate) use self::readiness::FAILED_STARTS;
-pub(crate) use self::schedule::is_rehearsal;
+pub(crate) use self::schedule::{SUPPOSED_BOOT, is_rehearsal};
 pub use self::{
-    fencing::{FenceTrial, fence_trials, may_need_fencing},
+    fencing::{FenceTrial, fence_trials, fencing_offset, may_need_fencing},
     readiness::{NEARLY_FULL, Readiness, ServerFinding},
     report::{Account, Finding, Outcome, Part, Rehearsal, Subject},
     schedule::{Lane, Occasion, Schedule, has_answered, last_request, request},

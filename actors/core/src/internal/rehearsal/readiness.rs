@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Account, Finding, Lane, Outcome, Part, Subject};
+use super::{Account, Finding, Lane, Outcome, Part, Subject, schedule::is_from_earlier_boot};
 use crate::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, ServerName},
@@ -41,20 +41,27 @@ impl<'a> Readiness<'a> {
     #[must_use]
     pub fn of(state: &'a State) -> Self {
         let mut this = Self { state, findings: BTreeMap::new(), usage: Vec::new() };
-        let mut accounts = BTreeMap::new();
+        let (mut accounts, mut owners) = (BTreeMap::new(), BTreeMap::new());
         for server in state.servers.keys().filter(|server| is_up(state, server)) {
             for rehearsal in Lane::ALL.map(|lane| lane.published(state, server)) {
                 rehearsal.findings.into_iter().for_each(|finding| this.add(server, finding));
                 this.usage.extend(rehearsal.usage.into_iter().map(|(disk, percent)| (disk, server, percent)));
+                owners.extend(rehearsal.owners);
                 for (resource, account) in rehearsal.accounts {
                     accounts.entry(resource).or_insert_with(BTreeMap::new).insert(server, account);
                 }
+            }
+            if is_from_earlier_boot(state, server) {
+                this.add(
+                    server,
+                    Finding::unknown(Subject::Server, Part::Pending, "it has not finished since the boot"),
+                );
             }
             for (resource, at) in FAILED_STARTS.get(state, Some(server)).unwrap_or_default() {
                 this.add_failed_start(server, resource, at);
             }
         }
-        this.add_differing_accounts(&accounts);
+        this.add_differing_accounts(&accounts, &owners);
         this.add_owners_without_replica();
         this
     }
@@ -81,32 +88,36 @@ impl<'a> Readiness<'a> {
         self.add(server, Finding::failed(Subject::Resource(resource), Part::Start, text));
     }
 
-    /// The files on a group's disk carry the ids that its user has on the server that runs the group, or ran it last.
+    /// The files on a group's disk carry the ids that its users have on the server that runs the group, or ran it last. A
+    /// user is taken to own data if it owns the root directory of a disk, or is the group's only user.
     fn add_differing_accounts(
         &mut self,
         accounts: &BTreeMap<ResourceName, BTreeMap<&'a ServerName, Account>>,
+        owners: &BTreeMap<ResourceName, u32>,
     ) {
-        for (resource, by_server) in accounts {
-            let ids: BTreeSet<_> = by_server.values().map(|account| (account.uid, account.gid)).collect();
-            let writer = || {
-                let (group, _) =
-                    configs(self.state).find(|(_, config)| config.resources.contains_key(resource))?;
-                let ownership = &self.state.groups.get(group)?.ownership.value;
-                by_server.get_key_value(ownership.owner.as_ref().or(ownership.previous.as_ref())?)
+        for (group, config) in configs(self.state).filter(|_| !accounts.is_empty()) {
+            let ownership = self.state.groups.get(group).map(|entry| &entry.ownership.value);
+            let Some(writer) = ownership.and_then(|it| it.owner.as_ref().or(it.previous.as_ref())) else {
+                continue;
             };
-            let Some((writer, theirs)) = (ids.len() > 1).then(writer).flatten() else { continue };
-            for (server, Account { user, uid, gid }) in by_server {
+            let members = || config.resources.keys().filter_map(|name| accounts.get_key_value(name));
+            let users: BTreeSet<u32> =
+                members().filter_map(|(_, by_server)| Some(by_server.get(writer)?.uid)).collect();
+            for (resource, by_server) in members() {
+                let Some(theirs) = by_server.get(writer) else { continue };
+                let owns_data = users.len() == 1
+                    || config.resources.keys().any(|disk| owners.get(disk) == Some(&theirs.uid));
+                let outcome = if owns_data { Outcome::Failed } else { Outcome::Unknown };
                 // Some sites run a service as another user on each server.
-                if *user == theirs.user && (*uid, *gid) != (theirs.uid, theirs.gid) {
+                let differs = |it: &Account| it.user == theirs.user && it != theirs;
+                for (server, Account { user, uid, gid }) in by_server.iter().filter(|(_, it)| differs(it)) {
                     let text = format!(
-                        "user {user} has the ids {uid}:{gid}, but {}:{} on {writer}, which owns the data; give the \
-                         user the same ids on all servers",
+                        "user {user} has the ids {uid}:{gid}, but {}:{} on {writer}, which has written the disk; give \
+                         the user the same ids on all servers",
                         theirs.uid, theirs.gid
                     );
-                    self.add(
-                        server,
-                        Finding::failed(Subject::Resource(resource.clone()), Part::Program, text),
-                    );
+                    let subject = Subject::Resource(resource.clone());
+                    self.add(server, Finding { subject, part: Part::Program, outcome, text });
                 }
             }
         }
@@ -158,6 +169,23 @@ impl<'a> Readiness<'a> {
     #[must_use]
     pub fn is_ready(&self, group: &GroupName, server: &ServerName) -> bool {
         self.findings(group, server).all(|finding| finding.outcome != Outcome::Failed)
+    }
+
+    /// Whether the server is ready, and its rehearsal is not outstanding. A move that nothing requires waits for that.
+    #[must_use]
+    pub fn has_passed(&self, group: &GroupName, server: &ServerName) -> bool {
+        self.findings(group, server).all(|it| it.outcome != Outcome::Failed && it.part != Part::Pending)
+    }
+
+    /// Why the PostgreSQL instance that a group promotes would not start again on a server. A demotion restarts it.
+    #[must_use]
+    pub fn demotion_obstacle(&self, group: &GroupName, server: &ServerName) -> Option<ServerFinding> {
+        let finding = self.findings(group, server).find(|it| {
+            let is_instance =
+                matches!(&it.subject, Subject::Resource(name) if self.state.is_postgresql(name.as_str()));
+            is_instance && (it.outcome, it.part) == (Outcome::Failed, Part::Program)
+        })?;
+        Some(ServerFinding { server: server.clone(), groups: vec![group.clone()], finding: finding.clone() })
     }
 
     /// Why `target` might not be fenced: from some server that may lead then, every fencing level has a failing device.

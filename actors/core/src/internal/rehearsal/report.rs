@@ -20,6 +20,9 @@ pub struct Rehearsal {
     /// How full the file system of each disk is that Tasuki has mounted here, in percent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub usage: BTreeMap<ResourceName, u8>,
+    /// The user id that owns the root directory of each of those file systems.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub owners: BTreeMap<ResourceName, u32>,
 }
 
 /// A user as one server knows it.
@@ -86,6 +89,8 @@ pub enum Part {
     Site,
     /// A real start has failed.
     Start,
+    /// Nothing: the rehearsal was left out, or has not run since the boot.
+    Pending,
     /// A part of a later version.
     #[serde(other)]
     Other,

@@ -6,13 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{Finding, Outcome, Part, Rehearsal, Subject};
 use crate::{
-    ids::{GroupName, Revision, ServerName},
+    ids::{BootId, GroupName, Revision, ServerName},
     internal::added_state::Entry,
-    registry::{Command, Level, State, state::ClusterMode},
+    registry::{
+        Command, Level, State,
+        former::current_report,
+        state::{ClusterMode, GroupEntry, GroupState},
+    },
 };
 
 /// The operator's last request for a rehearsal on all servers. Its value only has to differ from the one before.
 const REQUEST: Entry<Revision> = Entry::new("@rehearsal-request", Level::REHEARSALS);
+
+/// The boot id of a server that starts in a forecast.
+pub(crate) const SUPPOSED_BOOT: &str = "supposed";
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The interval while a resource fails, so that a repair shows soon. A fencing device gets no faster retries, because
@@ -38,6 +45,9 @@ struct Published {
     /// The last request from before that rehearsal began.
     #[serde(default)]
     answers: Revision,
+    /// The last boot in which a round of the resources has left no failure to confirm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    boot: Option<BootId>,
 }
 
 impl Lane {
@@ -50,11 +60,23 @@ impl Lane {
         }
     }
 
-    /// A server's last result. A reboot deletes it.
+    /// A server's last result. It outlasts a reboot, until the first round after that.
     #[must_use]
     pub fn published(self, state: &State, server: &ServerName) -> Rehearsal {
         self.entry().get(state, Some(server)).unwrap_or_default().rehearsal
     }
+}
+
+/// Whether a server's results are from before its last boot. A forecast takes a server that starts to be as it was.
+pub(super) fn is_from_earlier_boot(state: &State, server: &ServerName) -> bool {
+    let boot = boot_of(state, server);
+    let is_outdated = |published: Published| published.boot.as_ref() != boot;
+    boot.is_some_and(|boot| boot.as_str() != SUPPOSED_BOOT)
+        && Lane::Resources.entry().get(state, Some(server)).is_some_and(is_outdated)
+}
+
+fn boot_of<'a>(state: &'a State, server: &ServerName) -> Option<&'a BootId> {
+    state.presence(server)?.boot.as_ref()
 }
 
 /// Whether a command only publishes or requests a rehearsal, which stays out of the history.
@@ -89,18 +111,34 @@ pub struct Occasion {
     request: Revision,
     is_suspended: bool,
     in_maintenance: BTreeSet<GroupName>,
+    /// The groups with a disk that are online here, because only their server can measure the disk.
+    mounted: BTreeSet<GroupName>,
 }
 
 impl Occasion {
     /// `None` while the registry cannot store a rehearsal.
     #[must_use]
-    pub fn of(state: &State) -> Option<Self> {
+    pub fn of(state: &State, me: &ServerName, lane: Lane) -> Option<Self> {
+        let is_mounted = |entry: &GroupEntry| {
+            let mut resources = entry.config.iter().flat_map(|config| config.value.resources.values());
+            current_report(entry).is_some_and(|report| report.value.state == GroupState::Online)
+                && resources.any(|resource| resource.kind.is_storage())
+        };
+        let mounted = state.owned_by(me).filter(|(_, entry)| lane == Lane::Resources && is_mounted(entry));
         (state.level() >= Level::REHEARSALS).then(|| Self {
             configuration: state.config_revision(),
             request: last_request(state),
             is_suspended: state.cluster_mode() == ClusterMode::Suspended,
             in_maintenance: state.maintenance.keys().cloned().collect(),
+            mounted: mounted.map(|(group, _)| group.clone()).collect(),
         })
+    }
+
+    /// Whether an operator has asked for this round, or has handed something back to Tasuki, and may act on the result at once.
+    fn is_awaited(&self, last: &Self) -> bool {
+        self.request != last.request
+            || last.is_suspended && !self.is_suspended
+            || !last.in_maintenance.is_subset(&self.in_maintenance)
     }
 }
 
@@ -108,8 +146,7 @@ impl Occasion {
 #[derive(Clone, Debug)]
 pub struct Schedule {
     lane: Lane,
-    /// The last round's request. `None` before the first round.
-    request: Option<Revision>,
+    last: Option<Occasion>,
     /// What failed in the last round, published or not.
     failing: BTreeSet<(Subject, Part)>,
     has_unconfirmed: bool,
@@ -118,11 +155,12 @@ pub struct Schedule {
 impl Schedule {
     #[must_use]
     pub fn new(lane: Lane) -> Self {
-        Self { lane, request: None, failing: BTreeSet::new(), has_unconfirmed: false }
+        Self { lane, last: None, failing: BTreeSet::new(), has_unconfirmed: false }
     }
 
     /// Takes the result of a round that began at `occasion`, and returns the command that publishes it, if it has
-    /// changed. An operator who has asked for the round gets its failures without a confirmation.
+    /// changed. An operator who waits for the round gets the resources' failures without a confirmation. A fencing
+    /// device's always need one, because another server may just have used its only session.
     pub fn on_round(
         &mut self,
         state: &State,
@@ -132,8 +170,9 @@ impl Schedule {
     ) -> Option<Command> {
         let entry = self.lane.entry();
         let before = entry.get(state, Some(me)).unwrap_or_default();
+        let last = self.last.replace(occasion.clone());
         let is_requested =
-            self.request.replace(occasion.request).is_some_and(|last| last != occasion.request);
+            self.lane == Lane::Resources && last.is_some_and(|last| occasion.is_awaited(&last));
         let mut known = std::mem::replace(&mut self.failing, failures(&rehearsal));
         known.extend(failures(&before.rehearsal));
         self.has_unconfirmed = !is_requested && !self.failing.is_subset(&known);
@@ -144,8 +183,12 @@ impl Schedule {
         if says_the_same(&before.rehearsal.findings, &rehearsal.findings) {
             rehearsal.findings = before.rehearsal.findings;
         }
-        let published = Some(Published { rehearsal, answers: occasion.request });
-        entry.update(state, Some(me), published.filter(|it| *it != Published::default()).as_ref())
+        let (answers, boot) = match self.has_unconfirmed {
+            true => (before.answers, before.boot),
+            false => (occasion.request, boot_of(state, me).filter(|_| self.lane == Lane::Resources).cloned()),
+        };
+        let published = Some(Published { rehearsal, answers, boot }).filter(|it| *it != Published::default());
+        entry.update_for_good(state, me, published.as_ref())
     }
 
     /// The pause before the next round. `least` lengthens the usual one after a costly round.

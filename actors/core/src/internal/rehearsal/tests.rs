@@ -88,7 +88,7 @@ impl Cluster {
 
     /// Whether the round has published anything.
     fn round(&mut self, schedule: &mut Schedule, server: &str, rehearsal: Rehearsal) -> bool {
-        let occasion = Occasion::of(self.state()).unwrap();
+        let occasion = Occasion::of(self.state(), &server.into(), Lane::Resources).unwrap();
         let command = schedule.on_round(self.state(), &server.into(), &occasion, rehearsal);
         command.map(|command| self.0.server(server, command)).is_some()
     }
@@ -241,6 +241,7 @@ fn a_new_failure_is_published_when_it_is_confirmed_and_only_a_change_is_committe
         let has_published = cluster.round(&mut schedule, "lala", rehearsal);
         (has_published, schedule.pause(Duration::ZERO).as_secs())
     };
+    assert_eq!(round(Rehearsal::default()), (true, 60), "the first round of a boot");
     assert_eq!(round(Rehearsal::default()), (false, 60));
     assert_eq!(round(at("9:58")), (false, 5));
     assert_eq!(round(Rehearsal::default()), (false, 60), "a brief failure is never seen");
@@ -252,23 +253,74 @@ fn a_new_failure_is_published_when_it_is_confirmed_and_only_a_change_is_committe
     assert!(!cluster.round(&mut after_restart, "lala", at("10:01")), "it is confirmed already");
     assert_eq!(cluster.state().history.len(), history);
     assert!(cluster.state().attributes_of(&"lala".into()).is_empty());
-    cluster.reboot("lala");
-    assert_eq!(cluster.sentences(), NONE);
 }
 
 #[test]
-fn a_request_is_answered_only_by_rounds_that_begin_after_it_and_needs_no_confirmation() {
+fn a_failback_waits_for_the_rehearsal_after_a_reboot_and_after_a_maintenance() {
+    let mut cluster =
+        Cluster::new(|config| config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto);
+    cluster.publish(Lane::Resources, "kiki", &Rehearsal::default());
+    cluster.hand_over("kiki", "lala");
+    cluster.report("lala", ResourceState::Online);
+    cluster.reboot("kiki");
+    assert_eq!(cluster.decisions(), []);
+    assert_eq!(cluster.hazards(move_web(Some("kiki"))), NONE, "an operator need not wait");
+    let mut schedule = Schedule::new(Lane::Resources);
+    cluster.round(&mut schedule, "kiki", found(&[missing_app()]));
+    assert_eq!(cluster.decisions(), [], "a failure awaits its confirmation");
+
+    cluster.0.operator(Command::BeginMaintenance { group: "web".into(), until: None });
+    let left_out = Finding { outcome: Outcome::Unknown, part: Part::Pending, ..missing_app() };
+    cluster.round(&mut schedule, "kiki", found(&[left_out]));
+    cluster.0.operator(Command::EndMaintenance { group: "web".into() });
+    cluster.report("lala", ResourceState::Online);
+    assert_eq!(cluster.decisions(), []);
+    cluster.round(&mut schedule, "kiki", found(&[missing_app()]));
+    assert_eq!(cluster.hazards(move_web(Some("kiki"))).len(), 1, "no confirmation is awaited");
+    cluster.round(&mut schedule, "kiki", Rehearsal::default());
+    assert!(matches!(cluster.decisions()[..], [Command::Release { .. }]));
+}
+
+#[test]
+fn of_several_users_only_the_owner_of_the_disk_must_have_the_same_ids() {
+    let mut cluster = Cluster::new(|config| {
+        let resources = &mut config.groups.get_mut(&"web".into()).unwrap().resources;
+        resources.insert("proxy".into(), resources[&"app".into()].clone());
+    });
+    let mut stranded_with = |db: u32, proxy: u32| {
+        let account = |user: &str, uid| Account { user: user.to_owned(), uid, gid: 5 };
+        for (server, db, proxy) in [("kiki", 101, 201), ("lala", db, proxy), ("momo", db, proxy)] {
+            let accounts =
+                [("app".into(), account("db", db)), ("proxy".into(), account("www", proxy))].into();
+            let owners = (server == "kiki").then(|| ("app".into(), 101)).into_iter().collect();
+            cluster.publish(Lane::Resources, server, &Rehearsal { accounts, owners, ..Rehearsal::default() });
+        }
+        cluster.stranded()
+    };
+    assert_eq!(stranded_with(101, 202), NONE);
+    assert_eq!(stranded_with(102, 201), ["web"]);
+}
+
+#[test]
+fn a_request_is_answered_only_by_rounds_that_begin_after_it_and_shows_a_resource_at_once() {
     let mut cluster = Cluster::new(|_| {});
     let mut schedules = Lane::ALL.map(Schedule::new);
-    let early = Occasion::of(cluster.state()).unwrap();
+    let early = Occasion::of(cluster.state(), &"lala".into(), Lane::Resources).unwrap();
     cluster.0.operator(request(cluster.state()));
     let asked = last_request(cluster.state());
     for schedule in &mut schedules {
-        assert_eq!(schedule.on_round(cluster.state(), &"lala".into(), &early, Rehearsal::default()), None);
+        let late = schedule.on_round(cluster.state(), &"lala".into(), &early, Rehearsal::default());
+        late.into_iter().for_each(|command| cluster.0.server("lala", command));
     }
+    assert!(!has_answered(cluster.state(), &"lala".into(), asked));
     assert!(cluster.round(&mut schedules[0], "lala", found(&[missing_app()])));
     assert_eq!(cluster.sentences().len(), 1);
     assert!(!has_answered(cluster.state(), &"lala".into(), asked));
+    let busy = Finding { part: Part::Fencing, subject: Subject::Server, ..missing_app() };
+    assert!(
+        !cluster.round(&mut schedules[1], "lala", found(&[busy])),
+        "a device's failure needs a confirmation"
+    );
     assert!(cluster.round(&mut schedules[1], "lala", Rehearsal::default()));
     assert!(has_answered(cluster.state(), &"lala".into(), asked));
 }
@@ -312,6 +364,7 @@ fn the_groups_of_a_server_are_stranded_when_every_fencing_level_has_a_dead_devic
     let config = cluster.state().config().unwrap();
     let trials = |server: &str| fence_trials(cluster.state(), &config, &server.into()).len();
     assert_eq!([trials("kiki"), trials("lala")], [0, 2]);
+    assert_eq!(SERVERS.map(|server| fencing_offset(cluster.state(), &server.into()).as_secs()), [0, 3, 6]);
     let dead = |device: &str| {
         Finding::failed(
             Subject::Fence { device: device.into(), target: "kiki".into() },

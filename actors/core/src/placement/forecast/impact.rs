@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    ClusterSnapshot, ForecastOutcome, Hazard,
+    ClusterSnapshot, ForecastOutcome, Hazard, Interruption,
     simulation::{Simulation, SimulationEnd},
 };
 use crate::{
@@ -256,10 +256,12 @@ impl<'a> Trial<'a> {
         let readiness = Readiness::of(before);
         let restarted = self.end.forecast.interruptions.iter().filter(|one| one.interrupts());
         let restarted = restarted.filter(|one| config_of(before, &one.group) == config_of(after, &one.group));
-        restarted
-            .filter_map(|one| readiness.obstacle(&one.group, one.to.as_ref()?))
-            .map(Hazard::NotReady)
-            .collect()
+        let obstacle = |one: &Interruption| {
+            let former = one.from.as_ref().filter(|from| !self.vacated.contains(*from));
+            let on_destination = readiness.obstacle(&one.group, one.to.as_ref()?);
+            on_destination.or_else(|| readiness.demotion_obstacle(&one.group, former?))
+        };
+        restarted.filter_map(obstacle).map(Hazard::NotReady).collect()
     }
 
     /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.

@@ -4,6 +4,7 @@ use super::{ForecastError, ScheduledEvent, Simulation, StepKind, millis};
 use crate::{
     config::TieBreak,
     ids::{BootId, GroupName, ServerName},
+    internal::rehearsal::SUPPOSED_BOOT,
     placement::forecast::Change,
     registry::{Author, Command, Refusal},
     wording::{Worded, sentence},
@@ -110,7 +111,7 @@ impl Simulation<'_> {
         let command = Command::ServerStarted {
             server: server.clone(),
             incarnation: presence.incarnation.next(),
-            boot: BootId::new("supposed"),
+            boot: BootId::new(SUPPOSED_BOOT),
         };
         self.record_step(StepKind::Joined { server: server.clone() }, None);
         self.apply(Author::Server(server.clone()), None, Vec::new(), command).map_err(refused)?;
