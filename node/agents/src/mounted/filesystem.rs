@@ -38,7 +38,7 @@ pub fn can_make(name: &str) -> bool {
 }
 
 pub fn is_installed(program: &str) -> bool {
-    std::env::split_paths(&search_path()).any(|directory| directory.join(program).exists())
+    std::env::split_paths(&search_path()).any(|directory| directory.join(program).is_file())
 }
 
 fn search_path() -> String {

@@ -53,13 +53,14 @@ fn unit(step: &Context<'_>) {
 }
 
 fn mirror(step: &Context<'_>) {
-    let replace = |path: &str, with: &str| {
-        (format!("mv {path} {path}.kept && {with} {path}"), format!("rm -f {path}; mv {path}.kept {path}"))
-    };
+    let mount = step.cluster.layout.data_mount().unwrap_or_default();
     let scripts = match step.how {
-        "mount-point" => replace(step.cluster.layout.data_mount().unwrap_or_default(), "touch"),
+        "mount-point" => (
+            format!("mkdir -p {mount} && mv {mount} {mount}.kept && touch {mount}"),
+            format!("rm -f {mount}; mv {mount}.kept {mount}"),
+        ),
         "fsck" => hide("/usr/sbin/e2fsck"),
-        _ => replace("/dev/sdb2", "true"),
+        _ => hide("/dev/sdb2"),
     };
     on_idle_servers(step, &scripts);
 }
@@ -81,8 +82,8 @@ fn fence(step: &Context<'_>) {
     on_idle_servers(step, &edit("/etc/tasuki/outlet", "1a exit 1"));
 }
 
-fn hide(program: &str) -> Scripts {
-    (format!("mount --bind /dev/null {program}"), format!("umount {program}"))
+fn hide(file: &str) -> Scripts {
+    (format!("mount --bind /dev/null {file}"), format!("umount {file}"))
 }
 
 /// Keeps the file's inode and owner.
