@@ -16,7 +16,7 @@ runs() { [ -s "$pid" ] && grep -qs 100031 "/proc/$(cat "$pid")/cmdline"; }
 case $1 in
 start) runs && exit 0; setsid sleep 100031 </dev/null >/dev/null 2>&1 & echo $! >"$pid"; until runs; do :; done ;;
 stop) runs && kill "$(cat "$pid")"; rm -f "$pid" ;;
-status) runs ;;
+status) runs && echo "process $(cat "$pid") runs" ;;
 esac
 "#;
 
@@ -81,6 +81,18 @@ impl Scene {
             self.cluster.status().is_ok_and(|status| status.groups.iter().any(is_online))
         });
         self.cluster.await_check(2).unwrap();
+    }
+
+    /// Waits until the group's status shows a check of the daemon that now runs on the first server.
+    ///
+    /// The group is online before its first check. If that check came between a stop and a start by hand, it would
+    /// rightly report a failure. The next check is a whole `check_interval` later.
+    fn await_first_check(&self) {
+        self.until("the first check", || {
+            let status = self.cluster.lab().run(0, &[&self.init, "status"]).unwrap();
+            let line = String::from_utf8_lossy(&status.stdout);
+            status.status.success() && self.output(&["group", "status", "old"]).1.contains(line.trim())
+        });
     }
 
     fn until_shown(&self, args: &[&str], text: &str) {
@@ -158,6 +170,7 @@ fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
     scene.by_hand(0, "start");
     scene.push(&scene.daemon());
     scene.until("a start under control", is_confined);
+    scene.await_first_check();
     scene.await_healthy();
 
     assert_eq!(scene.output(&["cluster", "suspend"]).0, 0);
@@ -165,6 +178,7 @@ fn a_daemon_that_was_restarted_by_hand_is_restarted_in_its_cgroup() {
     scene.by_hand(0, "start");
     assert_eq!(scene.output(&["cluster", "resume"]).0, 0);
     scene.until("a restart under control", is_confined);
+    scene.await_first_check();
     scene.await_healthy();
 
     // Without a maintenance, and with the default check_interval.
