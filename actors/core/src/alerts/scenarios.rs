@@ -335,6 +335,23 @@ fn alerts_without_an_incident_are_batched_or_keyed_by_their_condition() {
 }
 
 #[test]
+fn a_condition_that_had_a_message_of_its_own_is_resolved_under_that_key() {
+    let mut history = History::new();
+    history.note("backup-failed", "full");
+    let open = history.pass(60).remove(0);
+    for event in ["not-moving", "program-too-old", "backup-made", "clone-refused", "mirror-not-open"] {
+        history.note(event, "text");
+    }
+    let got = history.pass(60);
+    assert_eq!(statuses(&got), [Status::Event, Status::Resolved, Status::Event]);
+    assert_eq!((open.status, &open.key), (Status::Open, &got[1].key));
+
+    history.note("backup-failed", "full");
+    history.note("backup-made", "fine");
+    assert_eq!(statuses(&history.pass(60)), [Status::Event], "a short one stays one message");
+}
+
+#[test]
 fn a_filter_selects_incidents_and_a_wider_one_does_not_send_old_ones() {
     let only = |kind: &str| webhook(NotifyFilter { level: None, kinds: [kind.to_owned()].into() });
     let errors = webhook(NotifyFilter { level: Some(Severity::Error), kinds: BTreeSet::new() });

@@ -74,8 +74,11 @@ impl<'a> Schedule<'a> {
                 || matches!(self.receiver.format(), Some(HttpFormat::Pagerduty | HttpFormat::Alertmanager));
             let new =
                 self.own_alerts().filter(|alert| alert.id > progress.alerts && self.is_sent_alone(alert));
-            let alerts: Vec<_> =
+            let mut alerts: Vec<_> =
                 new.take(if is_single { 1 } else { MAX_ALERTS_PER_MESSAGE }).cloned().collect();
+            if let Some(index) = alerts.iter().position(|alert| self.ends_own_message(alert)) {
+                alerts.truncate(index.max(1));
+            }
             let message = (!alerts.is_empty()).then(|| Message::of(cluster_name(self.state), alerts))?;
             self.batch(message, |to| self.command(ProgressStep::Alerts { to }))
         };
@@ -142,6 +145,25 @@ impl<'a> Schedule<'a> {
         self.gets_every_alert()
             || is_loose(alert)
             || (alert.over && raised().is_some_and(|alert| is_loose(alert)))
+    }
+
+    /// Whether an alert resolves one that may have had a message of its own. Only such a message has the condition's key, by
+    /// which a receiver closes its page. An alert shares its message with those that follow within [`GATHER`].
+    fn ends_own_message(&self, resolution: &Alert) -> bool {
+        let Some(condition) = resolution.lasting().filter(|_| resolution.over) else { return false };
+        let is_same =
+            |alert: &Alert| alert.kind == condition.kind && alert.lasting().as_ref() == Some(&condition);
+        let mut next = resolution;
+        for alert in self.own_alerts().rev().filter(|alert| alert.id < resolution.id) {
+            if is_same(alert) {
+                let gap = Duration::from_millis(next.at.0.abs_diff(alert.at.0));
+                return gap >= GATHER || next.over && !is_same(next);
+            }
+            if self.state.incidents.of_alert(alert.id).is_none() {
+                next = alert;
+            }
+        }
+        true
     }
 
     fn of_alerts(&self, message: Message) -> Notification {
