@@ -2,9 +2,12 @@
 
 use tasuki_core::registry::State;
 
-/// One warning for each active `address-conflict` alert.
+/// One warning for each active `address-conflict` alert of a server that is up.
 pub(crate) fn warnings(state: &State) -> impl Iterator<Item = String> {
-    let active = state.alerts.lasting.iter().filter(|condition| condition.kind == "address-conflict");
+    let is_up = |server| state.presence(server).is_some_and(|presence| presence.up);
+    let active = state.alerts.lasting.iter().filter(move |condition| {
+        condition.kind == "address-conflict" && condition.found_by.as_ref().is_some_and(is_up)
+    });
     active.map(|condition| {
         let raised = state.alerts.kept.iter().rev().find(|alert| alert.lasting().as_ref() == Some(condition));
         match raised {

@@ -3,10 +3,14 @@
 //! The alerts of changes are [drafted and committed](crate::incidents) with the incidents, so a new kind or case
 //! needs no feature level.
 
+pub(crate) mod overdue;
+
 use std::sync::Arc;
 
 use super::{
     kinds::{self, AlertReporter, Kind, Source},
+    obsolete,
+    planned::PlannedWork,
     progress,
 };
 use crate::{
@@ -19,6 +23,7 @@ use crate::{
     registry::{
         Author, Change, Command, Key, Level, State,
         alerts::{ALERTS_LIMIT, ActiveCondition, Alert, Alerts, Severity},
+        drift::{Drift, DriftFinding},
         fencing::FencingState,
         leftovers,
         state::{GroupState, MonitorState, StartEvent, Target},
@@ -39,6 +44,20 @@ struct Finding {
     event: Result<Event, Event>,
 }
 
+impl Finding {
+    fn new(kind: &'static str, server: &ServerName, object: String, event: Result<Event, Event>) -> Self {
+        Self { kind, server: server.clone(), object, event }
+    }
+
+    fn into_alert(self, at: WallTime) -> Option<(Alert, Event)> {
+        let (kind, over) = (kinds::kind(self.kind)?, self.event.is_err());
+        let mut event = self.event.unwrap_or_else(|over| over);
+        let alert = build_alert(kind, at, self.server, self.object, &event.stored(), over);
+        event.edit_outside_text(&|text| *text = shorten(text));
+        Some((alert, event))
+    }
+}
+
 /// The alerts for a change that was just applied, without ids. A resolution is included only if its alert is
 /// active.
 #[must_use]
@@ -55,82 +74,121 @@ pub(crate) fn follow(state: &mut State, change: &Change, command: &Command) {
         derived.extend(of_gap(state, change.at, server, gap));
     }
     for (alert, event) in derived {
-        if !state.incidents.has_alert_like(state, &alert)
-            && let Some(id) = state.alerts.record_alert(alert)
-        {
-            state.incidents.events.record_alert(id, event);
+        record(state, alert, event);
+    }
+    if change.keys.iter().any(obsolete::may_follow) {
+        let ended = state.alerts.lasting.iter().filter_map(|condition| {
+            let event = obsolete::reason(state, condition)?;
+            Some((resolution(state, condition, change.at, &event)?, event))
+        });
+        for (alert, event) in ended.collect::<Vec<_>>() {
+            record(state, alert, event);
         }
     }
     let mut incidents = std::mem::take(&mut state.incidents);
     incidents.attach(state, change.at);
     state.incidents = incidents;
-    let may_end = |key: &Key| {
-        matches!(
-            key,
-            Key::Presence(_)
-                | Key::ServerConfig(_)
-                | Key::GroupConfig(_)
-                | Key::MonitorConfig(_)
-                | Key::Volume(_)
-        )
-    };
-    if !state.alerts.lasting.is_empty() && change.keys.iter().any(may_end) {
-        let mut lasting = std::mem::take(&mut state.alerts.lasting);
-        lasting.retain(|one| subject_exists(state, one));
-        state.alerts.lasting = lasting;
+}
+
+fn record(state: &mut State, alert: Alert, event: Event) {
+    if !state.incidents.has_alert_like(state, &alert)
+        && let Some(id) = state.alerts.record_alert(alert)
+    {
+        state.incidents.events.record_alert(id, event);
     }
 }
 
-/// Whether an active alert's subject still exists. A restarted node reports its own findings again.
-fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
-    if let Some(server) = &lasting.found_by {
-        let presence = state.presence(server);
-        return presence.is_some_and(|presence| !presence.has_ended() && presence.started != state.revision);
+/// Records an alert that a server has reported, unless planned work explains it. A single event cannot be raised later,
+/// so it is kept for information.
+pub(crate) fn record_reported(state: &mut State, mut alert: Alert, now: WallTime) {
+    if state.level() >= Level::COMMITTED_INCIDENTS && (PlannedWork { state, now }).explains(&alert) {
+        if alert.lasting().is_some() {
+            return;
+        }
+        alert.severity = Severity::Info;
     }
-    let mut parts = lasting.object.split('/');
-    let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    match kind {
-        "server" => state.servers.contains_key(&name.into()),
-        "group" => state.groups.get(&name.into()).is_some_and(|group| group.config.is_some()),
-        "monitor" => state.monitors.contains_key(&name.into()),
-        "database" => state.is_postgresql(name),
-        "volume" => state.volumes.contains_key(&name.into()),
-        _ => true,
-    }
+    state.alerts.record_alert(alert);
+}
+
+/// The alert that resolves an active condition.
+pub(super) fn resolution(
+    state: &State,
+    condition: &ActiveCondition,
+    at: WallTime,
+    event: &Event,
+) -> Option<Alert> {
+    let mut kept = state.alerts.kept.iter().rev();
+    let raised =
+        kept.find(|alert| alert.kind == condition.kind && alert.lasting().as_ref() == Some(condition));
+    // The log is bounded, so it may no longer have the alert.
+    let server =
+        condition.found_by.as_ref().or(raised.map(|it| &it.server)).or(state.servers.keys().next())?;
+    let kind = kinds::kind(&condition.kind)?;
+    Some(build_alert(kind, at, server.clone(), condition.object.clone(), &event.stored(), true))
 }
 
 /// Like [`noted`], with the event of each alert.
 fn of_change(state: &State, change: &Change) -> Vec<(Alert, Event)> {
+    let is_now = |modified: Revision| modified == change.revision;
     let mut found = Vec::new();
     for key in &change.keys {
-        collect_findings(state, change, key, &mut found);
+        found.extend(findings_of(state, key, &is_now));
+        found.extend(failure_of(state, change, key));
     }
     // A final failure raises one alert, not two.
     if found.iter().any(|finding| finding.kind == "group-failed" && finding.event.is_ok()) {
         found.retain(|finding| finding.kind != "resource-failed");
     }
-    let alert = |finding: Finding| {
-        let kind = kinds::kind(finding.kind)?;
-        let over = finding.event.is_err();
-        let lasting =
-            ActiveCondition { kind: kind.word.to_owned(), object: finding.object.clone(), found_by: None };
-        if over && !state.alerts.lasting.contains(&lasting) {
-            return None;
-        }
-        let mut event = finding.event.unwrap_or_else(|over| over);
-        let alert = build_alert(kind, change.at, finding.server, finding.object, &event.stored(), over);
-        event.edit_outside_text(&|text| *text = shorten(text));
-        Some((alert, event))
+    let work = PlannedWork { state, now: change.at };
+    let is_news = |alert: &Alert| match alert.lasting() {
+        Some(condition) if alert.over => state.alerts.lasting.contains(&condition),
+        Some(condition) => !work.explains(alert) && obsolete::reason(state, &condition).is_none(),
+        None => true,
     };
-    found.into_iter().filter_map(alert).collect()
+    let alerts = found.into_iter().filter_map(|finding| finding.into_alert(change.at));
+    alerts.filter(|(alert, _)| is_news(alert)).collect()
 }
 
-/// Planned work raises nothing, and nothing is resolved while it is down.
-fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
-    let is_now = |modified: Revision| modified == change.revision;
-    let mut emit = |kind, server: &ServerName, object: String, event| {
-        found.push(Finding { kind, server: server.clone(), object, event });
-    };
+/// The single event that a change of this key reports: a failover, or the failure of a resource.
+fn failure_of(state: &State, change: &Change, key: &Key) -> Option<Finding> {
+    match key {
+        Key::Ownership(group) => {
+            let ownership = &state.groups.get(group)?.ownership;
+            let (owner, assigned) = (ownership.value.owner.as_ref()?, ownership.value.assigned.as_ref()?);
+            let fails_over = ownership.modified == change.revision
+                && assigned.event == StartEvent::Failover
+                && assigned.at == change.at
+                && ownership.value.release.is_none()
+                && state.incidents.has_failed(group);
+            fails_over.then(|| {
+                let event = event::group_fails_over(group, owner, assigned.reason.event());
+                Finding::new("group-failover", owner, format!("group/{group}"), Ok(event))
+            })
+        }
+        // The text comes from the failure itself.
+        Key::Failures(group) => {
+            let Author::Server(server) = &change.author else { return None };
+            let stored =
+                || ChangeEvent::new(Event::text(&change.what), change.reason.as_ref().map(Event::text));
+            let failure = state.events().recorded(change.revision).cloned().unwrap_or_else(stored);
+            let event = event::failure_was_counted(failure.event, failure.reason?);
+            Some(Finding::new("resource-failed", server, format!("group/{group}"), Ok(event)))
+        }
+        _ => None,
+    }
+}
+
+/// The conditions that the value of a key raises or resolves. `is_now` selects the values by their revision.
+fn findings_of(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool) -> Vec<Finding> {
+    let mut found = Vec::new();
+    collect_findings(state, key, is_now, &mut found);
+    found
+}
+
+/// A planned shutdown raises nothing, and nothing is resolved while its server is down.
+fn collect_findings(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool, found: &mut Vec<Finding>) {
+    let mut emit =
+        |kind, server: &ServerName, object, event| found.push(Finding::new(kind, server, object, event));
     match key {
         Key::Presence(server) => {
             let entry = state.servers.get(server).and_then(|entry| entry.presence.as_ref());
@@ -163,15 +221,6 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 return;
             };
             let ownership = &entry.ownership.value;
-            if let (Some(owner), Some(assigned)) = (&ownership.owner, &ownership.assigned)
-                && assigned.event == StartEvent::Failover
-                && assigned.at == change.at
-                && ownership.release.is_none()
-                && state.incidents.has_failed(group)
-            {
-                let event = event::group_fails_over(group, owner, assigned.reason.event());
-                emit("group-failover", owner, format!("group/{group}"), Ok(event));
-            }
             if let (None, Some(previous)) = (&ownership.owner, &ownership.previous)
                 && entry.target.value == Target::Offline
             {
@@ -202,16 +251,6 @@ fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<F
                 | GroupState::Unknown => return,
             };
             emit("group-failed", &report.server, format!("group/{group}"), event);
-        }
-        // The text comes from the failure itself.
-        Key::Failures(group) => {
-            let stored =
-                || ChangeEvent::new(Event::text(&change.what), change.reason.as_ref().map(Event::text));
-            let failure = state.events().recorded(change.revision).cloned().unwrap_or_else(stored);
-            if let (Some(reason), Author::Server(server)) = (failure.reason, &change.author) {
-                let event = event::failure_was_counted(failure.event, reason);
-                emit("resource-failed", server, format!("group/{group}"), Ok(event));
-            }
         }
         Key::MonitorReports(monitor) => {
             let Some(entry) = state.monitors.get(monitor) else { return };
@@ -314,6 +353,27 @@ fn of_gap(state: &State, at: WallTime, server: &ServerName, gap: &Gap) -> Option
         .filter(|incident| incident.servers[server].gap == Some(gap.since))?;
     let (kind, event) = (kinds::kind("quorum-lost")?, event::quorum_was_lost(server, gap.since, gap.until));
     Some((build_alert(kind, at, server.clone(), "cluster".to_owned(), &event.stored(), false), event))
+}
+
+/// The events that raise and resolve the alert about a drift.
+pub(super) fn drift_kind(drift: Drift) -> (&'static str, &'static str) {
+    match drift {
+        Drift::Stray => kinds::STRAY,
+        Drift::PossibleStray => kinds::POSSIBLE_STRAY,
+        Drift::Unconfined => kinds::UNCONFINED,
+        Drift::NoProcess => kinds::NO_PROCESS,
+    }
+}
+
+/// The alert that raises or resolves one finding of a server's report.
+pub(crate) fn drift_alert(found: DriftFinding<'_>, at: WallTime, is_resolved: bool) -> Option<Alert> {
+    let (raises, resolves) = drift_kind(found.drift);
+    let (event, text) = match is_resolved {
+        true => (resolves, format!("no longer reported: {found}")),
+        false => (raises, found.to_string()),
+    };
+    let object = format!("resource/{}/{}", found.group, found.resource);
+    of_event(at, found.server, event, &object, &text).map(|(alert, _)| alert)
 }
 
 /// The alert for an event on this server, and the peer that must be up for it to be meaningful, if any.

@@ -40,7 +40,8 @@ impl NotifyFilter {
     #[must_use]
     pub fn has(&self, alert: &Alert) -> bool {
         if self.is_default() {
-            return kinds::kind(&alert.kind).is_some_and(|kind| kind.is_told);
+            return alert.severity > Severity::Info
+                && kinds::kind(&alert.kind).is_some_and(|kind| kind.is_told);
         }
         self.kinds.contains(&alert.kind) || self.level.is_some_and(|level| alert.severity >= level)
     }

@@ -349,12 +349,14 @@ kinds! { ALERTS:
     // Servers
     server_is_lost(server, reason) = "{server} is lost: {reason}";
     server_is_not_fenced(server) = "{server} is lost, and not fenced yet";
+    server_is_overdue(server) = "{server} was shut down, and has not come back in time";
     server_is_back(server) = "{server} is back";
     quorum_was_lost(server, since, until) = "{server} had no quorum from {since} to {until}";
     fencing_blocks_failover(server, detail) = "{server} could not be fenced, and what it ran waits: {detail}"
         => "{server} could not be fenced, so its groups cannot fail over: {detail}";
     server_is_fenced(server) = "{server} is fenced";
     server_is_unfenced(server) = "{server} is let in again" => "{server} is unfenced";
+    fencing_is_over(device) = "no server has to be fenced any longer; `tasuki check` shows whether {device} works";
     leftovers_remain(server, detail) = "{server} could not stop {detail}";
     leftovers_are_gone(server) = "{server} has stopped its leftover resources";
     ports_are_blocked(server, ports) = "{server} cannot open a connection to {ports}";
@@ -388,6 +390,10 @@ kinds! { ALERTS:
         => "the replica of {volume} on {server} is up to date again";
     replicas_differ(volume) = "the replicas of {volume} differ: one of them has corrupt data";
     replicas_agree(volume) = "the replicas of {volume} no longer differ";
+
+    // The end of any alert
+    subject_was_removed(subject) = "{subject} is no longer configured, so its alert has ended";
+    finding_is_gone(server, alert, subject) = "{server} no longer finds {alert} for {subject}";
 }
 
 // A server proposes its own alerts as sentences, which are shown as they are. This one is reworded.

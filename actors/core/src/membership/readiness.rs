@@ -196,6 +196,10 @@ impl State {
         BLOCKED_PORTS.get(self, Some(server)).filter(|_| is_up).unwrap_or_default()
     }
 
+    pub(crate) fn blocked_peers(&self, server: &ServerName) -> impl Iterator<Item = ServerName> {
+        self.blocked_ports(server).into_iter().map(|port| port.peer)
+    }
+
     /// Names the ports to which a server cannot connect.
     #[must_use]
     pub fn blocked_ports_text(&self, server: &ServerName) -> Option<String> {

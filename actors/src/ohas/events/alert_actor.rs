@@ -1,8 +1,10 @@
 //! Turns local events that need an operator's attention into alerts in the registry, where all servers see
-//! them. Also follows the gaps in this server's lease and, on the leader, commits the incidents and alerts.
+//! them. Also follows the gaps in this server's lease and, on the leader, commits the incidents and alerts,
+//! and raises those that have outlasted planned work.
 //!
 //! Started by the events' supervisor. Its queue of unreplicated alerts is in the context and, for the next
-//! node, in the journal directory. A restart loses only network failures that are still being held back.
+//! node, in the journal directory. A restart loses the network failures that are still being held back, and the knowledge
+//! of which alerts this node has raised, so it then leaves those of an earlier node active.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,6 +17,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     alerts::derived::of_event,
     ids::ServerName,
+    internal::alerting::{OwnFindings, RECHECK_TIME, overdue_alerts, path_alert_delay},
     registry::{
         Author, Command, Level, Refusal,
         alerts::{ActiveCondition, Alert, AlertCommand},
@@ -24,7 +27,7 @@ use tasuki_storage::journal;
 
 use crate::{
     context::Context,
-    follow::TaskGuard,
+    follow::{TaskGuard, until_beat},
     incident_commits, lease_gaps,
     propose::propose,
     status::{Event, RegistryError},
@@ -35,8 +38,6 @@ use crate::{
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Queue limit; the oldest alerts are dropped beyond it.
 const MAX_QUEUED: usize = 200;
-/// A lost path is held back for this many leases, until it is known whether the peer itself is down.
-const PATH_ALERT_DELAY_LEASES: u32 = 3;
 
 #[derive(Debug)]
 pub enum AlertMsg {
@@ -58,8 +59,10 @@ pub struct State {
     context: Arc<Context>,
     /// Alerts being held back.
     delayed: BTreeMap<ActiveCondition, TaskGuard>,
+    /// `None` if this actor has restarted, and may have missed some.
+    findings: Option<OwnFindings>,
     busy: bool,
-    _follow: [TaskGuard; 5],
+    _follow: [TaskGuard; 6],
 }
 
 impl Actor for AlertActor {
@@ -78,8 +81,10 @@ impl Actor for AlertActor {
             TaskGuard::task(persist_queue(context.clone(), me)),
             TaskGuard::task(lease_gaps::follow(context.clone())),
             TaskGuard::task(incident_commits::follow(context.clone())),
+            TaskGuard::task(raise_overdue(context.clone())),
         ];
-        Ok(State { context, delayed: BTreeMap::new(), busy: false, _follow: follow })
+        let findings = (context.born.elapsed() < RECHECK_TIME).then(OwnFindings::default);
+        Ok(State { context, delayed: BTreeMap::new(), findings, busy: false, _follow: follow })
     }
 
     async fn handle(
@@ -101,7 +106,7 @@ impl Actor for AlertActor {
                     state.change_queue(|waiting| waiting.push_back(alert));
                 }
             }
-            AlertMsg::Look => {}
+            AlertMsg::Look => state.resolve_inherited(),
             AlertMsg::Settled(settled) => {
                 state.busy = false;
                 if !settled {
@@ -123,6 +128,7 @@ impl State {
         }
         let Some((alert, other)) = of_event(*at, server, kind, object, text) else { return };
         if let Some(lasting) = alert.lasting() {
+            self.findings.iter_mut().for_each(|findings| findings.on(&lasting, alert.over));
             let ended_soon = alert.over && self.delayed.remove(&lasting).is_some();
             let waits =
                 self.context.alerts.borrow().iter().any(|one| one.lasting().as_ref() == Some(&lasting));
@@ -131,7 +137,8 @@ impl State {
                 return;
             }
             if let (Some(other), false) = (other, alert.over) {
-                let (me, pause) = (me.clone(), self.context.timing().lease * PATH_ALERT_DELAY_LEASES);
+                let pause = path_alert_delay(&self.context.state(), &other, self.context.timing().lease);
+                let me = me.clone();
                 let timer = TaskGuard::task(async move {
                     tokio::time::sleep(pause).await;
                     let _ = me.cast(AlertMsg::Ripe(alert, other)); // it ends with the actor
@@ -141,6 +148,16 @@ impl State {
             }
         }
         self.change_queue(|waiting| waiting.push_back(alert));
+    }
+
+    /// Resolves the alerts that an earlier node has raised, and this one has not.
+    fn resolve_inherited(&self) {
+        let context = &self.context;
+        // The registry does not show the queued alerts yet.
+        let is_due = context.born.elapsed() >= RECHECK_TIME && context.alerts.borrow().is_empty();
+        let Some(findings) = self.findings.as_ref().filter(|_| is_due) else { return };
+        let resolutions = findings.resolutions(&context.state(), context.me(), context.ports.clock.wall());
+        self.change_queue(|waiting| waiting.extend(resolutions));
     }
 
     /// All paths to a server that is down are lost, and need no alerts of their own.
@@ -181,6 +198,25 @@ impl State {
             };
             let _ = me.cast(AlertMsg::Settled(settled)); // it may have ended
         });
+    }
+}
+
+/// While this server leads, raises the alerts whose conditions have outlasted planned work.
+async fn raise_overdue(context: Arc<Context>) {
+    let mut leading = context.leading.subscribe();
+    while leading.wait_for(Option::is_some).await.is_ok() {
+        tokio::time::sleep(until_beat(context.born, RETRY_INTERVAL)).await;
+        let registry = context.state();
+        for (alert, key) in overdue_alerts(&registry, context.ports.clock.wall()) {
+            let read = vec![(key.clone(), registry.revision_of(&key))];
+            let command = Command::Alerts { command: AlertCommand::Note { alert } };
+            if let Err(error) =
+                propose(&context, Author::Leader(context.me().clone()), command, None, read).await
+            {
+                tracing::debug!(%error, "an overdue alert was not raised; the next round finds it again");
+                break;
+            }
+        }
     }
 }
 
@@ -260,7 +296,7 @@ mod tests {
         mock::found(&context).await;
         all_read_everything(&context).await;
         mock::start(AlertActor, context.clone()).await;
-        let delay = context.timing().lease * (PATH_ALERT_DELAY_LEASES + 1) + RETRY_INTERVAL;
+        let delay = context.timing().lease * 4 + RETRY_INTERVAL;
         context.tell("path-lost", "path/lala/inter", "a moment");
         mock::settle().await;
         context.tell("path-normal", "path/lala/inter", "back");
@@ -274,5 +310,40 @@ mod tests {
         mock::tell(&context, stopped).await.expect("it stops");
         tokio::time::sleep(delay).await;
         assert_eq!(known(&context), ["for good"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_leader_reports_a_server_that_does_not_return_from_its_shutdown() {
+        let context = mock::node(mock::with_a_group(), &Machine::new());
+        mock::found(&context).await;
+        all_read_everything(&context).await;
+        mock::lead(&context, &["kiki"]);
+        mock::start(AlertActor, context.clone()).await;
+        let stopped = Command::ServerStopped { server: "lala".into(), incarnation: Incarnation(1) };
+        mock::tell(&context, stopped).await.expect("it stops");
+        tokio::time::sleep(Duration::from_secs(29 * 60)).await;
+        assert_eq!(known(&context), [""; 0]);
+        tokio::time::sleep(Duration::from_secs(2 * 60)).await;
+        assert_eq!(known(&context), ["lala was shut down, and has not come back in time"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_node_resolves_the_alerts_of_the_old_one_that_it_does_not_find_again() {
+        let context = mock::node(mock::with_a_group(), &Machine::new());
+        mock::found(&context).await;
+        all_read_everything(&context).await;
+        for (kind, object) in [("backup-failed", "registry"), ("store-stalled", "server/kiki")] {
+            let (alert, _) =
+                of_event(context.ports.clock.wall(), context.me(), kind, object, kind).expect("a kind");
+            mock::tell(&context, Command::Alerts { command: AlertCommand::Note { alert } })
+                .await
+                .expect("noted");
+        }
+        mock::start(AlertActor, context.clone()).await;
+        context.tell("backup-failed", "registry", "again");
+        tokio::time::sleep(RECHECK_TIME / 2).await;
+        assert_eq!(known(&context), ["backup-failed", "store-stalled"]);
+        tokio::time::sleep(RECHECK_TIME).await;
+        assert_eq!(known(&context)[2..], ["kiki no longer finds store-stalled for server/kiki"]);
     }
 }

@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Revision, Term},
+    internal::alerting::TieBreakReports,
     membership::{
         roster::{self, RecordReading, TieBreakProblem},
         voters::Absences,
@@ -49,8 +50,7 @@ pub struct State {
     absences: Absences,
     /// The last read of the tie-break record, and its time.
     reading: Option<(Reading, Timestamp)>,
-    /// The current problem with the record.
-    record_problem: Option<String>,
+    record_reports: TieBreakReports,
     /// Armed while this server leads.
     retry: Alarm,
     _follow: [TaskGuard; 3],
@@ -89,7 +89,7 @@ impl Actor for MembersActor {
             step: None,
             absences: Absences::default(),
             reading: None,
-            record_problem: None,
+            record_reports: TieBreakReports::default(),
             retry: again,
             _follow: follow,
         })
@@ -108,7 +108,8 @@ impl Actor for MembersActor {
         let leading = state.context.leading.borrow().as_ref().map(|leading| leading.term);
         let raft = state.context.raft.borrow().clone();
         let Some(term) = leading else {
-            (state.absences, state.reading) = (Absences::default(), None); // valid for one leadership only
+            // These are valid for one leadership only.
+            (state.absences, state.reading, state.record_reports) = Default::default();
             return Ok(());
         };
         // Aligned with every second round, to avoid an extra wake-up.
@@ -193,13 +194,11 @@ impl State {
             self.abandon_record(me, command, registry.revision_of(&Key::TieBreak));
             return None;
         }
-        let trouble = step.as_ref().err().map(ToString::to_string);
-        if found != RecordReading::NotRead && self.record_problem != trouble {
-            match &trouble {
-                Some(text) => context.tell("tie-break-trouble", "cluster", format!("TSK-1781: {text}")),
-                None => context.tell("tie-break-fine", "cluster", "the tie-break record is healthy again"),
-            }
-            self.record_problem = trouble;
+        let problem = step.as_ref().err().filter(|_| location.is_some());
+        if (found != RecordReading::NotRead || location.is_none())
+            && let Some((event, text)) = self.record_reports.on_read(&registry, problem, now)
+        {
+            context.tell(event, "cluster", text);
         }
         if let Ok(Some(step)) = step {
             return Some(Step::Roster(step, location, last.number));

@@ -8,7 +8,7 @@
 //!
 //! - The methods of [`Incidents`](super::Incidents) and of `Incident`, and the queries of the state.
 //! - The existing kinds of alerts and events, `Alerts::record_alert` and `alerts::progress`.
-//! - `alerts::derived::of_event`, with which `registry/apply/drift.rs` raises its alerts.
+//! - `alerts::derived::drift_alert`, with which `registry/apply/drift.rs` raises its alerts.
 //!
 //! `registry/apply/tests/incidents/frozen.rs` pins the results of the incidents' tests at each level.
 

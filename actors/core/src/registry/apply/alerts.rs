@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Change;
 use crate::{
-    alerts::progress,
+    alerts::{derived, progress},
     registry::{
         Author, Key, Proposal, State,
         alerts::{AlertAck, AlertCommand},
@@ -24,9 +24,7 @@ pub(super) fn store(state: &mut State, command: AlertCommand, proposal: &Proposa
     let (alerts, at) = (&mut state.alerts, proposal.at);
     alerts.modified = state.revision;
     match command {
-        AlertCommand::Note { alert } => {
-            alerts.record_alert(alert);
-        }
+        AlertCommand::Note { alert } => derived::record_reported(state, alert, at),
         AlertCommand::Seen { ids } => {
             let by = match &proposal.author {
                 Author::Operator(name) => name.clone(),

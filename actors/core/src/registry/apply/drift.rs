@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::Change;
 use crate::{
-    alerts::{derived::of_event, kinds},
+    alerts::derived::drift_alert,
     ids::ServerName,
     registry::{
         Refusal,
         alerts::AlertCommand,
-        drift::{Drift, DriftFinding, DriftUpdate},
+        drift::{DriftFinding, DriftUpdate},
     },
 };
 
@@ -30,7 +30,7 @@ impl Change<'_> {
             }
         }
         report.found.retain(|_, of_group| !of_group.is_empty());
-        // All of them, because the restart of a node drops its active alerts.
+        // All of them, because below level 31 the restart of a node drops its active alerts.
         for (group, resource, drift) in report.all() {
             self.drift_alert(DriftFinding { server, group, resource, drift }, false);
         }
@@ -41,18 +41,7 @@ impl Change<'_> {
     }
 
     fn drift_alert(&mut self, found: DriftFinding<'_>, is_resolved: bool) {
-        let (raises, resolves) = match found.drift {
-            Drift::Stray => kinds::STRAY,
-            Drift::PossibleStray => kinds::POSSIBLE_STRAY,
-            Drift::Unconfined => kinds::UNCONFINED,
-            Drift::NoProcess => kinds::NO_PROCESS,
-        };
-        let (event, text) = match is_resolved {
-            true => (resolves, format!("no longer reported: {found}")),
-            false => (raises, found.to_string()),
-        };
-        let object = format!("resource/{}/{}", found.group, found.resource);
-        if let Some((alert, _)) = of_event(self.at, found.server, event, &object, &text) {
+        if let Some(alert) = drift_alert(found, self.at, is_resolved) {
             self.alerts(AlertCommand::Note { alert });
         }
     }

@@ -28,6 +28,7 @@ use crate::{
 
 mod access;
 mod added;
+mod alert_ends;
 mod alerts;
 mod certified;
 mod claims;
@@ -51,6 +52,7 @@ mod monitors;
 mod operators;
 mod ownership;
 mod passwords;
+mod planned_work;
 mod pools;
 mod readiness;
 mod reads;

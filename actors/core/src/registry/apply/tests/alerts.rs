@@ -11,26 +11,26 @@ use crate::{
 
 impl Fixture {
     /// A cluster at the newest feature level.
-    fn alert() -> Self {
+    pub(super) fn alert() -> Self {
         let mut fixture = Self::all_up();
         fixture.raise_to_newest_level();
         fixture
     }
 
     /// The newest alerts, as `kind object`, with a `-` before resolved ones.
-    fn alerts(&self) -> Vec<String> {
+    pub(super) fn alerts(&self) -> Vec<String> {
         let describe =
             |alert: &Alert| format!("{}{} {}", if alert.over { "-" } else { "" }, alert.kind, alert.object);
         self.state.alerts.kept.iter().map(|alert| describe(alert)).collect()
     }
 
-    fn lost(&mut self, server: &str, incarnation: u64) {
+    pub(super) fn lost(&mut self, server: &str, incarnation: u64) {
         let silent = Duration::from_millis(900);
         let reply = self.submit_as_leader(gone(server, incarnation), Reason::LeaseRanOut { silent });
         assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
     }
 
-    fn note(&mut self, server: &str, event: &str, object: &str, text: &str) {
+    pub(super) fn note(&mut self, server: &str, event: &str, object: &str, text: &str) {
         let (alert, _) = of_event(WallTime(7), &server.into(), event, object, text).unwrap();
         self.ok(Command::Alerts { command: AlertCommand::Note { alert } });
     }
@@ -68,7 +68,7 @@ fn a_monitor_that_finds_the_same_in_other_words_is_one_alert() {
     assert_eq!(fixture.alerts(), ["monitor-error monitor/watch/kiki", "-monitor-error monitor/watch/kiki"]);
     fixture.ok(found(MonitorState::Error, "no answer"));
     fixture.configure(|config| config.monitors.clear());
-    assert!(fixture.state.alerts.lasting.is_empty(), "it is no more");
+    assert_eq!(fixture.alerts()[2..], fixture.alerts()[..2], "its removal resolves it");
 }
 
 #[test]
@@ -83,9 +83,7 @@ fn a_local_alert_is_recorded_once_and_again_when_it_recurs() {
     assert_eq!((alert.code.as_str(), alert.text.as_str()), ("TSK-1787", "the disk is full"));
     fixture.note("kiki", "backup-made", "registry", "it is backed up again");
     assert!(fixture.state.alerts.kept.back().unwrap().over);
-    fixture.lost("momo", 1);
-    fixture.start("momo", 2, "boot-2");
-    fixture.note("momo", "backup-failed", "registry", full);
+    fixture.note("kiki", "backup-failed", "registry", full);
     assert_eq!(fixture.alerts().last().unwrap(), "backup-failed registry");
 }
 

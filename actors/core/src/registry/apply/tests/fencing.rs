@@ -13,12 +13,12 @@ use crate::{
     time::Timestamp,
 };
 
-fn request(incarnation: u64) -> Command {
+pub(super) fn request(incarnation: u64) -> Command {
     let because = "it is silent".into();
     Command::RequestFence { server: "kiki".into(), incarnation: Incarnation(incarnation), because }
 }
 
-fn fenced(incarnation: u64, by: &[&str]) -> Command {
+pub(super) fn fenced(incarnation: u64, by: &[&str]) -> Command {
     let by = by.iter().map(|name| (*name).into()).collect();
     Command::ServerFenced { server: "kiki".into(), incarnation: Incarnation(incarnation), by }
 }
@@ -33,7 +33,7 @@ fn lifted() -> Command {
 }
 
 /// `web` runs on kiki, which has the fencing device `ipmi`.
-fn with_device() -> Fixture {
+pub(super) fn with_device() -> Fixture {
     let mut fixture = Fixture::web_on_kiki();
     fixture.configure(|config| {
         let ipmi = FenceConfig {

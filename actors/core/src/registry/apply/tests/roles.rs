@@ -71,8 +71,8 @@ fn a_role_is_moved_only_where_it_can_be_taken() {
     fixture.ok(to_lala());
 }
 
-#[test]
-fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history() {
+/// A cluster with the PostgreSQL resource `pg`.
+pub(super) fn with_database() -> Fixture {
     let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     fixture.configure(|config| {
@@ -97,6 +97,12 @@ fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history(
         };
         config.resources.insert("pg".into(), definition);
     });
+    fixture
+}
+
+#[test]
+fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history() {
+    let mut fixture = with_database();
     let record = |order: &str, standbys: &str, lsn: &str| {
         let value =
             format!("primary=kiki standbys={standbys} term=1 origin=kiki-1 timeline=2 position=2:0/{lsn}");
@@ -110,7 +116,7 @@ fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history(
         |fixture: &Fixture| fixture.state.alerts.lasting.iter().map(|it| it.kind.clone()).collect::<Vec<_>>();
     fixture.ok(record("1:9", "", "10"));
     fixture.ok(health("standby", "10"));
-    assert_eq!(alerts(&fixture), ["commits-wait", "no-standby"]);
+    assert_eq!(alerts(&fixture), ["commits-wait"], "a database that has just been added may lack a standby");
     let score = |fixture: &Fixture| fixture.state.promotion_score("pg", &"lala".into());
     fixture.ok(note("master-pg", Some("lala"), Some("1"), true));
     assert_eq!(score(&fixture), Some(1), "a forced promotion needs no record");

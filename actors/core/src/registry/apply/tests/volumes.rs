@@ -23,7 +23,7 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
 
 impl Fixture {
     /// `web` has the volume `data`, open on kiki under epoch 1, good on kiki and lala.
-    fn data_on_kiki() -> Self {
+    pub(super) fn data_on_kiki() -> Self {
         let mut fixture = Self::web_on_kiki();
         let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
         let disk = ResourceConfig::of(ResourceKind::MirrorDisk(disk));
@@ -45,7 +45,7 @@ impl Fixture {
     }
 
     /// Applies a command that cites the volume's current revision.
-    fn volume(&mut self, command: VolumeCommand) -> Result<(), Refusal> {
+    pub(super) fn volume(&mut self, command: VolumeCommand) -> Result<(), Refusal> {
         let now = self.revision_of(&Key::Volume(data()));
         self.volume_read_at(now, command)
     }
@@ -68,11 +68,11 @@ impl Fixture {
     }
 }
 
-fn outdate(copies: &[&str]) -> VolumeCommand {
+pub(super) fn outdate(copies: &[&str]) -> VolumeCommand {
     VolumeCommand::Outdate { server: "kiki".into(), epoch: Epoch(1), copies: set(copies) }
 }
 
-fn up_to_date(copy: &str) -> VolumeCommand {
+pub(super) fn up_to_date(copy: &str) -> VolumeCommand {
     VolumeCommand::UpToDate { server: "kiki".into(), epoch: Epoch(1), copy: copy.into() }
 }
 

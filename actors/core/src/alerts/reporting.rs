@@ -1,0 +1,97 @@
+//! What a node must remember about the conditions that it reports, so that each of its alerts gets a resolution.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{
+    derived::resolution,
+    kinds,
+    planned::{WITNESS_REBOOT_TIME, is_witness},
+};
+use crate::{
+    config::TieBreak,
+    events::kinds as event,
+    ids::ServerName,
+    membership::roster::TieBreakProblem,
+    registry::{
+        State,
+        alerts::{ActiveCondition, Alert},
+    },
+    time::{Timestamp, WallTime},
+};
+
+/// A node that has started finds each condition that still holds within this time.
+pub const RECHECK_TIME: Duration = Duration::from_secs(2 * 60);
+/// A lost path is held back for this many leases, until it is known whether the peer itself is down.
+const PATH_DELAY_LEASES: u32 = 3;
+
+/// How long an alert about the path to a peer is held back.
+#[must_use]
+pub fn path_alert_delay(state: &State, peer: &ServerName, lease: Duration) -> Duration {
+    if is_witness(state, peer) { WITNESS_REBOOT_TIME } else { lease * PATH_DELAY_LEASES }
+}
+
+/// The conditions that this node has found since its start, and that have not ended.
+///
+/// The alerts of the previous node stay active through a restart, because a restart repairs few causes. Those that the new
+/// node has not found after [`RECHECK_TIME`] are resolved.
+#[derive(Debug, Default)]
+pub struct OwnFindings(BTreeSet<ActiveCondition>);
+
+impl OwnFindings {
+    pub fn on(&mut self, condition: &ActiveCondition, is_over: bool) {
+        if is_over {
+            self.0.remove(condition);
+        } else {
+            self.0.insert(condition.clone());
+        }
+    }
+
+    /// The resolutions for the active alerts of `me` that are not among these. A server's report ends those about drift.
+    #[must_use]
+    pub fn resolutions(&self, state: &State, me: &ServerName, now: WallTime) -> Vec<Alert> {
+        let own = state.alerts.lasting.iter().filter(|condition| condition.found_by.as_ref() == Some(me));
+        own.filter(|condition| !self.0.contains(condition) && !kinds::is_of_drift(&condition.kind))
+            .filter_map(|it| resolution(state, it, now, &event::finding_is_gone(me, &it.kind, &it.object)))
+            .collect()
+    }
+}
+
+/// What a leader has reported about the tie-break record during its term.
+#[derive(Debug, Default)]
+pub struct TieBreakReports {
+    has_read: bool,
+    reported: Option<String>,
+    unreachable_since: Option<Timestamp>,
+}
+
+impl TieBreakReports {
+    /// Takes the result of a read of the record, and returns the event and the text to report, if any.
+    pub fn on_read(
+        &mut self,
+        state: &State,
+        problem: Option<&TieBreakProblem>,
+        now: Timestamp,
+    ) -> Option<(&'static str, String)> {
+        let (raises, resolves) = kinds::TIE_BREAK;
+        let is_at_witness = state
+            .settings
+            .as_ref()
+            .is_some_and(|it| matches!(it.value.votes.tie_break, TieBreak::Witness { .. }));
+        if !is_at_witness || !matches!(problem, Some(TieBreakProblem::Unknown(_))) {
+            self.unreachable_since = None;
+        } else if now.since(*self.unreachable_since.get_or_insert(now)) < WITNESS_REBOOT_TIME {
+            return None;
+        }
+        let is_first = !std::mem::replace(&mut self.has_read, true);
+        let is_inherited = is_first && state.alerts.lasting.iter().any(|active| active.kind == raises);
+        let problem = problem.map(ToString::to_string);
+        if self.reported == problem && !is_inherited {
+            return None;
+        }
+        self.reported.clone_from(&problem);
+        Some(match problem {
+            Some(problem) => (raises, format!("TSK-1781: {problem}")),
+            None => (resolves, "the tie-break record is healthy again".to_owned()),
+        })
+    }
+}

@@ -1,0 +1,350 @@
+//! Planned work raises no alert unless it overruns, and hides no other failure.
+
+use proptest::prelude::*;
+
+use super::{
+    monitors::monitor,
+    roles::with_database,
+    volumes::{outdate, up_to_date},
+    *,
+};
+use crate::{
+    config::{NotifyFilter, Role, TypedConfig, mirror_monitors},
+    internal::alerting::{overdue_alerts, path_alert_delay},
+    membership::readiness::BLOCKED_PORTS,
+    registry::{
+        alerts::{AlertCommand, Severity},
+        drift::{Drift, DriftUpdate},
+    },
+};
+
+const NONE: [&str; 0] = [];
+
+/// The fixture's changes all happen at 100 ms.
+fn after(minutes: u64) -> WallTime {
+    WallTime(100 + minutes * 60_000)
+}
+
+impl Fixture {
+    /// `web` runs on kiki, on a disk that is mirrored to lala. The monitor `gateway` runs everywhere.
+    fn mirrored() -> Self {
+        let mut fixture = Self::data_on_kiki();
+        fixture.raise_to_newest_level();
+        fixture.configure(|config| {
+            config.monitors = mirror_monitors(&config.groups, &config.monitors).into_iter().collect();
+            config.monitors.insert("gateway".into(), monitor());
+        });
+        fixture
+    }
+
+    fn ok_after(&mut self, minutes: u64, command: Command) {
+        let proposal = Proposal { at: after(minutes), ..proposal(&self.state, command) };
+        let reply = apply(&mut self.state, &proposal);
+        assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
+    }
+
+    /// lala shuts down, and kiki continues without its replica.
+    fn shut_lala_down(&mut self) {
+        self.ok(Command::ServerLeave { server: "lala".into(), after: AfterStop::Reboot });
+        self.volume(outdate(&["lala"])).unwrap();
+        self.ok(stopped("lala", 1));
+        self.ok(check("mdnw1", "kiki", MonitorState::Error));
+    }
+
+    fn overdue(&self, minutes: u64) -> Vec<String> {
+        let alerts = overdue_alerts(&self.state, after(minutes)).into_iter();
+        alerts.map(|(alert, _)| format!("{} {}", alert.kind, alert.object)).collect()
+    }
+
+    /// Does what the leader does.
+    fn raise_overdue(&mut self, minutes: u64) {
+        for (alert, _) in overdue_alerts(&self.state, after(minutes)) {
+            self.ok_after(minutes, Command::Alerts { command: AlertCommand::Note { alert } });
+        }
+    }
+}
+
+fn check(monitor: &str, server: &str, state: MonitorState) -> Command {
+    let report = MonitorReport { state, detail: "no answer".into() };
+    Command::MonitorReport { monitor: monitor.into(), server: server.into(), report }
+}
+
+fn standby(server: &str, until: Option<WallTime>) -> Command {
+    Command::ServerStandby { server: server.into(), until, force: false }
+}
+
+const WITHOUT_LALA: [&str; 3] =
+    ["monitor-error monitor/mdnw1/kiki", "copy-behind volume/data/lala", "server-lost server/lala"];
+
+#[test]
+fn a_reboot_raises_nothing() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    assert_eq!(fixture.overdue(29), NONE);
+    fixture.ok_after(29, started("lala", 2, "boot-2"));
+    for monitor in ["gateway", "mdw1", "mdnw1"] {
+        fixture.ok_after(29, check(monitor, "lala", MonitorState::Error));
+    }
+    assert_eq!(fixture.overdue(30), NONE);
+    for (monitor, server) in [("gateway", "lala"), ("mdw1", "lala"), ("mdnw1", "lala"), ("mdnw1", "kiki")] {
+        fixture.ok_after(30, check(monitor, server, MonitorState::Normal));
+    }
+    assert_eq!(fixture.overdue(58), NONE, "a resync takes time");
+    assert_eq!(fixture.overdue(59), ["copy-behind volume/data/lala"]);
+    fixture.volume(up_to_date("lala")).unwrap();
+    assert_eq!((fixture.alerts(), fixture.overdue(600)), (vec![], vec![]));
+}
+
+#[test]
+fn a_server_that_does_not_come_back_is_reported_once_and_its_return_resolves_that() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    fixture.raise_overdue(30);
+    assert_eq!((fixture.alerts(), fixture.overdue(31)), (WITHOUT_LALA.map(String::from).to_vec(), vec![]));
+    fixture.start("lala", 2, "boot-2");
+    fixture.ok(check("mdnw1", "kiki", MonitorState::Normal));
+    fixture.volume(up_to_date("lala")).unwrap();
+    assert!(fixture.state.alerts.lasting.is_empty(), "{:?}", fixture.alerts());
+}
+
+#[test]
+fn only_a_standby_with_an_end_allows_a_longer_absence() {
+    for (until, allowed) in [(None, 30), (Some(after(240)), 240)] {
+        let mut fixture = Fixture::mirrored();
+        fixture.ok(standby("lala", until));
+        fixture.shut_lala_down();
+        assert_eq!(fixture.overdue(allowed - 1), NONE);
+        assert_eq!(fixture.overdue(allowed), WITHOUT_LALA);
+    }
+}
+
+#[test]
+fn after_a_shutdown_of_the_cluster_the_time_counts_from_its_start() {
+    let mut fixture = Fixture::alert();
+    for server in ["kiki", "lala", "momo"] {
+        fixture.ok(stopped(server, 1));
+    }
+    for server in ["kiki", "momo"] {
+        fixture.ok_after(1000, started(server, 2, "boot-2"));
+    }
+    assert_eq!(fixture.overdue(1029), NONE);
+    assert_eq!(fixture.overdue(1030), ["server-lost server/lala"]);
+}
+
+#[test]
+fn a_link_that_stays_down_after_the_reboot_is_reported() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    fixture.ok_after(5, started("lala", 2, "boot-2"));
+    assert_eq!(fixture.overdue(6), NONE);
+    assert_eq!(fixture.overdue(7), ["monitor-error monitor/mdnw1/kiki"]);
+}
+
+#[test]
+fn other_failures_during_a_reboot_are_raised_at_once() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    for (monitor, server) in [("mdw1", "kiki"), ("gateway", "kiki"), ("gateway", "momo")] {
+        fixture.ok(check(monitor, server, MonitorState::Error));
+        assert_eq!(fixture.alerts().pop(), Some(format!("monitor-error monitor/{monitor}/{server}")));
+    }
+}
+
+#[test]
+fn a_check_on_a_rebooted_server_counts_once_that_runs_a_group() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    fixture.start("lala", 2, "boot-2");
+    fixture.ok(check("gateway", "lala", MonitorState::Error));
+    assert_eq!((fixture.alerts(), fixture.overdue(0)), (vec![], vec![]));
+    fixture.assign("mail", "lala", 1);
+    assert_eq!(fixture.overdue(0), ["monitor-error monitor/gateway/lala"]);
+}
+
+#[test]
+fn a_standby_explains_neither_a_crash_nor_a_cut_link() {
+    for crashes in [true, false] {
+        let mut fixture = Fixture::mirrored();
+        fixture.ok(standby("lala", Some(after(240))));
+        if crashes {
+            fixture.lost("lala", 1);
+        }
+        fixture.ok(check("mdnw1", "kiki", MonitorState::Error));
+        fixture.volume(outdate(&["lala"])).unwrap();
+        assert_eq!(fixture.alerts()[usize::from(crashes)..], WITHOUT_LALA[..2]);
+        assert_eq!(fixture.overdue(600), NONE);
+    }
+}
+
+#[test]
+fn an_overdue_alert_is_refused_if_its_condition_has_just_ended() {
+    let mut fixture = Fixture::mirrored();
+    fixture.shut_lala_down();
+    let (alert, key) = overdue_alerts(&fixture.state, after(30)).remove(0);
+    let mut late = proposal(&fixture.state, Command::Alerts { command: AlertCommand::Note { alert } });
+    late.read = vec![(key.clone(), fixture.revision_of(&key))];
+    fixture.ok(check("mdnw1", "kiki", MonitorState::Normal));
+    assert!(matches!(apply(&mut fixture.state, &late), Reply::Refused(Refusal::MovedOn { .. })));
+}
+
+/// `web` is online on kiki, and the monitor `answers` checks it from every server, whether or not it runs.
+fn with_checked_service() -> Fixture {
+    let mut fixture = Fixture::alert();
+    let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+    fixture.configure(|config| {
+        config
+            .monitors
+            .insert("answers".into(), MonitorConfig { kind: MonitorKind::Look(http), ..monitor() });
+        config.monitors.insert("gateway".into(), monitor());
+    });
+    fixture.assign("web", "kiki", 1);
+    fixture.ok(report(1, "kiki", GroupState::Online));
+    fixture
+}
+
+#[test]
+fn a_check_of_a_stopped_service_raises_nothing() {
+    let mut fixture = with_checked_service();
+    fixture.ok(Command::StopGroup { group: web(), force: false });
+    fixture.ok(report(1, "kiki", GroupState::OfflinePending));
+    fixture.ok(check("answers", "lala", MonitorState::Error));
+    assert_eq!((fixture.alerts(), fixture.overdue(600)), (vec![], vec![]));
+    fixture.ok(check("gateway", "lala", MonitorState::Error));
+    assert_eq!(fixture.alerts(), ["monitor-error monitor/gateway/lala"]);
+}
+
+#[test]
+fn a_check_may_fail_during_a_move_but_not_after_it() {
+    let mut fixture = with_checked_service();
+    fixture.ok(release(1, Some("lala")));
+    fixture.ok(report(1, "kiki", GroupState::OfflinePending));
+    fixture.ok(check("answers", "momo", MonitorState::Error));
+    fixture.ok(released(1, "kiki"));
+    assert_eq!(fixture.overdue(1), NONE);
+    assert_eq!(fixture.overdue(2), ["monitor-error monitor/answers/momo"], "no server has taken it");
+    fixture.assign("web", "lala", 2);
+    assert_eq!(fixture.overdue(29), NONE, "a start may take long");
+    fixture.ok(report(2, "lala", GroupState::Online));
+    assert_eq!((fixture.alerts(), fixture.overdue(1)), (vec![], vec![]));
+    assert_eq!(fixture.overdue(2), ["monitor-error monitor/answers/momo"]);
+    fixture.ok(check("answers", "kiki", MonitorState::Error));
+    assert_eq!(fixture.alerts(), ["monitor-error monitor/answers/kiki"]);
+}
+
+fn record(standbys: &str) -> Command {
+    let value = format!("primary=kiki standbys={standbys} term=1 origin=kiki-1 timeline=2 position=2:0/10");
+    Command::Note { name: "pg-sync:1:9".into(), server: None, value: Some(value), until_reboot: false }
+}
+
+#[test]
+fn a_database_may_lack_its_standby_only_during_planned_work() {
+    let running = || {
+        let mut fixture = with_database();
+        for (instance, server) in [("pg#1", "kiki"), ("pg#2", "lala"), ("pg#3", "momo")] {
+            fixture.assign(instance, server, 1);
+        }
+        fixture
+    };
+    let mut fixture = running();
+    fixture.ok_after(60, record(""));
+    assert_eq!(fixture.alerts(), ["no-standby database/pg"]);
+
+    let mut fixture = running();
+    fixture.ok_after(60, standby("lala", None));
+    fixture.ok_after(60, record(""));
+    assert_eq!((fixture.alerts(), fixture.overdue(89)), (vec![], vec![]));
+    assert_eq!(fixture.overdue(90), ["no-standby database/pg"]);
+
+    let mut fixture = running();
+    fixture.ok(standby("momo", None));
+    fixture.lost("lala", 1);
+    fixture.ok(record(""));
+    assert_eq!(fixture.alerts(), ["server-lost server/lala", "no-standby database/pg"]);
+}
+
+#[test]
+fn a_restart_by_hand_is_expected_during_a_suspension_but_a_stray_is_not() {
+    let report = |server: &str, drift| Command::ReportDrift {
+        server: server.into(),
+        update: DriftUpdate {
+            probed: Revision(1),
+            unprobed: [].into(),
+            changes: vec![(web(), "app".into(), Some(drift))],
+        },
+    };
+    let mut fixture = Fixture::alert();
+    fixture.ok(Command::SetMode { mode: ClusterMode::Suspended });
+    fixture.ok(report("kiki", Drift::Unconfined));
+    fixture.ok(report("lala", Drift::Stray));
+    assert_eq!((fixture.alerts(), fixture.overdue(60)), (vec!["stray resource/web/app".into()], vec![]));
+    fixture.ok(Command::SetMode { mode: ClusterMode::Running });
+    fixture.note("kiki", "restarted-under-control", "resource/web/app", "app is restarted");
+    let restart = fixture.state.alerts.kept.back().unwrap();
+    assert!(restart.severity == Severity::Info && !NotifyFilter::default().has(restart), "{restart:?}");
+    assert_eq!(fixture.overdue(1), NONE);
+    assert_eq!(fixture.overdue(2), ["unconfined resource/web/app"]);
+}
+
+#[test]
+fn only_a_witness_may_be_unreachable_for_the_time_of_a_reboot() {
+    let mut fixture = Fixture::alert();
+    let momo = fixture.state.servers.get_mut(&"momo".into()).unwrap();
+    momo.config.value.role = Role::Register { port: 29007 };
+    let blocked = |ports: &str| Command::Note {
+        name: BLOCKED_PORTS.name().into(),
+        server: Some("kiki".into()),
+        value: Some(ports.into()),
+        until_reboot: true,
+    };
+    fixture.ok(blocked("momo/29007/public/all"));
+    assert_eq!((fixture.alerts(), fixture.overdue(4)), (vec![], vec![]));
+    assert_eq!(fixture.overdue(5), ["port-blocked server/kiki"]);
+    fixture.ok(blocked("lala/29001/public/all momo/29007/public/all"));
+    assert_eq!(fixture.alerts(), ["port-blocked server/kiki"]);
+    let delay = |peer: &str| path_alert_delay(&fixture.state, &peer.into(), Duration::from_secs(1)).as_secs();
+    assert_eq!([delay("lala"), delay("momo")], [3, 300]);
+}
+
+/// One thing that may happen to lala, or to a check. The registry may refuse it.
+fn perform(fixture: &mut Fixture, step: u8) {
+    let incarnation = fixture.state.presence(&"lala".into()).unwrap().incarnation.0;
+    let checks = [("mdnw1", "kiki"), ("mdw1", "lala"), ("gateway", "lala")];
+    let (monitor, server) = checks[usize::from(step) % checks.len()];
+    let lost = Reason::LeaseRanOut { silent: Duration::from_secs(1) };
+    match step {
+        0..3 => drop(fixture.submit(check(monitor, server, MonitorState::Error))),
+        3..6 => drop(fixture.submit(check(monitor, server, MonitorState::Normal))),
+        6 => drop(fixture.submit(stopped("lala", incarnation))),
+        7 => drop(fixture.submit_as_leader(gone("lala", incarnation), lost)),
+        8 => drop(fixture.submit(started("lala", incarnation + 1, &format!("boot-{}", incarnation + 1)))),
+        9 => drop(fixture.submit(standby("lala", None))),
+        10 => drop(fixture.volume(outdate(&["lala"]))),
+        11 => drop(fixture.volume(up_to_date("lala"))),
+        _ => fixture.raise_overdue(600),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn planned_work_only_delays_an_alert(steps in prop::collection::vec(0..13_u8, 0..20)) {
+        let mut fixture = Fixture::mirrored();
+        steps.into_iter().for_each(|step| perform(&mut fixture, step));
+        fixture.raise_overdue(1200);
+        prop_assert_eq!(fixture.overdue(1200), NONE);
+        let state = &fixture.state;
+        let is_active = |kind: &str, object: &str| {
+            state.alerts.lasting.iter().any(|active| active.kind == kind && active.object == object)
+        };
+        for (monitor, entry) in &state.monitors {
+            for (server, report) in entry.reports.iter().filter(|(_, report)| report.value.state.looks()) {
+                let object = format!("monitor/{monitor}/{server}");
+                prop_assert_eq!(is_active("monitor-error", &object), report.value.state == MonitorState::Error);
+            }
+        }
+        let is_behind = !state.volumes[&"data".into()].value.good.contains(&"lala".into());
+        prop_assert_eq!(is_active("copy-behind", "volume/data/lala"), is_behind);
+        prop_assert_eq!(is_active("server-lost", "server/lala"), !state.presence(&"lala".into()).unwrap().up);
+    }
+}
