@@ -9,17 +9,24 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{
-    HeaderMap, Request, StatusCode, Uri,
+    HeaderMap, Request, Response, StatusCode, Uri,
+    body::Incoming,
     client::conn::http1,
     header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER},
 };
 use hyper_util::rt::TokioIo;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceResponse,
+};
+use prost::Message as _;
+use tasuki_core::secrets::SecretValues;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     task::spawn_blocking,
+    time::timeout,
 };
 use tokio_rustls::{
     TlsConnector,
@@ -37,6 +44,12 @@ const RETRYABLE: [StatusCode; 4] = [
     StatusCode::SERVICE_UNAVAILABLE,
     StatusCode::GATEWAY_TIMEOUT,
 ];
+
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+/// A response whose body takes longer counts as a full success, because a retry would repeat the spans.
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most characters of a collector's message that are logged.
+const MAX_QUOTED: usize = 200;
 
 /// Why a request has failed. The text quotes no header.
 #[derive(Debug, PartialEq, Eq)]
@@ -115,7 +128,12 @@ fn read_optional(path: &Path) -> Result<Option<String>, String> {
     }
 }
 
-pub async fn post(url: &str, credentials: &Credentials, body: Bytes) -> Result<(), Failure> {
+/// Returns what the collector has rejected of a request that it accepted, which is usually nothing.
+pub async fn post(
+    url: &str,
+    credentials: &Credentials,
+    body: Bytes,
+) -> Result<ExportTracePartialSuccess, Failure> {
     let uri: Uri = url.parse().map_err(Failure::permanent)?;
     let authority = uri.authority().ok_or_else(|| Failure::permanent("the URL has no host"))?;
     let (credentials, uses_tls) = (credentials.clone(), uri.scheme_str() == Some("https"));
@@ -129,14 +147,16 @@ pub async fn post(url: &str, credentials: &Credentials, body: Bytes) -> Result<(
         .header(CONTENT_TYPE, "application/x-protobuf")
         .body(Full::new(body))
         .map_err(Failure::permanent)?;
+    let values = headers.values().filter_map(|value| value.to_str().ok());
+    let secrets: SecretValues = values.flat_map(str::split_whitespace).map(str::to_owned).collect();
     request.headers_mut().extend(headers);
     let host = authority.host().trim_matches(['[', ']']);
     let port = authority.port_u16().unwrap_or(if uses_tls { 443 } else { 80 });
     let stream = TcpStream::connect((host, port)).await.map_err(Failure::transient)?;
-    let Some(tls) = tls else { return exchange(stream, request).await };
+    let Some(tls) = tls else { return exchange(stream, request, &secrets).await };
     let name = ServerName::try_from(host.to_owned()).map_err(Failure::permanent)?;
     match tls.connect(name, stream).await {
-        Ok(stream) => exchange(stream, request).await,
+        Ok(stream) => exchange(stream, request, &secrets).await,
         // rustls reports a refused certificate with this kind.
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(Failure::permanent(error)),
         Err(error) => Err(Failure::transient(error)),
@@ -146,19 +166,29 @@ pub async fn post(url: &str, credentials: &Credentials, body: Bytes) -> Result<(
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Full<Bytes>>,
-) -> Result<(), Failure> {
+    secrets: &SecretValues,
+) -> Result<ExportTracePartialSuccess, Failure> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(Failure::transient)?;
-    let mut response = pin!(sender.send_request(request));
-    let response = tokio::select! {
-        response = &mut response => response,
+    let mut answer =
+        pin!(async { read_response(sender.send_request(request).await.map_err(Failure::transient)?).await });
+    let mut partial = tokio::select! {
+        answer = &mut answer => answer,
         // The response, or the error, is there by now.
-        _ = connection => response.await,
-    };
-    let response = response.map_err(Failure::transient)?;
+        _ = connection => answer.await,
+    }?;
+    partial.error_message = secrets.mask(&partial.error_message).chars().take(MAX_QUOTED).collect();
+    Ok(partial)
+}
+
+async fn read_response(response: Response<Incoming>) -> Result<ExportTracePartialSuccess, Failure> {
     let status = response.status();
     if status.is_success() {
-        return Ok(());
+        let body =
+            timeout(BODY_TIMEOUT, Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect()).await;
+        let Ok(Ok(body)) = body else { return Ok(ExportTracePartialSuccess::default()) };
+        let decoded = ExportTraceServiceResponse::decode(body.to_bytes()).unwrap_or_default();
+        return Ok(decoded.partial_success.unwrap_or_default());
     }
     let asked = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let asked = asked.and_then(|value| tasuki_probes::retry_after(value, SystemTime::now()));
@@ -193,6 +223,14 @@ pub(crate) mod tests {
 
     /// Answers one request with a status and any headers after it, and returns the request's head.
     pub(crate) async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, status: &str) -> String {
+        answer_with(stream, status, b"").await
+    }
+
+    pub(crate) async fn answer_with(
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        status: &str,
+        body: &[u8],
+    ) -> String {
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
             assert!(stream.read_line(&mut head).await.unwrap() > 0);
@@ -200,6 +238,7 @@ pub(crate) mod tests {
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
         stream.read_exact(&mut vec![0; length.parse().unwrap()]).await.unwrap();
         stream.write_all(format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").as_bytes()).await.unwrap();
+        stream.write_all(body).await.unwrap();
         stream.flush().await.unwrap();
         head
     }
@@ -211,12 +250,23 @@ pub(crate) mod tests {
         let send = async |url: &str, status| {
             let answered = async { answer(listener.accept().await.unwrap().0, status).await };
             let (sent, head) = tokio::join!(post(url, &credentials, "x".into()), answered);
-            (sent.map_err(|failure| failure.retry_after), head.lines().next().unwrap().to_owned())
+            (sent.map(drop).map_err(|failure| failure.retry_after), head.lines().next().unwrap().to_owned())
         };
         assert_eq!(send(&url, "200 OK").await, (Ok(()), "POST /v1/traces HTTP/1.1".to_owned()));
         let own = format!("{url}/otlp");
         assert_eq!(send(&own, "400 Bad").await, (Err(None), "POST /otlp HTTP/1.1".to_owned()));
         assert_eq!(send(&url, "429 Busy\r\nRetry-After: 7").await.0, Err(Some(Duration::from_secs(7))));
+    }
+
+    #[tokio::test]
+    async fn a_partial_success_is_returned_without_the_login() {
+        let ((listener, url), files) = (collector().await, tempfile::tempdir().unwrap());
+        let credentials = credentials_in(files.path());
+        fs::write(&credentials.headers, "X-Key: hunter2horse\n").unwrap();
+        let body = b"\x0a\x15\x08\x05\x12\x11hunter2horse full";
+        let answered = async { answer_with(listener.accept().await.unwrap().0, "200 OK", body).await };
+        let partial = tokio::join!(post(&url, &credentials, "x".into()), answered).0.unwrap();
+        assert_eq!((partial.rejected_spans, partial.error_message.as_str()), (5, "*** full"));
     }
 
     #[tokio::test]
@@ -239,7 +289,10 @@ pub(crate) mod tests {
                 Some(answer(acceptor.accept(listener.accept().await.unwrap().0).await.ok()?, "200 OK").await)
             };
             let (sent, head) = tokio::join!(post(&url, &credentials, "x".into()), answered);
-            assert_eq!(sent.map_err(|failure| failure.retry_after), if is_sent { Ok(()) } else { Err(None) });
+            assert_eq!(
+                sent.map(drop).map_err(|failure| failure.retry_after),
+                if is_sent { Ok(()) } else { Err(None) }
+            );
             assert_eq!(
                 head.map(|head| head.contains("authorization: Bearer a:b\r\n")),
                 is_sent.then_some(true)

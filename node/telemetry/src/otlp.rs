@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use opentelemetry_proto::tonic::{collector::trace::v1::ExportTraceServiceRequest, trace::v1::ResourceSpans};
+use opentelemetry_proto::tonic::{
+    collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceRequest},
+    trace::v1::ResourceSpans,
+};
 use prost::Message as _;
 use tasuki_core::registry::State;
 use tokio::{
@@ -31,6 +34,14 @@ const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_se
 const RETRY_PERIOD: Duration = Duration::from_secs(300);
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
+/// What a request has not delivered.
+struct Loss {
+    url: String,
+    why: String,
+    /// `None` for the whole request.
+    spans: Option<u64>,
+}
+
 /// The queue of traces, and the future that empties it.
 pub fn exporter(
     registry: watch::Receiver<Arc<State>>,
@@ -44,11 +55,13 @@ pub fn exporter(
         while queued.recv_many(&mut traces, MAX_TRACES_PER_REQUEST).await > 0 {
             let count = traces.len() as u64;
             let request = ExportTraceServiceRequest { resource_spans: traces.drain(..).flatten().collect() };
-            let Err((url, why)) = export(&registry, &credentials, request.encode_to_vec().into()).await
+            let Err(Loss { url, why, spans }) =
+                export(&registry, &credentials, request.encode_to_vec().into()).await
             else {
                 continue;
             };
-            lock(&totals).traces_dropped += count;
+            // A collector does not say which spans it has rejected, so each may belong to another trace.
+            lock(&totals).traces_dropped += spans.map_or(count, |spans| spans.min(count));
             if last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 last_logged = Some(Instant::now());
                 tracing::warn!(
@@ -60,27 +73,42 @@ pub fn exporter(
     (queue, exporting)
 }
 
-/// Each attempt goes to the URL that is configured then. An error has the last URL, and the reason.
+/// Each attempt goes to the URL that is configured then. OTLP forbids a retry after a partial success.
 async fn export(
     registry: &watch::Receiver<Arc<State>>,
     credentials: &Credentials,
     body: Bytes,
-) -> Result<(), (String, String)> {
+) -> Result<(), Loss> {
     let (began, mut backoff) = (Instant::now(), BACKOFF.0);
     loop {
         let config = registry.borrow().settings.as_ref().and_then(|it| it.value.telemetry.traces.clone());
         let Some(url) = config.map(|config| config.url) else { return Ok(()) };
         let failure = match timeout(REQUEST_TIMEOUT, post(&url, credentials, body.clone())).await {
-            Ok(Ok(())) => return Ok(()),
+            Ok(Ok(partial)) => return check_partial_success(url, &partial),
             Ok(Err(failure)) => failure,
             Err(_) => Failure::transient(format!("no answer within {REQUEST_TIMEOUT:?}")),
         };
         match failure.retry_after.map(|asked| asked.max(backoff)) {
             Some(pause) if began.elapsed().saturating_add(pause) <= RETRY_PERIOD => sleep(pause).await,
-            _ => return Err((url, failure.why)),
+            _ => return Err(Loss { url, why: failure.why, spans: None }),
         }
         backoff = (backoff * 2).min(BACKOFF.1);
     }
+}
+
+fn check_partial_success(url: String, partial: &ExportTracePartialSuccess) -> Result<(), Loss> {
+    let message = &partial.error_message;
+    if let Ok(spans @ 1..) = u64::try_from(partial.rejected_spans) {
+        return Err(Loss {
+            url,
+            why: format!("it rejected {spans} of the spans: {message:?}"),
+            spans: Some(spans),
+        });
+    }
+    if !message.is_empty() {
+        tracing::info!("the collector accepted all traces, with the warning {message:?}");
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -89,7 +117,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        collector::tests::{answer, collector, credentials_in},
+        collector::tests::{answer, answer_with, collector, credentials_in},
         outages::tests::{failover, tracing_to},
         trace::Failover,
     };
@@ -107,6 +135,30 @@ mod tests {
             };
             let both = async { tokio::join!(export(&registry, &credentials, "x".into()), answered).0 };
             assert_eq!(timeout(RETRY_PERIOD / 10, both).await.unwrap().is_ok(), arrives);
+        }
+    }
+
+    #[tokio::test]
+    async fn rejected_spans_are_counted_and_a_warning_is_not() {
+        let bodies: [(&[u8], u64); 5] = [
+            (b"\x0a\x02\x08\x01", 1),
+            (b"\x0a\x02\x08\x09", 2),
+            (b"\x0a\x05\x12\x03old", 0),
+            (b"{}", 0),
+            (b"", 0),
+        ];
+        for (body, dropped) in bodies {
+            let ((listener, url), files) = (collector().await, tempfile::tempdir().unwrap());
+            let (state, totals) = (Arc::new(tracing_to(&url)), Arc::<Mutex<Totals>>::default());
+            let trace = Failover::new(&state, &failover(1)).spans();
+            let (queue, exporting) =
+                exporter(watch::channel(state).1, credentials_in(files.path()), totals.clone());
+            queue.try_send(trace.clone()).unwrap();
+            queue.try_send(trace).unwrap();
+            drop(queue);
+            let answered = async { answer_with(listener.accept().await.unwrap().0, "200 OK", body).await };
+            timeout(RETRY_PERIOD / 10, async { tokio::join!(exporting, answered) }).await.unwrap();
+            assert_eq!(lock(&totals).traces_dropped, dropped, "{body:?}");
         }
     }
 
