@@ -229,7 +229,7 @@ async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeO
     target.check_response(status, &body).map(|()| ProbeOutput::default())
 }
 
-pub(crate) async fn fetch(
+async fn fetch(
     target: &Target,
     tls: Option<Connector>,
     doing: &CurrentStep,

@@ -19,10 +19,12 @@
 //! | [`pool`] | the node's side: starts, calls and replaces helpers |
 //! | [`password`] | reads passwords and other secrets for the unprivileged helper |
 //! | [`mail`], [`post`], [`receiver`] | not health checks: the delivery of notifications, and its rehearsal |
+//! | [`addresses`] | which address of a receiver a delivery uses |
 //! | [`helper`] | the helper's side |
 //! | [`slots`] | limits work that may hang in uninterruptible I/O |
 //! | [`current_step`] | the current step of a probe, for its timeout message |
 
+mod addresses;
 mod client;
 mod current_step;
 mod database;

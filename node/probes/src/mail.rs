@@ -1,9 +1,10 @@
 //! `mail`: sends a notification by SMTP. It runs like a probe, but is not a monitor type. The result is a
-//! [`Receipt`], which names the recipients that the server did not accept.
+//! [`Receipt`], which names the recipients that the server did not accept, or a [`Rejection`].
 
 mod secured;
 
 use std::{
+    error::Error as _,
     net::IpAddr,
     time::{Duration, UNIX_EPOCH},
 };
@@ -20,13 +21,14 @@ use lettre::{
         Error as SmtpError,
         authentication::{Credentials, Mechanism},
         client::AsyncSmtpConnection,
-        commands::{Data, Mail, Rcpt, Starttls},
+        commands::{Auth, Data, Mail, Rcpt, Starttls},
         extension::{ClientId, Extension, MailParameter},
     },
 };
 use tasuki_core::{
     alerts::requests::Receipt,
     config::TypedConfig,
+    internal::delivery::rejection::{Blame, Rejection},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 use tasuki_system::running_timeout::within;
@@ -34,6 +36,7 @@ use tokio::net::TcpStream;
 
 use self::secured::SecuredStream;
 use crate::{
+    addresses,
     current_step::CurrentStep,
     dialogue::{self, Server, quote_reply},
     password::hide,
@@ -56,6 +59,8 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 /// How long the server has to answer `QUIT`.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A part of a secret that a server repeats is hidden if it has this many characters.
+const MIN_HIDDEN_PART: usize = 8;
 
 /// Everything before the connection: checks the settings, and reads the certificates.
 pub(crate) async fn prepare(
@@ -64,6 +69,10 @@ pub(crate) async fn prepare(
 ) -> Result<(Server, Option<Connector>), ProbeError> {
     let (mail, limit) = (&request.what, request.limit);
     let server = Server::remote(mail, (25, 465)).map_err(dialogue::invalid_setting)?;
+    if access_token(mail) == Some("") {
+        let file = mail.text("password_file");
+        return Err(ProbeError::NotRun(format!("{file} has no access token after `Bearer`")));
+    }
     let tls = if mail.flag("tls") {
         let trust = Trust::of(mail).map_err(dialogue::invalid_setting)?;
         Some(Connector::load(&trust, &server.address, slots, limit).await?)
@@ -75,22 +84,33 @@ pub(crate) async fn prepare(
     Ok((server, tls))
 }
 
+/// The OAuth 2.0 access token, if the password file has `Bearer TOKEN` in place of a password.
+fn access_token(mail: &TypedConfig) -> Option<&str> {
+    mail.text("password").strip_prefix("Bearer ").map(str::trim)
+}
+
 async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (mail, limit) = (&request.what, request.limit);
     let (server, tls) = prepare(&request, &slots).await?;
     let session = Session { mail, at: server.endpoint(), doing: CurrentStep::default() };
     let steps = async {
-        let connecting = async {
-            let addresses = sockets::resolve(&server.address, server.port, limit).await?;
-            TcpStream::connect(&addresses[..]).await.map_err(|error| sockets::classify(&error))
-        };
-        let stream = session.doing.step(format!("connecting to {}", session.at), connecting).await?;
+        let connecting = addresses::connect(&server.address, server.port, limit);
+        let (stream, attempt) =
+            session.doing.step(format!("connecting to {}", session.at), connecting).await?;
         let mut connection = session.greet(stream, tls).await?;
-        let receipt = session.deliver(&mut connection).await;
+        let answer = session.deliver(&mut connection).await;
         tokio::spawn(within(QUIT_TIMEOUT, async move { connection.abort().await }));
-        receipt
+        match answer? {
+            Ok(receipt) => {
+                if !receipt.nobody_accepted {
+                    attempt.succeed();
+                }
+                output(&receipt)
+            }
+            Err(rejection) => output(&rejection),
+        }
     };
-    output(&session.doing.with_timeout(limit, steps).await?)
+    session.doing.with_timeout(limit, steps).await
 }
 
 /// One connection's settings and current step.
@@ -130,34 +150,54 @@ impl Session<'_> {
         self.step("EHLO", AsyncSmtpConnection::connect_with_transport(secured, &name)).await
     }
 
-    /// Logs in and submits the mail to the recipients that the server accepts.
-    async fn deliver(&self, connection: &mut AsyncSmtpConnection) -> Result<Receipt, ProbeError> {
+    async fn log_in(&self, connection: &mut AsyncSmtpConnection) -> Result<(), ProbeError> {
+        let credentials =
+            |secret: &str| Credentials::new(self.mail.text("user").to_owned(), secret.to_owned());
+        let Some(token) = access_token(self.mail) else {
+            let login = credentials(self.mail.text("password"));
+            return self
+                .step("AUTH", connection.auth(&[Mechanism::Plain, Mechanism::Login], &login))
+                .await
+                .map(drop);
+        };
+        if !connection.server_info().supports_auth_mechanism(Mechanism::Xoauth2) {
+            return Err(format!("{} does not offer XOAUTH2, which an access token needs", self.at).into());
+        }
+        let exchange = async {
+            let mut answer =
+                connection.command(Auth::new(Mechanism::Xoauth2, credentials(token), None)?).await?;
+            // A challenge means that the token is refused. The reason follows an empty response.
+            if answer.has_code(334) {
+                answer = connection.command("\r\n").await?;
+            }
+            Ok(answer)
+        };
+        self.step("AUTH XOAUTH2", exchange).await.map(drop)
+    }
+
+    /// Logs in and submits the mail to the recipients that the server accepts. The server sees the content only in
+    /// the last step, so no earlier reply can be a verdict on this mail.
+    async fn deliver(
+        &self,
+        connection: &mut AsyncSmtpConnection,
+    ) -> Result<Result<Receipt, Rejection>, ProbeError> {
         let mail = self.mail;
         let text = compose(mail)?;
         if !mail.text("user").is_empty() {
-            let login = Credentials::new(mail.text("user").to_owned(), mail.text("password").to_owned());
-            self.step("AUTH", connection.auth(&[Mechanism::Plain, Mechanism::Login], &login)).await?;
+            self.log_in(connection).await?;
         }
         let is_ascii = mail.text("from").is_ascii() && mail.text("to").is_ascii();
         let uses_utf8 = !is_ascii && connection.server_info().supports_feature(Extension::SmtpUtfEight);
         let parameters = Vec::from_iter(uses_utf8.then_some(MailParameter::SmtpUtfEight));
         let from = address(mail.text("from"))?;
         let mut receipt = Receipt { nobody_accepted: true, ..Receipt::default() };
-        if let Err(why) = self.submit("MAIL", connection.command(Mail::new(Some(from), parameters))).await? {
-            return Ok(Receipt { refused: vec![why], ..receipt });
-        }
+        self.step("MAIL", connection.command(Mail::new(Some(from), parameters))).await?;
         for to in mail.text("recipients").split(' ') {
             // Servers accept more addresses than the standard does. The configuration allows none that could end
             // the command.
             let (user, domain) = to.rsplit_once('@').unwrap_or((to, ""));
             let command = Rcpt::new(Address::new_dangerous(user, domain), Vec::new());
-            let asking = async {
-                match connection.command(command).await {
-                    Err(error) if error.status().is_none() => Err(error),
-                    answer => Ok(answer),
-                }
-            };
-            match self.step("RCPT", asking).await? {
+            match self.ask("RCPT", connection.command(command)).await? {
                 Ok(_) => receipt.nobody_accepted = false,
                 Err(error) if error.is_transient() => {
                     receipt.deferred.insert(to.to_owned(), self.quote(&error));
@@ -166,38 +206,40 @@ impl Session<'_> {
             }
         }
         if receipt.nobody_accepted {
-            return Ok(receipt);
+            return Ok(Ok(receipt));
         }
-        let answer = match self.submit("DATA", connection.command(Data)).await? {
-            Ok(_) => self.submit("the mail", connection.message(&text)).await?,
-            refused => refused,
-        };
-        match answer {
+        self.step("DATA", connection.command(Data)).await?;
+        match self.ask("the mail", connection.message(&text)).await? {
             Ok(answer) => {
                 let line = answer.first_line().unwrap_or_default().replace(char::is_control, " ");
                 receipt.response =
                     format!("{} {}", answer.code(), line.chars().take(200).collect::<String>());
             }
-            Err(why) => receipt.refused.push(why),
+            Err(error) => {
+                let reply = error.source().map(ToString::to_string).unwrap_or_default();
+                let answer = format!("the mail was refused: {}", self.quote(&error));
+                if Blame::of_mail_reply(error.is_permanent(), &reply) != Blame::Message {
+                    return Ok(Err(Rejection { answer }));
+                }
+                receipt.refused.push(answer);
+            }
         }
-        Ok(receipt)
+        Ok(Ok(receipt))
     }
 
-    /// A step that concerns this mail alone. The inner error is a permanent refusal, which a retry would not change.
-    async fn submit<T>(
+    /// A step whose negative reply, the inner error, is for the caller to judge.
+    async fn ask<T>(
         &self,
         command: &str,
         work: impl Future<Output = Result<T, SmtpError>>,
-    ) -> Result<Result<T, String>, ProbeError> {
-        let classified = async {
+    ) -> Result<Result<T, SmtpError>, ProbeError> {
+        let answered = async {
             match work.await {
-                Err(error) if error.is_permanent() => {
-                    Ok(Err(format!("the mail was refused: {}", self.quote(&error))))
-                }
-                answer => answer.map(Ok),
+                Err(error) if error.status().is_none() => Err(error),
+                answer => Ok(answer),
             }
         };
-        self.step(command, classified).await
+        self.step(command, answered).await
     }
 
     async fn step<T>(
@@ -209,12 +251,24 @@ impl Session<'_> {
         self.doing.step(format!("the response from {} to {command}", self.at), quoted).await
     }
 
-    /// An error's text without the password, which a server may repeat.
+    /// An error's text without the password or token, which a server may repeat. It may also cut a long token short.
     fn quote(&self, error: &SmtpError) -> String {
-        let (user, password) = (self.mail.text("user"), self.mail.text("password"));
-        let (plain, login) = (STANDARD.encode(format!("\0{user}\0{password}")), STANDARD.encode(password));
-        let secrets = [password, plain.as_str(), login.as_str()];
-        quote_reply(hide(&error.to_string(), &secrets).as_bytes())
+        let (user, password, text) = (self.mail.text("user"), self.mail.text("password"), error.to_string());
+        let sent = match access_token(self.mail) {
+            Some(token) => {
+                vec![token.to_owned(), STANDARD.encode(format!("user={user}\x01auth=Bearer {token}\x01\x01"))]
+            }
+            None => vec![
+                password.to_owned(),
+                STANDARD.encode(format!("\0{user}\0{password}")),
+                STANDARD.encode(password),
+            ],
+        };
+        let is_part =
+            |word: &&str| word.len() >= MIN_HIDDEN_PART && sent.iter().any(|secret| secret.contains(*word));
+        let parts = text.split(|char: char| !char.is_alphanumeric()).filter(is_part);
+        let secrets: Vec<&str> = sent.iter().map(String::as_str).chain(parts).collect();
+        quote_reply(hide(&text, &secrets).as_bytes())
     }
 }
 

@@ -1,8 +1,10 @@
 //! `post`: sends a notification, or a ping, by HTTP. It runs like a probe, but is not a monitor type. The
-//! result is a [`Receipt`].
+//! result is a [`Receipt`], a [`DeliveryFailure`] or a [`Rejection`].
 
 mod formats;
 pub(crate) mod template;
+
+use std::{future::ready, io};
 
 use hyper::{
     HeaderMap, StatusCode, Uri,
@@ -11,18 +13,21 @@ use hyper::{
         TRANSFER_ENCODING,
     },
 };
-use hyper_util::client::legacy::connect::{HttpConnector, proxy::Tunnel};
+use hyper_util::{client::legacy::connect::proxy::Tunnel, rt::TokioIo};
 use serde::Serialize;
 use tasuki_core::{
     alerts::requests::{DeliveryFailure, Receipt},
     config::{HttpFormat, TypedConfig, Value},
+    internal::delivery::rejection::{Blame, Rejection},
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     secrets::tokens_in,
 };
-use tower::ServiceExt as _;
+use tokio::net::TcpStream;
+use tower::{ServiceExt as _, service_fn};
 
 use self::formats::Payload;
 use crate::{
+    addresses::{self, Attempt},
     current_step::CurrentStep,
     dialogue::invalid_setting,
     http::{self, Reply, Target},
@@ -42,17 +47,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |request, slots| Box::pin(send(request, slots)),
 };
 
-/// The statuses with which a retry would fail again, and hold up all later notifications.
-const PERMANENT: [StatusCode; 6] = [
-    StatusCode::BAD_REQUEST,
-    StatusCode::FORBIDDEN,
-    StatusCode::NOT_FOUND,
-    StatusCode::GONE,
-    StatusCode::PAYLOAD_TOO_LARGE,
-    StatusCode::UNPROCESSABLE_ENTITY,
-];
-
-/// A [`Receipt`] or a [`DeliveryFailure`] as a probe's result.
+/// A [`Receipt`], a [`DeliveryFailure`] or a [`Rejection`] as a probe's result.
 pub(crate) fn output(result: &impl Serialize) -> Result<ProbeOutput, ProbeError> {
     let first_line = serde_json::to_string(result).map_err(|error| ProbeError::NotRun(error.to_string()))?;
     Ok(ProbeOutput { code: 0, first_line })
@@ -77,7 +72,7 @@ async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput
     let payloads = match (format, given.text("template").to_owned(), given.text("body").to_owned()) {
         (None, ..) => vec![None],
         (Some(format), template, body) if template.is_empty() => {
-            let payloads = formats::payloads(format, &body, given.text("routing_key").trim());
+            let payloads = formats::payloads(format, &body, given);
             payloads.map_err(|error| ProbeError::NotRun(error.to_string()))?.into_iter().map(Some).collect()
         }
         (Some(_), template, body) => {
@@ -104,6 +99,7 @@ async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput
                 Answer::Accepted(status) => receipt.response = status.to_string(),
                 Answer::Refused(why) => receipt.refused.push(why),
                 Answer::Postponed(failure) => return output(&failure),
+                Answer::Rejected(answer) => return output(&Rejection { answer }),
             }
         }
         output(&receipt)
@@ -116,6 +112,7 @@ enum Answer {
     Accepted(StatusCode),
     Refused(String),
     Postponed(DeliveryFailure),
+    Rejected(String),
 }
 
 /// Sends one request, which is a `GET` if it has no payload.
@@ -128,8 +125,6 @@ async fn exchange(
     let given = &request.what;
     let (mut target, tls) = prepare(request, slots).await?;
     let path = target.path.clone();
-    // This header is for the proxy alone.
-    let proxy_login = target.headers.remove(PROXY_AUTHORIZATION);
     if let Some(Payload { query, content_type, body }) = payload {
         target.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
         if !query.is_empty() {
@@ -137,45 +132,76 @@ async fn exchange(
         }
         target.body = Some(body);
     }
-    let at = target.host_and_port();
-    let Reply { status, body, retry_after } = match (given.text("proxy"), tls) {
-        ("", tls) => http::fetch(&target, tls, doing, request.limit).await?,
-        // Proxies commonly allow `CONNECT` only for TLS, and forward a plain request by its absolute URL.
-        (proxy, None) => {
-            let proxy = parse_uri(proxy)?;
-            target.path = format!("http://{}{}", target.host, target.path);
-            target.server = proxy.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-            target.port = proxy.port_u16().unwrap_or(80);
-            target.headers.extend(proxy_login.map(|login| (PROXY_AUTHORIZATION, login)));
-            http::fetch(&target, None, doing, request.limit).await?
-        }
-        (proxy, Some(tls)) => {
-            let mut tunnel = Tunnel::new(parse_uri(proxy)?, HttpConnector::new());
-            if let Some(login) = proxy_login {
-                tunnel = tunnel.with_auth(login);
-            }
-            let destination = parse_uri(&format!("https://{at}"))?;
-            let connecting =
-                async { tunnel.oneshot(destination).await.map_err(|error| http::classify(&error)) };
-            let stream = doing.step(format!("connecting to {at} through {proxy}"), connecting).await?;
-            let secured = doing.step(format!("TLS with {at}"), tls.handshake(stream.into_inner())).await?;
-            doing.step(format!("the response from {at}"), http::send_request(&target, secured, true)).await?
-        }
-    };
+    let (Reply { status, body, retry_after }, attempt) = fetch(request, &mut target, tls, doing).await?;
     let mut secrets = vec![path.as_str(), given.text("routing_key")];
     secrets.extend(given.text(HEADERS).lines().filter_map(|line| Some(line.split_once(':')?.1.trim())));
     secrets.extend(tokens_in(given.text("template")));
     let body = hide(&String::from_utf8_lossy(&body), &secrets);
     let Err(error) = target.check_response(status, body.as_bytes()) else {
+        attempt.succeed();
         return Ok(Answer::Accepted(status));
     };
-    match retry_after {
-        Some(retry_after) => Ok(Answer::Postponed(DeliveryFailure { why: error.to_string(), retry_after })),
-        None if target.body.is_some() && PERMANENT.contains(&status) => {
-            Ok(Answer::Refused(error.to_string()))
-        }
-        None => Err(error),
+    let why = error.to_string();
+    match (retry_after, Blame::of_status(status.as_u16())) {
+        (Some(retry_after), _) => Ok(Answer::Postponed(DeliveryFailure { why, retry_after })),
+        (None, Blame::Message) if target.body.is_some() => Ok(Answer::Refused(why)),
+        (None, Blame::Unknown) if target.body.is_some() => Ok(Answer::Rejected(why)),
+        (None, _) => Err(error),
     }
+}
+
+/// Connects to the target or to its proxy, sends the request, and reads the response.
+async fn fetch(
+    request: &ProbeRequest,
+    target: &mut Target,
+    tls: Option<Connector>,
+    doing: &CurrentStep,
+) -> Result<(Reply, Attempt), ProbeError> {
+    let (at, proxy) = (target.host_and_port(), request.what.text("proxy"));
+    // This header is for the proxy alone.
+    let proxy_login = target.headers.remove(PROXY_AUTHORIZATION);
+    let through = if proxy.is_empty() { String::new() } else { format!(" through {proxy}") };
+    let proxy = (!proxy.is_empty()).then(|| parse_uri(proxy)).transpose()?;
+    let (host, port) = match &proxy {
+        Some(proxy) => {
+            (proxy.host().unwrap_or_default().trim_matches(['[', ']']), proxy.port_u16().unwrap_or(80))
+        }
+        None => (target.server.as_str(), target.port),
+    };
+    let (connecting, asking) = (format!("connecting to {at}{through}"), format!("the response from {at}"));
+    let (mut stream, attempt) =
+        doing.step(connecting.clone(), addresses::connect(host, port, request.limit)).await?;
+    let Some(tls) = tls else {
+        // Proxies commonly allow `CONNECT` only for TLS, and forward a plain request by its absolute URL.
+        if proxy.is_some() {
+            target.path = format!("http://{}{}", target.host, target.path);
+            target.headers.extend(proxy_login.map(|login| (PROXY_AUTHORIZATION, login)));
+        }
+        return Ok((doing.step(asking, http::send_request(target, stream, false)).await?, attempt));
+    };
+    if let Some(proxy) = proxy {
+        stream = doing.step(connecting, open_tunnel(stream, proxy, proxy_login, &at)).await?;
+    }
+    let secured = doing.step(format!("TLS with {at}"), tls.handshake(stream)).await?;
+    Ok((doing.step(asking, http::send_request(target, secured, true)).await?, attempt))
+}
+
+/// Asks the proxy at the other end of `stream` for a connection to `destination`, which is `host:port`.
+async fn open_tunnel(
+    stream: TcpStream,
+    proxy: Uri,
+    login: Option<HeaderValue>,
+    destination: &str,
+) -> Result<TcpStream, ProbeError> {
+    let mut stream = Some(TokioIo::new(stream));
+    let connected =
+        move |_: Uri| ready(stream.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)));
+    let mut tunnel = Tunnel::new(proxy, service_fn(connected));
+    if let Some(login) = login {
+        tunnel = tunnel.with_auth(login);
+    }
+    let opened = tunnel.oneshot(parse_uri(&format!("https://{destination}"))?).await;
+    opened.map(TokioIo::into_inner).map_err(|error| http::classify(&error))
 }
 
 fn parse_uri(text: &str) -> Result<Uri, ProbeError> {

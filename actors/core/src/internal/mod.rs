@@ -5,6 +5,7 @@ pub mod added_commands;
 pub mod added_keys;
 pub mod added_state;
 pub mod alerting;
+pub mod delivery;
 pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;

@@ -22,8 +22,9 @@ use crate::{
 };
 
 const PASSWORD: &str = "hunter2-horse";
+const TOKEN: &str = "ya29.a0FreshAccessToken";
 
-/// Serves one connection. Like Microsoft 365, it offers only `AUTH LOGIN`.
+/// Serves one connection. Like Microsoft 365, it offers `AUTH LOGIN` and `AUTH XOAUTH2`.
 struct MailServer {
     at: SocketAddr,
     received: Arc<Mutex<String>>,
@@ -53,6 +54,13 @@ impl MailServer {
     }
 
     async fn send(&self, more: &[(&'static str, Value)]) -> Result<Receipt, String> {
+        self.send_for(more).await
+    }
+
+    async fn send_for<T: serde::de::DeserializeOwned>(
+        &self,
+        more: &[(&'static str, Value)],
+    ) -> Result<T, String> {
         let usual = [
             ("from", text("tasuki@example.com")),
             ("to", text("mei@example.com full@example.com gone@example.com")),
@@ -90,6 +98,9 @@ async fn talk(
     let stream: Box<dyn Stream> =
         if tls == Tls::Implicit { Box::new(acceptor.accept(stream).await?) } else { Box::new(stream) };
     let mut stream = BufReader::new(stream);
+    let xoauth2 =
+        format!("AUTH XOAUTH2 {}", STANDARD.encode(format!("user=tasuki\x01auth=Bearer {TOKEN}\x01\x01")));
+    let mut refused_token = String::new();
     let (mut answer, mut in_data) = ("220 mail.example".to_owned(), false);
     loop {
         if !answer.is_empty() {
@@ -108,11 +119,19 @@ async fn talk(
         let repeated = format!("535 5.7.3 {} is wrong", line.trim_end());
         let next = match line.trim_end() {
             "." if received.lock().unwrap().contains("lottery") => "554 5.7.1 content rejected",
+            "." if received.lock().unwrap().contains("one too many") => "550 5.4.5 daily limit exceeded",
             "." => "250 2.0.0 Ok: queued as 4F2A",
             _ if in_data => "",
             line if answer == "334 UGFzc3dvcmQ6" && line == STANDARD.encode(PASSWORD) => "235 2.7.0 Ok",
             _ if answer == "334 UGFzc3dvcmQ6" => repeated.as_str(),
             _ if answer == "334 VXNlcm5hbWU6" => "334 UGFzc3dvcmQ6",
+            line if line == xoauth2 => "235 2.7.0 Accepted",
+            line if line.starts_with("AUTH XOAUTH2 ") => {
+                refused_token = format!("535 5.7.8 {} has expired", &line[..line.len() - 6]);
+                "334 e30="
+            }
+            "" if answer == "334 e30=" => refused_token.as_str(),
+            "MAIL FROM:<stranger@example.com>" => "530 5.7.0 Authentication required",
             "AUTH LOGIN" => "334 VXNlcm5hbWU6",
             line if line.starts_with("AUTH") => "504 5.7.4 Unrecognized authentication type",
             line if line.starts_with("EHLO") => "250-mail.example\r\n250-STARTTLS\r\n250 AUTH LOGIN XOAUTH2",
@@ -120,6 +139,7 @@ async fn talk(
             "STARTTLS" => "454 not now",
             "RCPT TO:<full@example.com>" => "450 4.2.0 try again later",
             "RCPT TO:<gone@example.com>" => "550 5.1.1 no such user",
+            line if line.matches('@').count() > 1 || !line.is_ascii() => "501 5.1.3 bad syntax",
             "DATA" => "354 go on",
             _ => "250 Ok",
         };
@@ -172,6 +192,47 @@ async fn deferred_and_refused_recipients_are_named() {
 async fn a_mail_that_is_refused_for_good_is_no_error_to_retry() {
     let receipt = MailServer::start(Tls::Refused).await.send(&[("text", text("lottery"))]).await.unwrap();
     assert!(matches!(&receipt.refused[..], [why] if why.contains("554")), "{receipt:?}");
+}
+
+#[tokio::test]
+async fn a_refusal_that_may_not_be_about_the_mail_does_not_give_it_up() {
+    let stranger = [("from", text("stranger@example.com"))];
+    let why = MailServer::start(Tls::Refused).await.send(&stranger).await.unwrap_err();
+    assert!(why.contains("to MAIL") && why.contains("530"), "{why}");
+    let over_quota = [("text", text("one too many"))];
+    let rejection: Rejection = MailServer::start(Tls::Refused).await.send_for(&over_quota).await.unwrap();
+    assert!(rejection.answer.contains("5.4.5"), "{rejection:?}");
+}
+
+#[tokio::test]
+async fn a_malformed_recipient_does_not_keep_the_mail_from_the_others() {
+    for bad in ["a@b@example.com", "zoë@exämple.com", "a(b@[example", "a@[10.0.0.1]", "a\\:@-"] {
+        for to in [format!("{bad} mei@example.com"), format!("mei@example.com {bad}")] {
+            let server = MailServer::start(Tls::Refused).await;
+            let receipt = server.send(&[("to", text(&to)), ("recipients", text(&to))]).await.unwrap();
+            assert!(receipt.response.contains("queued"), "{to}: {receipt:?}");
+            assert!(server.received().contains("RCPT TO:<mei@example.com>\r\n"), "{to}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_access_token_logs_in_with_xoauth2_and_is_never_reported() {
+    let bearer = format!("Bearer {TOKEN}");
+    for tls in [Tls::Starttls, Tls::Implicit] {
+        let server = MailServer::start(tls).await;
+        assert_eq!(server.log_in(tls == Tls::Starttls, &bearer).await.unwrap().problems(), None);
+        assert!(server.received().contains("AUTH XOAUTH2 ") && !server.received().contains("AUTH LOGIN"));
+    }
+    let server = MailServer::start(Tls::Starttls).await;
+    let why = server.log_in(true, "Bearer ya29.a0StaleAccessToken").await.unwrap_err();
+    assert!(why.contains("5.7.8 AUTH XOAUTH2 *** has expired"), "{why}");
+
+    let server = MailServer::start(Tls::Starttls).await;
+    let why = server.send(&[("user", text("tasuki")), ("password", text(&bearer))]).await.unwrap_err();
+    assert!(why.contains("sent unencrypted"), "{why}");
+    let why = server.log_in(true, "Bearer ").await.unwrap_err();
+    assert!(why.contains("has no access token") && server.received().is_empty(), "{why}");
 }
 
 #[tokio::test]

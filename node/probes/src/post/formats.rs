@@ -5,7 +5,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tasuki_core::{
     alerts::notification::{Notification, NotificationStatus as Status},
-    config::HttpFormat,
+    config::{HttpFormat, TypedConfig},
+    internal::delivery::labels::Labels,
     registry::alerts::Severity,
     time::WallTime,
 };
@@ -33,11 +34,11 @@ impl Payload {
     }
 }
 
-/// The requests that deliver a notification, which is given as JSON.
+/// The requests that deliver a notification, which is given as JSON. `given` has the values that only one format needs.
 pub(super) fn payloads(
     format: HttpFormat,
     json: &str,
-    routing_key: &str,
+    given: &TypedConfig,
 ) -> serde_json::Result<Vec<Payload>> {
     let read = || serde_json::from_str::<Notification>(json);
     let bodies = match format {
@@ -45,8 +46,11 @@ pub(super) fn payloads(
         HttpFormat::Ntfy => return Ok(vec![ntfy(&read()?)]),
         HttpFormat::Slack => vec![slack(&read()?)],
         HttpFormat::Teams => vec![teams(&read()?)],
-        HttpFormat::Pagerduty => pagerduty(&read()?, routing_key),
-        HttpFormat::Alertmanager => vec![alertmanager(&read()?)],
+        HttpFormat::Pagerduty => pagerduty(&read()?, given.text("routing_key").trim()),
+        HttpFormat::Alertmanager => {
+            let labels = serde_json::from_str(given.text("labels")).unwrap_or_default();
+            vec![alertmanager(&read()?, &labels)]
+        }
     };
     Ok(bodies.iter().map(|body| Payload::json(body.to_string())).collect())
 }
@@ -132,7 +136,7 @@ fn pagerduty(notification: &Notification, routing_key: &str) -> Vec<Value> {
 }
 
 /// API v2. The labels identify an alert, so a change of severity ends one alert and starts another.
-fn alertmanager(notification: &Notification) -> Value {
+fn alertmanager(notification: &Notification, labels: &Labels) -> Value {
     let now = notification.at;
     let alert = |severity: Severity, ends: WallTime| {
         let mut alert = json!({
@@ -146,6 +150,9 @@ fn alertmanager(notification: &Notification) -> Value {
             "startsAt": notification.since.min(now).min(ends).to_string(),
             "endsAt": ends.to_string(),
         });
+        for (name, value) in labels {
+            alert["labels"][name] = json!(value);
+        }
         if let Some(link) = &notification.link {
             alert["generatorURL"] = json!(link);
         }

@@ -269,6 +269,13 @@ async fn alertmanager_gets_alerts_that_end_only_with_their_resolution() {
     let body = service.send("alertmanager", &worse).await[0].json();
     assert_eq!((&body[0]["labels"]["severity"], &body[0]["endsAt"]), (&json!("warning"), &got[1]["endsAt"]));
     assert_eq!((&body[1]["labels"]["severity"], &body[1]["endsAt"]), (&json!("critical"), &got[0]["endsAt"]));
+
+    let (worse, labels) = (serde_json::to_string(&worse).unwrap(), r#"{"group": "web", "key": "k"}"#);
+    service.ask(&[("format", "alertmanager"), ("body", &worse), ("labels", labels)]).await.unwrap();
+    let body = service.take()[0].json();
+    for labels in [&body[0]["labels"], &body[1]["labels"]] {
+        assert_eq!([&labels["group"], &labels["key"], &labels["cluster"]], ["web", "k", "example"]);
+    }
 }
 
 #[tokio::test]
@@ -354,8 +361,10 @@ async fn a_refused_message_is_not_retried_and_a_postponed_one_has_its_time() {
     let [moved, broken, busy] =
         ["moved", "broken", "busy"].map(|path| format!("http://{}/{path}", service.at));
     let to = |url| [message[0], message[1], ("url", url)];
-    assert_eq!(service.ask(&to(&moved)).await.unwrap().refused, ["404 Not Found"]);
-    assert_eq!(service.ask(&to(&broken)).await, Err("500 Internal Server Error".to_owned()));
+    for (url, answer) in [(&moved, "404 Not Found"), (&broken, "500 Internal Server Error")] {
+        assert_eq!(service.ask_for(&to(url)).await, Ok(Rejection { answer: answer.to_owned() }));
+    }
+    assert_eq!(service.ask(&[("url", &moved)]).await, Err("404 Not Found".to_owned()), "a ping");
     let postponed: DeliveryFailure = service.ask_for(&to(&busy)).await.unwrap();
     assert_eq!(postponed.retry_after.as_secs(), 120);
 }

@@ -6,12 +6,16 @@ use tasuki_core::{
     alerts::{
         notification::{Notification, NotificationStatus},
         outbox::{DeferredMail, Outbox, QuorumStep},
-        requests::{DeliveryFailure as Failure, Receipt},
-        schedule::Schedule,
+        requests::{DeliveryFailure, Receipt},
+        schedule::{Due, Schedule},
     },
-    config::{MailNotice, NotifyChannel, PingNotice, Receiver},
+    config::{HttpFormat, MailNotice, NotifyChannel, PingNotice, Receiver, Value},
+    internal::delivery::{
+        labels,
+        rejection::{Rejection, backlog},
+    },
     monitor::{ProbeOutput, ProbeRequest},
-    registry::{Author, Command, State},
+    registry::{Author, Command, State, alerts::AlertCommand},
     secrets::SecretValues,
 };
 use tokio::{sync::watch, task::JoinSet};
@@ -56,6 +60,27 @@ pub(super) enum Job {
     Ping(PingNotice),
 }
 
+/// Why a message is still undelivered.
+enum Failure {
+    /// The receiver cannot take any message now.
+    Unavailable(DeliveryFailure),
+    /// It has answered with an error, and might accept another message.
+    Rejected(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self::Unavailable(why.into())
+    }
+}
+
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        let (Failure::Unavailable(DeliveryFailure { why, .. }) | Failure::Rejected(why)) = failure;
+        why
+    }
+}
+
 /// An error makes the lane retry.
 pub(super) async fn perform(
     context: &Arc<Context>,
@@ -74,31 +99,43 @@ pub(super) async fn perform(
             let Some(registry) = confirmed(sender).await.as_deref().map(redacted) else {
                 return unconfirmed();
             };
-            let schedule = Schedule::of(&registry, context.me(), &name, context.ports.clock.wall());
+            let now = context.ports.clock.wall();
+            let schedule = Schedule::of(&registry, context.me(), &name, now);
             let Some((Some(due), receiver)) = schedule.map(|schedule| (schedule.due(), schedule.receiver))
             else {
                 return Ok(());
             };
+            let mut overtaking = Vec::new();
             if let Some(notification) = &due.notification {
-                deliver(context, outbox, lane, &receiver, notification).await?;
+                let later = async { backlog((&registry, context.me(), now), &name, Some(&due.command)) };
+                overtaking =
+                    deliver_or_overtake(context, outbox, lane, &receiver, notification, later).await?;
             }
-            record(context, sender, Command::Alerts { command: due.command }).await
+            overtaking.insert(0, due.command);
+            record(context, sender, overtaking).await
         }
         Job::Quorum { receiver, step } => {
-            let (notification, announcement) = *step;
+            let ((notification, announcement), mut overtaking) = (*step, Vec::new());
             if let Some(notification) = &notification {
                 // A server may lack a lease in a cluster that has a quorum, whose leader then reports it.
                 if notification.status != NotificationStatus::Resolved && read(context).await.is_ok() {
                     tokio::time::sleep(context.timing().lease).await;
                     return Ok(());
                 }
-                deliver(context, outbox, lane, &receiver, notification).await?;
+                let later = async {
+                    let Some(registry) = confirmed(Sender::Leader).await.as_deref().map(redacted) else {
+                        return Vec::new();
+                    };
+                    backlog((&registry, context.me(), context.ports.clock.wall()), &name, None)
+                };
+                overtaking =
+                    deliver_or_overtake(context, outbox, lane, &receiver, notification, later).await?;
             }
             outbox.send_modify(|outbox| outbox.record(&name, announcement));
-            Ok(())
+            record(context, Sender::Leader, overtaking).await
         }
         Job::RefreshOwn(receiver, notification) => {
-            deliver(context, outbox, lane, &receiver, &notification).await
+            deliver(context, outbox, lane, &receiver, &notification).await.map(drop).map_err(String::from)
         }
         Job::Refresh(sender) => {
             let Some(registry) = confirmed(sender).await.as_deref().map(redacted) else {
@@ -108,14 +145,19 @@ pub(super) async fn perform(
             else {
                 return Ok(());
             };
+            let mut result = Ok(());
             for notification in schedule.active() {
-                deliver(context, outbox, lane, &schedule.receiver, &notification).await?;
+                match deliver(context, outbox, lane, &schedule.receiver, &notification).await {
+                    Ok(_) => {}
+                    Err(Failure::Rejected(why)) => result = Err(why),
+                    Err(failure) => return Err(failure.into()),
+                }
             }
-            Ok(())
+            result
         }
         Job::Deferred { mail, deferred } => {
             let request = mail.request(&deferred.notification, std::slice::from_ref(&deferred.to));
-            let receipt = run(context, &request).await.map_err(|failure| failure.why)?;
+            let receipt = run(context, &request).await?;
             if !receipt.deferred.is_empty() {
                 return Err(receipt.problems().unwrap_or_default());
             }
@@ -130,7 +172,7 @@ pub(super) async fn perform(
             run(context, &ping.request())
                 .await
                 .map(|receipt| report(context, lane, &receipt))
-                .map_err(|failure| failure.why)
+                .map_err(String::from)
         }
     }
 }
@@ -139,24 +181,64 @@ fn redacted(registry: &State) -> State {
     SecretValues::configured(registry).sparing_names(registry).redact(registry)
 }
 
-/// Succeeds if the notification needs no retry, except for the recipients that it puts in the outbox.
+/// Delivers a notification. If the receiver has been rejecting it for long enough to raise an alert, the `later` ones
+/// are offered too. Once it accepts one of them, those before it get a last attempt. Returns the commands that record
+/// the later ones that are done with.
+async fn deliver_or_overtake(
+    context: &Context,
+    outbox: &watch::Sender<Outbox>,
+    lane: &Lane,
+    receiver: &Receiver,
+    notification: &Notification,
+    later: impl Future<Output = Vec<Due>>,
+) -> Result<Vec<AlertCommand>, Failure> {
+    let rejected = match deliver(context, outbox, lane, receiver, notification).await {
+        Err(rejected @ Failure::Rejected(_)) if has_alert(context, lane) => rejected,
+        result => return result.map(|_| Vec::new()),
+    };
+    let (later, mut passed) = (later.await, vec![notification]);
+    for (index, due) in later.iter().enumerate() {
+        let Some(next) = &due.notification else { continue };
+        match deliver(context, outbox, lane, receiver, next).await {
+            Ok(receipt) if !receipt.response.is_empty() => {}
+            Ok(_) | Err(Failure::Rejected(_)) => {
+                passed.push(next);
+                continue;
+            }
+            Err(failure) => return Err(failure),
+        }
+        // An earlier message about the same matter would undo the accepted one.
+        passed.retain(|earlier| earlier.key != next.key);
+        for earlier in passed {
+            match deliver(context, outbox, lane, receiver, earlier).await {
+                Ok(_) => {}
+                Err(Failure::Rejected(why)) => report_failure(context, lane, &why),
+                Err(failure) => return Err(failure),
+            }
+        }
+        return Ok(later[..=index].iter().map(|due| due.command.clone()).collect());
+    }
+    Err(rejected)
+}
+
+/// Succeeds if the notification needs no retry, except for the recipients that it puts in the outbox. The receipt has a
+/// `response` only if the receiver has accepted it.
 async fn deliver(
     context: &Context,
     outbox: &watch::Sender<Outbox>,
     lane: &Lane,
     receiver: &Receiver,
     notification: &Notification,
-) -> Result<(), String> {
-    let receipt = match send(context, receiver, notification).await {
-        Ok(receipt) => receipt,
-        Err(Failure { why, retry_after }) => {
-            // The lane stays busy meanwhile.
-            tokio::time::sleep(retry_after.min(MAX_POSTPONEMENT)).await;
-            return Err(why);
-        }
-    };
-    if receipt.nobody_accepted && !receipt.deferred.is_empty() {
-        return Err(receipt.problems().unwrap_or_default());
+) -> Result<Receipt, Failure> {
+    let sent = send(context, receiver, notification).await;
+    if let Err(Failure::Unavailable(DeliveryFailure { retry_after, .. })) = &sent {
+        // The lane stays busy meanwhile.
+        tokio::time::sleep(MAX_POSTPONEMENT.min(*retry_after)).await;
+    }
+    let receipt = sent?;
+    // Every later mail has the same recipients, so a retry holds up none that could be delivered.
+    if receipt.nobody_accepted {
+        return Err(receipt.problems().unwrap_or_default().into());
     }
     outbox.send_if_modified(|outbox| outbox.supersede(&lane.name(), notification));
     for to in receipt.deferred.keys() {
@@ -169,20 +251,23 @@ async fn deliver(
     if receipt.refused.is_empty() || !is_own_recovery {
         report(context, lane, &receipt);
     }
-    Ok(())
+    Ok(receipt)
 }
 
 /// Raises the lane's alert for a refusal, and resolves it otherwise.
 fn report(context: &Context, lane: &Lane, receipt: &Receipt) {
     let name = lane.name();
-    let object = format!("notify/{name}");
     if !receipt.refused.is_empty() {
         report_failure(context, lane, &receipt.refused.join("; "));
-    } else if context.state().alerts.lasting.iter().any(|one| one.object == object)
-        || context.alerts.borrow().iter().any(|one| one.object == object)
-    {
-        context.tell("told-again", object, format!("notification by {name} works again"));
+    } else if has_alert(context, lane) {
+        context.tell("told-again", format!("notify/{name}"), format!("notification by {name} works again"));
     }
+}
+
+fn has_alert(context: &Context, lane: &Lane) -> bool {
+    let object = format!("notify/{}", lane.name());
+    context.state().alerts.lasting.iter().any(|one| one.object == object)
+        || context.alerts.borrow().iter().any(|one| one.object == object)
 }
 
 pub(super) fn report_failure(context: &Context, lane: &Lane, why: &str) {
@@ -190,17 +275,20 @@ pub(super) fn report_failure(context: &Context, lane: &Lane, why: &str) {
     context.tell("not-told", format!("notify/{name}"), format!("notification by {name} failed: {why}"));
 }
 
-async fn record(context: &Arc<Context>, sender: Sender, command: Command) -> Result<(), String> {
-    let mut recorded = Ok(());
-    for _ in 0..RECORD_ATTEMPTS {
-        let me = context.me().clone();
-        let author = if sender == Sender::Leader { Author::Leader(me) } else { Author::Server(me) };
-        recorded = propose(context, author, command.clone(), None, Vec::new()).await.map(drop);
-        if recorded.is_ok() {
-            break;
+async fn record(context: &Arc<Context>, sender: Sender, commands: Vec<AlertCommand>) -> Result<(), String> {
+    for command in commands {
+        let (command, mut recorded) = (Command::Alerts { command }, Ok(()));
+        for _ in 0..RECORD_ATTEMPTS {
+            let me = context.me().clone();
+            let author = if sender == Sender::Leader { Author::Leader(me) } else { Author::Server(me) };
+            recorded = propose(context, author, command.clone(), None, Vec::new()).await.map(drop);
+            if recorded.is_ok() {
+                break;
+            }
         }
+        recorded.map_err(|error| error.to_string())?;
     }
-    recorded.map_err(|error| error.to_string())
+    Ok(())
 }
 
 async fn send(
@@ -210,14 +298,19 @@ async fn send(
 ) -> Result<Receipt, Failure> {
     let json = serde_json::to_string(notification).map_err(|error| error.to_string())?;
     let mut receipt = Receipt::default();
-    for request in receiver.requests(notification, &json) {
+    for mut request in receiver.requests(notification, &json) {
+        if receiver.format() == Some(HttpFormat::Alertmanager) {
+            let labels = labels::of_notification(notification, context.state().level());
+            let labels = serde_json::to_string(&labels).map_err(|error| error.to_string())?;
+            request.what.values.insert("labels".to_owned(), Value::String(labels));
+        }
         if request.program.is_none() {
             return run(context, &request).await;
         }
         match run(context, &request).await {
             Ok(one) => receipt.response = one.response,
             // A program that failed may still have done its work, so it is not run again.
-            Err(failure) => receipt.refused.push(failure.why),
+            Err(failure) => receipt.refused.push(failure.into()),
         }
     }
     Ok(receipt)
@@ -231,10 +324,15 @@ async fn run(context: &Context, request: &ProbeRequest) -> Result<Receipt, Failu
             Err(format!("{} exited with code {code}: {first_line}", program.command.join(" ")).into())
         }
         Some(_) => Ok(Receipt { response: first_line, ..Receipt::default() }),
-        None => match serde_json::from_str(&first_line) {
-            Ok(failure) => Err(failure),
-            Err(_) => Ok(serde_json::from_str(&first_line).unwrap_or_default()),
-        },
+        None => {
+            if let Ok(failure) = serde_json::from_str(&first_line) {
+                Err(Failure::Unavailable(failure))
+            } else if let Ok(Rejection { answer }) = serde_json::from_str(&first_line) {
+                Err(Failure::Rejected(answer))
+            } else {
+                Ok(serde_json::from_str(&first_line).unwrap_or_default())
+            }
+        }
     }
 }
 
@@ -258,7 +356,7 @@ pub async fn test_receivers(context: &Arc<Context>) -> Vec<(String, Result<Strin
 }
 
 fn verdict(sent: Result<Receipt, Failure>) -> Result<String, String> {
-    let receipt = sent.map_err(|failure| failure.why)?;
+    let receipt = sent?;
     receipt.problems().map_or(Ok(receipt.response), Err)
 }
 

@@ -13,6 +13,7 @@ use tasuki_core::{
     },
     ids::Incarnation,
     incidents::local::{LeaseLog, LeaseState},
+    internal::delivery::rejection::Rejection,
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     reason::Reason,
     registry::{
@@ -45,6 +46,10 @@ struct Seen {
     outage: usize,
     /// The recipient `full` is deferred.
     is_full: bool,
+    /// A request whose body has this text gets a 404.
+    rejects: Option<&'static str>,
+    /// The mail server refuses every recipient.
+    denies_relaying: bool,
 }
 
 #[async_trait]
@@ -66,6 +71,12 @@ impl Prober for Servers {
                     first_line: serde_json::to_string(&failure).expect("JSON"),
                 });
             }
+            if seen.rejects.is_some_and(|text| what.text("body").contains(text)) {
+                let first_line =
+                    serde_json::to_string(&Rejection { answer: "404".to_owned() }).expect("JSON");
+                return Ok(ProbeOutput { code: 0, first_line });
+            }
+            receipt.response = "200".to_owned();
             seen.requests.push((what.text("url").to_owned(), serde_json::from_str(what.text("body")).ok()));
         } else if seen.outage > 0 {
             seen.outage -= 1;
@@ -73,6 +84,10 @@ impl Prober for Servers {
         }
         for to in what.names("recipients") {
             match to {
+                _ if seen.denies_relaying => {
+                    receipt.refused.push(format!("{to} was refused: 554"));
+                    receipt.nobody_accepted = true;
+                }
                 "full" if seen.is_full => drop(receipt.deferred.insert(to.to_owned(), "450".to_owned())),
                 "gone" => receipt.refused.push("gone was refused: 550".to_owned()),
                 _ => seen.mails.push(format!("{to}: {}", what.text("subject"))),
@@ -232,6 +247,57 @@ async fn a_retry_waits_as_long_as_the_receiver_asks() {
     assert_eq!((servers.statuses("refused"), servers.statuses("busy")), (vec![None], vec![]));
     sleep(Duration::from_secs(60)).await;
     assert_eq!(servers.statuses("busy").first(), Some(&Some(NotificationStatus::Open)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mail_whose_every_recipient_is_refused_is_retried() {
+    let servers = Arc::new(Servers::default());
+    servers.seen().denies_relaying = true;
+    let context = cluster(Notify { mail: mail(&["ops"]), ..Notify::default() }, &servers).await;
+    mock::start(NoticeActor, context.clone()).await;
+    mock::lead(&context, &["kiki"]);
+    raise(&context, "one").await;
+    sleep(GATHER * 3).await;
+    servers.seen().denies_relaying = false;
+    sleep(GATHER * 10).await;
+    assert_eq!(servers.seen().mails, ["ops: [mock] one"]);
+}
+
+/// What a pager gets of three alerts, if it rejects every request with `text` for an hour, and then none.
+async fn accepted_after_rejecting(text: &'static str) -> [Vec<String>; 2] {
+    let servers = Arc::new(Servers::default());
+    servers.seen().rejects = Some(text);
+    let context = cluster(receivers(&[("pager", HttpFormat::Pagerduty)]), &servers).await;
+    mock::start(NoticeActor, context.clone()).await;
+    mock::lead(&context, &["kiki"]);
+    for text in ["odd one", "odd two", "plain"] {
+        raise(&context, text).await;
+    }
+    sleep(GATHER * 5).await;
+    assert_eq!(servers.statuses("pager"), [], "no message overtakes before the failure is reported");
+    let now = context.ports.clock.wall();
+    let (alert, _) = of_event(now, context.me(), "not-told", "notify/pager", "failed").expect("an alert");
+    mock::tell(&context, Command::Alerts { command: AlertCommand::Note { alert } })
+        .await
+        .expect("it is noted");
+    let mut accepted = [Vec::new(), Vec::new()];
+    for texts in &mut accepted {
+        sleep(Duration::from_secs(3600)).await;
+        let mut seen = servers.seen();
+        texts.extend(seen.requests.drain(..).filter_map(|(_, one)| Some(one?.text)));
+        seen.rejects = None;
+    }
+    accepted
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_that_rejects_everything_for_an_hour_loses_nothing() {
+    assert_eq!(accepted_after_rejecting("").await, [vec![], vec!["odd one", "odd two", "plain", "failed"]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_are_always_rejected_do_not_block_later_ones() {
+    assert_eq!(accepted_after_rejecting("odd ").await, [vec!["plain", "failed"], vec![]]);
 }
 
 #[tokio::test(start_paused = true)]

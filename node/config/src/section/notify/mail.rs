@@ -29,7 +29,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<MailNotice>>> = LazyLock::new(|| vec![
     key!(MailNotice.from, SENDER, "The sender's address.").required("from = \"tasuki@example.com\""),
     key!(MailNotice.to, RECIPIENTS, "The recipients, one address or a list.").required("to = \"operators@example.com\""),
     key!(MailNotice.user, TEXT, "The login name.").default("no login"),
-    key!(MailNotice.password_file, FILE, "A file on every server with the password of `user` on its first line."),
+    key!(MailNotice.password_file, FILE, "A file on every server with the password of `user` on its first line, or `Bearer` and an access token for XOAUTH2."),
 ]);
 
 const HOST: Codec<String> = Codec {
