@@ -23,6 +23,7 @@ use crate::{
         Incident,
         local::{Gap, LeaseLog, LeaseState},
     },
+    internal::delivery::labels,
     leaving::tests::Story,
     membership::view::View,
     reason::Reason,
@@ -426,6 +427,63 @@ fn alertmanager_gets_the_end_of_the_alert_that_a_server_without_quorum_sent() {
     history.regain_quorum(since);
     let last = history.pass(60).pop().unwrap();
     assert_eq!((last.status, last.key), (Status::Resolved, key));
+}
+
+/// The labels that Alertmanager gets with each message, except `key`.
+fn subjects(history: &History, got: &[Notification]) -> Vec<String> {
+    let of_one = |one: &Notification| {
+        let mut labels = labels::of_notification(one, history.state.level());
+        assert!(labels.remove("key").is_some_and(|key| key.starts_with("tasuki/") && !key.contains('{')));
+        labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+    };
+    got.iter().map(of_one).collect()
+}
+
+#[test]
+fn an_incident_keeps_the_labels_of_its_first_message() {
+    for (level, expected) in
+        [(Level::REHEARSALS, "group=web kind=server-lost server=kiki"), (Level::COMMITTED_INCIDENTS, "")]
+    {
+        let mut history = History::at(level, named(HttpFormat::Alertmanager));
+        let since = history.now;
+        history.lose("kiki");
+        let mut got = history.pass(15);
+        if level < Level::REHEARSALS {
+            history.lead(Command::RaiseLevel { level: Level::REHEARSALS }, None);
+        }
+        history.lose("lala");
+        let gap = Gap { since, until: history.now, restarted: false };
+        history.by("momo", Command::ReportGap { server: "momo".into(), gap });
+        let incident = history.state.incidents.get(1).unwrap();
+        assert_eq!((incident.cause.word(), incident.servers.len()), ("quorum-lost", 3));
+        got.extend(Schedule::of(&history.state, &"lala".into(), "pager", history.now).unwrap().active());
+        got.extend(history.pass(5 * 3600));
+        got.retain(|one| one.incident == Some(1));
+        assert_eq!(subjects(&history, &got), [expected; 3]);
+    }
+}
+
+#[test]
+fn a_lost_quorum_and_a_condition_end_with_the_labels_that_they_began_with() {
+    let mut history = History::at(Level::REHEARSALS, named(HttpFormat::Alertmanager));
+    let since = history.lose_quorum();
+    let mut got = history.pass(60);
+    history.regain_quorum(since);
+    got.extend(history.pass(60));
+    assert_eq!(subjects(&history, &got), ["kind=quorum-lost server=kiki"; 2]);
+
+    history.note("backup-failed", "full");
+    history.note("backup-made", "fine");
+    for (server, event) in [("kiki", "tie-break-trouble"), ("lala", "tie-break-fine")] {
+        let (alert, _) = of_event(history.now, &server.into(), event, "group/web", "text").unwrap();
+        history.by(server, Command::Alerts { command: AlertCommand::Note { alert } });
+    }
+    let got = history.pass(60);
+    let (own, leaders) = (
+        "kind=backup-failed object=registry server=kiki",
+        "group=web kind=tie-break-trouble object=group/web",
+    );
+    assert_eq!(subjects(&history, &got), [own, own, leaders, leaders]);
 }
 
 #[test]

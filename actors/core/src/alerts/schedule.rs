@@ -19,6 +19,7 @@ use crate::{
     config::{HttpFormat, NotifyChannel, Receiver},
     ids::ServerName,
     incidents::{Cause, Incident},
+    internal::delivery::labels,
     registry::{
         Level, State,
         alerts::{Alert, AlertCommand},
@@ -307,7 +308,10 @@ impl<'a> Schedule<'a> {
             incident.servers.iter().filter_map(|(server, it)| Some((it.lost.is_some(), server, it.gap?)));
         match gaps.min().filter(|_| incident.cause == Cause::QuorumLost) {
             Some((_, server, since)) => format!("tasuki/{cluster}/{QUORUM_LOST}/{server}/{}", since.0),
-            None => format!("tasuki/{cluster}/incident/{}/{}", incident.id, incident.opened.0),
+            None => {
+                let key = format!("tasuki/{cluster}/incident/{}/{}", incident.id, incident.opened.0);
+                labels::append_to_key(key, incident, &self.receiver, self.state.level())
+            }
         }
     }
 }
