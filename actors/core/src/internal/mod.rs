@@ -6,6 +6,7 @@ pub mod added_keys;
 pub mod added_state;
 pub mod alerting;
 pub mod delivery;
+pub mod call_context;
 pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;

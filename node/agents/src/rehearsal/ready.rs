@@ -9,16 +9,13 @@ use std::{
 use futures::FutureExt as _;
 use tasuki_core::{
     config::{ENVIRONMENT_FILE, ResourceKind},
-    group::environment::{CallContext, variables},
-    ids::Epoch,
+    group::environment::variables,
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
+        call_context::plain_start,
         rehearsal::Part,
     },
-    registry::{
-        State,
-        state::{AfterStop, StartEvent},
-    },
+    registry::State,
     types::POSTGRESQL,
 };
 use tasuki_system::{
@@ -60,21 +57,8 @@ pub(super) fn job<'a>(
 }
 
 fn environment(candidate: &Candidate<'_>, mounts: &[PathBuf]) -> BTreeMap<String, String> {
-    let mut environment = variables(&CallContext {
-        group: candidate.group,
-        config: candidate.config,
-        resource: candidate.name,
-        server: candidate.server,
-        epoch: Epoch(0),
-        event: StartEvent::Start,
-        previous: None,
-        stopping: None,
-        restarting: false,
-        with_group: false,
-        after: AfterStop::Nothing,
-        returned: false,
-        addresses: Vec::new(),
-    });
+    let mut environment =
+        variables(&plain_start(candidate.group, candidate.config, candidate.name, candidate.server));
     environment.retain(|name, _| !START_VARIABLES.contains(&name.as_str()));
     if let ResourceKind::Exec(exec) = &candidate.kind {
         exec.tell(&mut environment);

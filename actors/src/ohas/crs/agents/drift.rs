@@ -12,12 +12,9 @@ use tasuki_core::{
         foreign_mounts::scanned_disk,
     },
     ids::{Epoch, GroupName, ResourceName},
+    internal::call_context::plain_start,
     placement::dependency::addresses_of,
-    registry::{
-        State,
-        drift::Drift,
-        state::{AfterStop, StartEvent},
-    },
+    registry::{State, drift::Drift},
 };
 use tokio::{
     sync::{OnceCell, watch},
@@ -122,19 +119,9 @@ pub(crate) fn stray_request(
     let (config, epoch) = (&entry.config.as_ref()?.value, entry.ownership.value.epoch);
     let kind = config.resources.get(resource)?.kind.on(server);
     let environment = variables(&CallContext {
-        group: registry.original_name(group),
-        config,
-        resource,
-        server,
         epoch,
-        event: StartEvent::Start,
-        previous: None,
-        stopping: None,
-        restarting: false,
-        with_group: false,
-        after: AfterStop::Nothing,
-        returned: false,
         addresses: addresses_of(registry, group, server),
+        ..plain_start(registry.original_name(group), config, resource, server)
     });
     Some(ResourceRequest {
         group: registry.original_name(group).clone(),

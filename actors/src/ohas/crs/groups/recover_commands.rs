@@ -14,12 +14,10 @@ use tasuki_core::{
         returned::{RecoverStatus, recovering, turn},
     },
     ids::GroupName,
+    internal::call_context::plain_start,
     monitor::{ProbeRequest, Program},
     placement::dependency::addresses_of,
-    registry::{
-        State,
-        state::{AfterStop, StartEvent},
-    },
+    registry::State,
 };
 
 use crate::{context::Context, task};
@@ -61,19 +59,10 @@ fn recover_commands(context: &Context, registry: &State, group: &GroupName) -> V
     let ownership = &entry.ownership.value;
     let to_request = |(resource, exec, command): (_, &ExecConfig, &Vec<String>)| {
         let mut environment = variables(&CallContext {
-            group: registry.original_name(group),
-            config,
-            resource,
-            server: context.me(),
             epoch: ownership.epoch,
-            event: StartEvent::Start,
-            previous: None,
-            stopping: None,
-            restarting: false,
-            with_group: false,
-            after: AfterStop::Nothing,
             returned: true,
             addresses: addresses_of(registry, group, context.me()),
+            ..plain_start(registry.original_name(group), config, resource, context.me())
         });
         exec.tell(&mut environment);
         let program = Program {
