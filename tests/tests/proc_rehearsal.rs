@@ -70,3 +70,43 @@ fn a_missing_program_and_a_failed_start_are_reported_and_keep_planned_moves_away
     succeeded(&run(&["group", "move", GROUP, "--to", other])).unwrap();
     await_check("OK: ");
 }
+
+#[test]
+fn a_known_failure_outlasts_a_timeout_and_a_suspension() {
+    let mut trio = Trio::new().unwrap();
+    let script = "#!/bin/sh\ncd \"$(dirname \"$0\")\"\n[ ! -e hangs ] || exec sleep 60\n[ ! -e expired ]\n";
+    let ready = trio.file("ready", script).unwrap();
+    fs::set_permissions(&ready, fs::Permissions::from_mode(0o755)).unwrap();
+    let resource = |more: &str| {
+        format!(
+            "[[group.resource]]\nname = \"app\"\ntype = \"exec\"\nstart = \"/bin/true\"\nonly_configures = true\n\
+             stop = \"/bin/true\"\n{more}\n"
+        )
+    };
+    trio.found_all(&trio.subnet.config("ours", &resource(""))).unwrap();
+    let run = |args: &[&str]| trio.servers[0].tasuki(args).unwrap();
+    await_some("the feature level", || Ok(run(&["check", "--now"]).status.success().then_some(()))).unwrap();
+    let config = trio.subnet.config("ours", &resource(&format!("ready = \"{ready}\"")));
+    succeeded(&run(&["config", "push", &trio.file("ready.toml", &config).unwrap()])).unwrap();
+    let failures = || {
+        run(&["check", "--now"]);
+        let status: serde_json::Value = serde_json::from_slice(&run(&["--json", "status"]).stdout).unwrap();
+        status["rehearsals"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|finding| finding["failed"] == true)
+            .count()
+    };
+
+    let expired = trio.file("expired", "").unwrap();
+    assert_eq!(failures(), 3);
+    let hangs = trio.file("hangs", "").unwrap();
+    assert_eq!(failures(), 3);
+    succeeded(&run(&["cluster", "suspend"])).unwrap();
+    fs::remove_file(hangs).unwrap();
+    fs::remove_file(expired).unwrap();
+    assert_eq!(failures(), 3);
+    succeeded(&run(&["cluster", "resume"])).unwrap();
+    assert_eq!(failures(), 0);
+}

@@ -17,7 +17,7 @@ use tasuki_core::{
     config::{DependencyTarget, GroupConfig, ResourceKind, StartKind},
     group::order::GroupOrder,
     ids::{GroupName, ResourceName, ServerName},
-    internal::rehearsal::{Finding, Outcome, Part, Rehearsal, Subject},
+    internal::rehearsal::{Finding, Outcome, Part, Progress, Rehearsal, Subject},
     types::{HEALTH_PORT, NETWORK, Rank},
 };
 use tasuki_system::layout::Layout;
@@ -59,30 +59,38 @@ pub(crate) struct Objection {
     pub(crate) part: Part,
     pub(crate) outcome: Outcome,
     pub(crate) text: String,
+    progress: Progress,
 }
 
 impl Objection {
     pub(crate) fn failed(part: Part, text: impl Into<String>) -> Self {
-        Self { part, outcome: Outcome::Failed, text: text.into() }
+        Self { part, outcome: Outcome::Failed, text: text.into(), progress: Progress::Complete }
     }
 
+    /// For a check that has not run to its end. An earlier failure stands, and a warning follows if this lasts.
     pub(crate) fn unknown(part: Part, text: impl Into<String>) -> Self {
-        Self { part, outcome: Outcome::Unknown, text: text.into() }
+        Self { progress: Progress::Incomplete, ..Self::doubtful(part, text) }
+    }
+
+    /// For something that a check has found, and that a healthy server may have too.
+    pub(crate) fn doubtful(part: Part, text: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Unknown, ..Self::failed(part, text) }
     }
 
     /// For something that may be missing only because a dependency does not run here.
     pub(crate) fn unless_provided(self) -> Self {
+        self.unless("a resource that starts earlier provides it")
+    }
+
+    fn unless(self, excuse: &str) -> Self {
         match self.outcome {
-            Outcome::Failed => Self::unknown(
-                self.part,
-                format!("{}, unless a resource that starts earlier provides it", self.text),
-            ),
+            Outcome::Failed => Self::doubtful(self.part, format!("{}, unless {excuse}", self.text)),
             Outcome::Unknown => self,
         }
     }
 
     fn about(self, subject: Subject) -> Finding {
-        Finding { subject, part: self.part, outcome: self.outcome, text: self.text }
+        Finding { subject, part: self.part, outcome: self.outcome, text: self.text, progress: self.progress }
     }
 }
 

@@ -320,7 +320,7 @@ impl Services {
         let harm = seen.unit.harm(typed.time("start_timeout"), typed.time("stop_timeout"), &at_boot);
         let objection = |why: String| match certain.contains(&why) {
             true => Objection::failed(Part::Program, why),
-            false => Objection::unknown(Part::Program, why),
+            false => Objection::doubtful(Part::Program, why),
         };
         let daemon = seen.daemon.as_deref().map(Need::program);
         Ok(Validation {

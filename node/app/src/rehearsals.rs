@@ -17,7 +17,7 @@ use tasuki_core::{
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use crate::{
@@ -75,6 +75,7 @@ impl App {
     async fn run_lane(&self, lane: Lane) {
         let (me, mut registry) = (self.node.status().server, self.node.watch());
         let (mut schedule, file_access) = (Schedule::new(lane), Arc::new(Semaphore::new(1)));
+        let began = Instant::now();
         let occasion_of = |state: &State| Occasion::of(state, &me, lane);
         while registry.wait_for(|state| occasion_of(state).is_some()).await.is_ok() {
             // A quorum read, because the local registry may be from before a reboot.
@@ -83,29 +84,34 @@ impl App {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
-            let is_suspended = state.cluster_mode() == ClusterMode::Suspended;
             let (rehearsal, least_pause) = match lane {
-                Lane::Fencing if is_suspended => Default::default(),
-                Lane::Resources if is_suspended => {
-                    let findings = vec![left_out(Subject::Server, "the cluster is suspended")];
-                    (Rehearsal { findings, ..Rehearsal::default() }, Duration::ZERO)
+                _ if state.cluster_mode() == ClusterMode::Suspended => {
+                    (skipped("the cluster is suspended"), Duration::ZERO)
                 }
                 Lane::Resources => (self.rehearse_starts(&state, &me, &file_access).await, Duration::ZERO),
                 Lane::Fencing => self.rehearse_fencing(&state, &me).await,
             };
-            let command = schedule.on_round(&self.applied(), &me, &occasion, rehearsal);
-            let mut pause = schedule.pause(least_pause);
-            if let Some(command) = command
-                && let Err(error) =
-                    self.node.propose(Author::Server(me.clone()), command, None, Vec::new()).await
-            {
-                tracing::debug!(%error, "the rehearsal is published after the next round");
-                pause = RETRY_DELAY;
-            }
+            let mut unpublished =
+                schedule.on_round(&self.applied(), &me, &occasion, rehearsal, began.elapsed());
+            let next_round = Instant::now() + schedule.pause(least_pause);
             let is_due = |now: &Arc<State>| {
                 now.revision >= state.revision && occasion_of(now).as_ref() != Some(&occasion)
             };
-            drop(timeout(pause, registry.wait_for(is_due)).await);
+            // Only the publication is repeated, because another round would ask the fencing devices again.
+            loop {
+                if let Some(command) = unpublished.clone() {
+                    match self.node.propose(Author::Server(me.clone()), command, None, Vec::new()).await {
+                        Ok(_) => unpublished = None,
+                        Err(error) => tracing::debug!(%error, "the rehearsal is not published yet"),
+                    }
+                }
+                let retry = unpublished.as_ref().map(|_| Instant::now() + RETRY_DELAY);
+                let until = retry.map_or(next_round, |retry| retry.min(next_round));
+                let has_changed = timeout_at(until, registry.wait_for(&is_due)).await.is_ok();
+                if has_changed || until == next_round {
+                    break;
+                }
+            }
         }
     }
 
@@ -166,7 +172,7 @@ impl App {
         };
         let rehearsal = tokio::select! {
             biased;
-            () = needed => Lane::Fencing.published(state, me),
+            () = needed => skipped("a real fencing may need the devices"),
             findings = all => Rehearsal { findings: findings.concat(), ..Rehearsal::default() },
         };
         (rehearsal, PAUSE_PER_FENCE_TRIAL * count)
@@ -186,6 +192,11 @@ impl App {
         }
         findings
     }
+}
+
+/// A round that checks nothing, so that the known failures stand.
+fn skipped(why: &str) -> Rehearsal {
+    Rehearsal { findings: vec![left_out(Subject::Server, why)], ..Rehearsal::default() }
 }
 
 fn left_out(subject: Subject, why: &str) -> Finding {

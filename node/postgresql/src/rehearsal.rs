@@ -2,7 +2,8 @@
 //! servers keep their old settings and their open sessions, so only a fresh read and a new login show that.
 //!
 //! It changes nothing in the database or its directories. It prints `unstartable: TEXT` for a fault that would stop the
-//! next start, `failed: TEXT` for another that lasts until somebody repairs it, `unknown: TEXT` if it cannot tell, and nothing for a server that is starting or stopping.
+//! next start, `failed: TEXT` for another that lasts until an operator repairs it, `unknown: TEXT` if it cannot tell, and
+//! nothing for a server that is starting or stopping.
 
 mod logins;
 mod slots;

@@ -263,7 +263,6 @@ fn agents() {
     fs::write(server.path("refuse"), "5").unwrap();
     let refused = found(&server, &behind);
     assert!(refused[0].starts_with("Failed db: its agent refuses it") && refused[0].contains("no licence"));
-    assert_eq!(found(&server, &behind), refused, "the pid in its output changes nothing");
 
     // It may only miss the group's address.
     fs::write(server.path("refuse"), "6").unwrap();

@@ -150,8 +150,10 @@ enum Cause {
     Installation,
     /// The agent rejects a parameter: exit codes 2 and 6.
     Parameters,
-    /// A start may work nevertheless: metadata is often wrong, and a query can fail by itself.
+    /// A query has failed by itself, so a start may work nevertheless.
     Uncertain,
+    /// The resource does not match the agent's metadata, which is often wrong.
+    Mismatch,
     MalformedMetadata,
     Timeout,
 }
@@ -180,8 +182,9 @@ impl Fault {
         let may_be_provided = match self.cause {
             Cause::Agent => return Objection::failed(Part::Program, text("reinstall the agent")),
             Cause::Timeout => return too_slow(Part::Program),
-            Cause::Uncertain | Cause::MalformedMetadata => {
-                return Objection::unknown(Part::Program, text("run the agent by hand"));
+            Cause::Uncertain => return Objection::unknown(Part::Program, text("run the agent by hand")),
+            Cause::Mismatch | Cause::MalformedMetadata => {
+                return Objection::doubtful(Part::Program, text("run the agent by hand"));
             }
             Cause::Installation => candidate.has_provider,
             Cause::Parameters => candidate.has_dependencies,
@@ -277,7 +280,7 @@ impl OcfAgents {
         let mut found = match metadata {
             Ok(metadata) => {
                 let absent = missing(&to_views(&of.typed.name, metadata), &of.typed);
-                absent.into_iter().map(|why| Fault { why, cause: Cause::Uncertain }).collect()
+                absent.into_iter().map(|why| Fault { why, cause: Cause::Mismatch }).collect()
             }
             Err(fault) if fault.cause.is_tolerable() => Vec::new(),
             Err(fault) => vec![fault.clone()],

@@ -48,7 +48,7 @@ fn check_driver(kind: &str) -> Answer {
             Part::Server,
             format!("the kernel has no {kind} file system; install the kernel's module for it"),
         )),
-        None => Err(Objection::unknown(
+        None => Err(Objection::doubtful(
             Part::Server,
             format!(
                 "the kernel has not loaded {kind}, and its modules are not listed here; `modprobe {kind}`"
@@ -148,7 +148,7 @@ pub(crate) fn area(key: &'static str, path: PathBuf, is_created: bool) -> Need {
             let is_device = path.starts_with("/dev") && !path.starts_with("/dev/shm");
             let may_appear = is_created && !is_device && path.parent().is_some_and(Path::is_dir);
             return Err(if may_appear {
-                Objection::unknown(Part::Disk, text)
+                Objection::doubtful(Part::Disk, text)
             } else {
                 Objection::failed(Part::Disk, text)
             });

@@ -57,7 +57,7 @@ async fn rehearse_one(agent: &SystemAgent, state: &State, request: ResourceReque
         Ok((code, _)) if OcfCode::of(code) == OcfCode::Unfit => Vec::new(),
         _ => {
             let text = "PostgreSQL could not be checked; look for a disk that hangs, or an overload";
-            vec![Finding::unknown(subject(), Part::Database, text)]
+            vec![Finding::unknown(subject(), Part::Program, text)]
         }
     }
 }

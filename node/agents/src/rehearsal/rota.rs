@@ -45,19 +45,9 @@ struct Turn {
 }
 
 impl Turn {
+    /// Whether it has failed, or has not run to its end.
     fn has_failed(&self) -> bool {
-        self.result.objections.iter().any(|objection| objection.outcome == Outcome::Failed)
-    }
-
-    /// A text that differs only in its digits, such as a time or a pid, stays as it was.
-    fn record(&mut self, mut result: Validation) {
-        let words = |text: &str| text.replace(|letter: char| letter.is_ascii_digit(), "");
-        for (new, old) in result.objections.iter_mut().zip(&self.result.objections) {
-            if words(&new.text) == words(&old.text) {
-                new.text.clone_from(&old.text);
-            }
-        }
-        (self.result, self.ran_at) = (result, Some(Instant::now()));
+        self.result.objections.iter().any(|it| it.outcome == Outcome::Failed || !it.progress.is_complete())
     }
 }
 
@@ -67,7 +57,6 @@ pub(super) struct Rota {
 }
 
 impl Rota {
-    /// Empty until the resource has had its first turn.
     pub(super) fn result(&self, name: &ResourceName) -> Option<&Validation> {
         self.turns.get(name).map(|turn| &turn.result)
     }
@@ -83,8 +72,8 @@ impl Rota {
         let mut has_recovered = false;
         for (name, result) in join_all(runs).await {
             let Some(turn) = self.turns.get_mut(name) else { continue };
-            let had_failed = turn.has_failed();
-            turn.record(result);
+            let had_failed = turn.ran_at.is_some() && turn.has_failed();
+            (turn.result, turn.ran_at) = (result, Some(Instant::now()));
             has_recovered |= had_failed && turn.result.objections.is_empty();
         }
         // One repair often serves many resources.
@@ -98,7 +87,11 @@ impl Rota {
         for job in jobs {
             let mut turn = before.remove(job.name).unwrap_or_default();
             if turn.input != job.input {
-                turn = Turn { input: job.input.clone(), running: turn.running, ..Turn::default() };
+                // An empty result would count as a pass.
+                let waiting =
+                    Objection::unknown(Part::Pending, "its check has not had its turn yet; wait a minute");
+                let result = Validation::from_iter([waiting]);
+                turn = Turn { input: job.input.clone(), ran_at: None, result, running: turn.running };
             }
             self.turns.insert(job.name.clone(), turn);
         }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    internal::rehearsal::{NEARLY_FULL, Outcome, Readiness, ServerFinding, Subject},
+    internal::rehearsal::{NEARLY_FULL, Outcome, Progress, Readiness, ServerFinding, Subject},
 };
 
 use crate::wording::{say, worded};
@@ -87,8 +87,8 @@ pub(crate) fn file_systems(readiness: &Readiness<'_>) -> Vec<FileSystemUsage> {
 }
 
 pub(super) fn warnings(readiness: &Readiness<'_>) -> Vec<String> {
-    let mut failed = readiness.all();
-    failed.retain(|found| found.finding.outcome == Outcome::Failed);
+    let (failed, unknown): (Vec<_>, Vec<_>) =
+        readiness.all().into_iter().partition(|found| found.finding.outcome == Outcome::Failed);
     let mut warnings: Vec<String> =
         failed.iter().take(MAX_WARNINGS).map(|found| format!("TSK-1990: {}", worded(found))).collect();
     if failed.len() > MAX_WARNINGS {
@@ -96,6 +96,8 @@ pub(super) fn warnings(readiness: &Readiness<'_>) -> Vec<String> {
         warnings
             .push(say!("TSK-1990: {count} more rehearsals fail; `tasuki status --json` lists them", count));
     }
+    let overdue = unknown.iter().filter(|found| found.finding.progress == Progress::Overdue);
+    warnings.extend(overdue.take(MAX_WARNINGS).map(|found| format!("TSK-1992: {}", worded(found))));
     let full = file_systems(readiness).into_iter().filter(FileSystemUsage::is_nearly_full);
     warnings.extend(full.map(|FileSystemUsage { resource, server, used_percent: percent }| {
         say!(

@@ -7,10 +7,12 @@
 //! | module | contents |
 //! |---|---|
 //! | `report` | what a server publishes |
-//! | `schedule` | when a server rehearses, and which results it publishes |
+//! | `schedule` | when a server rehearses, and whether its last result is outdated |
+//! | `evidence` | which findings a server publishes, given its earlier rounds |
 //! | `fencing` | which fencing devices a server tries, and when it must leave them alone |
 //! | `readiness` | what follows from all servers' results for each group |
 
+mod evidence;
 mod fencing;
 mod readiness;
 mod report;
@@ -19,10 +21,10 @@ mod schedule;
 mod tests;
 
 pub(crate) use self::readiness::FAILED_STARTS;
-pub(crate) use self::schedule::{SUPPOSED_BOOT, is_rehearsal};
+pub(crate) use self::schedule::{SUPPOSED_BOOT, is_rehearsal, supposed_round};
 pub use self::{
     fencing::{FenceTrial, fence_trials, fencing_offset, may_need_fencing},
     readiness::{NEARLY_FULL, Readiness, ServerFinding},
-    report::{Account, Finding, Outcome, Part, Rehearsal, Subject},
+    report::{Account, Finding, Outcome, Part, Progress, Rehearsal, Subject},
     schedule::{Lane, Occasion, Schedule, has_answered, last_request, request},
 };

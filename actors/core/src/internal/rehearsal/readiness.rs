@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Account, Finding, Lane, Outcome, Part, Subject, schedule::is_from_earlier_boot};
+use super::{Account, Finding, Lane, Outcome, Part, Subject, schedule::outdated_by};
 use crate::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, ServerName},
@@ -42,20 +42,25 @@ impl<'a> Readiness<'a> {
     pub fn of(state: &'a State) -> Self {
         let mut this = Self { state, findings: BTreeMap::new(), usage: Vec::new() };
         let (mut accounts, mut owners) = (BTreeMap::new(), BTreeMap::new());
-        for server in state.servers.keys().filter(|server| is_up(state, server)) {
-            for rehearsal in Lane::ALL.map(|lane| lane.published(state, server)) {
-                rehearsal.findings.into_iter().for_each(|finding| this.add(server, finding));
-                this.usage.extend(rehearsal.usage.into_iter().map(|(disk, percent)| (disk, server, percent)));
-                owners.extend(rehearsal.owners);
-                for (resource, account) in rehearsal.accounts {
-                    accounts.entry(resource).or_insert_with(BTreeMap::new).insert(server, account);
-                }
+        for server in state.servers.keys() {
+            let rehearsal = Lane::Resources.published(state, server);
+            // A failover needs the ids of the server that has just gone down.
+            owners.insert(server, rehearsal.owners);
+            for (resource, account) in rehearsal.accounts {
+                accounts.entry(resource).or_insert_with(BTreeMap::new).insert(server, account);
             }
-            if is_from_earlier_boot(state, server) {
-                this.add(
-                    server,
-                    Finding::unknown(Subject::Server, Part::Pending, "it has not finished since the boot"),
-                );
+            if !is_up(state, server) {
+                continue;
+            }
+            for finding in
+                rehearsal.findings.into_iter().chain(Lane::Fencing.published(state, server).findings)
+            {
+                this.add(server, finding);
+            }
+            this.usage.extend(rehearsal.usage.into_iter().map(|(disk, percent)| (disk, server, percent)));
+            if let Some(event) = outdated_by(state, server) {
+                let text = format!("it has not finished since {event}");
+                this.add(server, Finding::unknown(Subject::Server, Part::Pending, text));
             }
             for (resource, at) in FAILED_STARTS.get(state, Some(server)).unwrap_or_default() {
                 this.add_failed_start(server, resource, at);
@@ -93,10 +98,11 @@ impl<'a> Readiness<'a> {
     fn add_differing_accounts(
         &mut self,
         accounts: &BTreeMap<ResourceName, BTreeMap<&'a ServerName, Account>>,
-        owners: &BTreeMap<ResourceName, u32>,
+        owners: &BTreeMap<&ServerName, BTreeMap<ResourceName, u32>>,
     ) {
-        for (group, config) in configs(self.state).filter(|_| !accounts.is_empty()) {
-            let ownership = self.state.groups.get(group).map(|entry| &entry.ownership.value);
+        let state = self.state;
+        for (group, config) in configs(state).filter(|_| !accounts.is_empty()) {
+            let ownership = state.groups.get(group).map(|entry| &entry.ownership.value);
             let Some(writer) = ownership.and_then(|it| it.owner.as_ref().or(it.previous.as_ref())) else {
                 continue;
             };
@@ -105,19 +111,21 @@ impl<'a> Readiness<'a> {
                 members().filter_map(|(_, by_server)| Some(by_server.get(writer)?.uid)).collect();
             for (resource, by_server) in members() {
                 let Some(theirs) = by_server.get(writer) else { continue };
+                let owner_of = |disk| owners.get(writer)?.get(disk);
                 let owns_data = users.len() == 1
-                    || config.resources.keys().any(|disk| owners.get(disk) == Some(&theirs.uid));
+                    || config.resources.keys().any(|disk| owner_of(disk) == Some(&theirs.uid));
                 let outcome = if owns_data { Outcome::Failed } else { Outcome::Unknown };
                 // Some sites run a service as another user on each server.
                 let differs = |it: &Account| it.user == theirs.user && it != theirs;
-                for (server, Account { user, uid, gid }) in by_server.iter().filter(|(_, it)| differs(it)) {
+                let differing = by_server.iter().filter(|(server, it)| is_up(state, server) && differs(it));
+                for (server, Account { user, uid, gid }) in differing {
                     let text = format!(
                         "user {user} has the ids {uid}:{gid}, but {}:{} on {writer}, which has written the disk; give \
                          the user the same ids on all servers",
                         theirs.uid, theirs.gid
                     );
                     let subject = Subject::Resource(resource.clone());
-                    self.add(server, Finding { subject, part: Part::Program, outcome, text });
+                    self.add(server, Finding { outcome, ..Finding::failed(subject, Part::Program, text) });
                 }
             }
         }

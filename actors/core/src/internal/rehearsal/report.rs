@@ -20,7 +20,7 @@ pub struct Rehearsal {
     /// How full the file system of each disk is that Tasuki has mounted here, in percent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub usage: BTreeMap<ResourceName, u8>,
-    /// The user id that owns the root directory of each of those file systems.
+    /// The user id that owned the root directory of each file system when it was last mounted here.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub owners: BTreeMap<ResourceName, u32>,
 }
@@ -42,17 +42,40 @@ pub struct Finding {
     pub outcome: Outcome,
     /// What is missing, then `; ` and the remedy. It names neither the server nor the subject, and holds no secret.
     pub text: String,
+    #[serde(default, skip_serializing_if = "Progress::is_complete")]
+    pub progress: Progress,
 }
 
 impl Finding {
     #[must_use]
     pub fn failed(subject: Subject, part: Part, text: impl Into<String>) -> Self {
-        Self { subject, part, outcome: Outcome::Failed, text: text.into() }
+        Self { subject, part, outcome: Outcome::Failed, text: text.into(), progress: Progress::Complete }
     }
 
+    /// For a check that has not run to its end.
     #[must_use]
     pub fn unknown(subject: Subject, part: Part, text: impl Into<String>) -> Self {
-        Self { subject, part, outcome: Outcome::Unknown, text: text.into() }
+        Self { subject, part, outcome: Outcome::Unknown, text: text.into(), progress: Progress::Incomplete }
+    }
+}
+
+/// Whether the check behind a finding has run to its end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Progress {
+    /// Its outcome may still be unknown, also on a healthy server: a missing file may be created by an earlier resource.
+    #[default]
+    Complete,
+    /// It timed out or was left out, so it disproves no earlier failure.
+    Incomplete,
+    /// It has been incomplete for minutes, which is a warning.
+    Overdue,
+}
+
+impl Progress {
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        *self == Self::Complete
     }
 }
 
@@ -89,7 +112,7 @@ pub enum Part {
     Site,
     /// A real start has failed.
     Start,
-    /// Nothing: the rehearsal was left out, or has not run since the boot.
+    /// Nothing: the rehearsal was left out, or is outstanding.
     Pending,
     /// A part of a later version.
     #[serde(other)]

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod properties;
+mod rounds;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use super::*;
@@ -37,6 +40,26 @@ fn with_app(change: impl FnOnce(&mut ClusterConfig)) -> ClusterConfig {
 
 fn missing_app() -> Finding {
     Finding::failed(Subject::Resource("app".into()), Part::Program, "no /bin/app; install it")
+}
+
+fn fence_kiki(config: &mut ClusterConfig) {
+    for device in ["bmc", "pdu"] {
+        let (comment, ports, timeout, retries, delay) = Default::default();
+        let kind = FenceKind::Script { program: "/bin/fence".into() };
+        config
+            .settings
+            .fences
+            .insert(device.into(), FenceConfig { comment, kind, ports, timeout, retries, delay });
+    }
+    config.servers.get_mut(&"kiki".into()).unwrap().fencing = vec![vec!["bmc".into()], vec!["pdu".into()]];
+}
+
+fn dead(device: &str) -> Finding {
+    Finding::failed(
+        Subject::Fence { device: device.into(), target: "kiki".into() },
+        Part::Fencing,
+        "no answer",
+    )
 }
 
 fn found(findings: &[Finding]) -> Rehearsal {
@@ -88,8 +111,18 @@ impl Cluster {
 
     /// Whether the round has published anything.
     fn round(&mut self, schedule: &mut Schedule, server: &str, rehearsal: Rehearsal) -> bool {
+        self.round_at(Duration::ZERO, schedule, server, rehearsal)
+    }
+
+    fn round_at(
+        &mut self,
+        now: Duration,
+        schedule: &mut Schedule,
+        server: &str,
+        rehearsal: Rehearsal,
+    ) -> bool {
         let occasion = Occasion::of(self.state(), &server.into(), Lane::Resources).unwrap();
-        let command = schedule.on_round(self.state(), &server.into(), &occasion, rehearsal);
+        let command = schedule.on_round(self.state(), &server.into(), &occasion, rehearsal, now);
         command.map(|command| self.0.server(server, command)).is_some()
     }
 
@@ -105,9 +138,18 @@ impl Cluster {
     }
 
     fn reboot(&mut self, server: &str) {
+        self.start(server, "another");
+    }
+
+    fn start(&mut self, server: &str, boot: &str) {
         let incarnation = self.state().presence(&server.into()).unwrap().incarnation.next();
-        let boot = BootId::new("another");
+        let boot = BootId::new(boot);
         self.0.server(server, Command::ServerStarted { server: server.into(), incarnation, boot });
+    }
+
+    fn stop(&mut self, server: &str) {
+        let incarnation = self.state().presence(&server.into()).unwrap().incarnation;
+        self.0.server(server, Command::ServerStopped { server: server.into(), incarnation });
     }
 
     fn snapshot(&self) -> ClusterSnapshot {
@@ -245,6 +287,7 @@ fn a_new_failure_is_published_when_it_is_confirmed_and_only_a_change_is_committe
     assert_eq!(round(Rehearsal::default()), (false, 60));
     assert_eq!(round(at("9:58")), (false, 5));
     assert_eq!(round(Rehearsal::default()), (false, 60), "a brief failure is never seen");
+    assert_eq!(round(Rehearsal::default()), (false, 60));
     assert_eq!(round(at("9:58")), (false, 5));
     assert_eq!(round(at("9:59")), (true, 20));
     assert_eq!(round(at("10:00")), (false, 20));
@@ -270,7 +313,7 @@ fn a_failback_waits_for_the_rehearsal_after_a_reboot_and_after_a_maintenance() {
     assert_eq!(cluster.decisions(), [], "a failure awaits its confirmation");
 
     cluster.0.operator(Command::BeginMaintenance { group: "web".into(), until: None });
-    let left_out = Finding { outcome: Outcome::Unknown, part: Part::Pending, ..missing_app() };
+    let left_out = Finding::unknown(missing_app().subject, Part::Pending, "left out");
     cluster.round(&mut schedule, "kiki", found(&[left_out]));
     cluster.0.operator(Command::EndMaintenance { group: "web".into() });
     cluster.report("lala", ResourceState::Online);
@@ -309,7 +352,8 @@ fn a_request_is_answered_only_by_rounds_that_begin_after_it_and_shows_a_resource
     cluster.0.operator(request(cluster.state()));
     let asked = last_request(cluster.state());
     for schedule in &mut schedules {
-        let late = schedule.on_round(cluster.state(), &"lala".into(), &early, Rehearsal::default());
+        let late =
+            schedule.on_round(cluster.state(), &"lala".into(), &early, Rehearsal::default(), Duration::ZERO);
         late.into_iter().for_each(|command| cluster.0.server("lala", command));
     }
     assert!(!has_answered(cluster.state(), &"lala".into(), asked));
@@ -348,30 +392,77 @@ fn a_user_must_have_the_ids_that_own_the_data() {
 }
 
 #[test]
-fn the_groups_of_a_server_are_stranded_when_every_fencing_level_has_a_dead_device() {
+fn a_failover_prefers_the_standby_with_the_ids_of_the_lost_owner() {
     let mut cluster = Cluster::new(|config| {
-        for device in ["bmc", "pdu"] {
-            let (comment, ports, timeout, retries, delay) = Default::default();
-            let kind = FenceKind::Script { program: "/bin/fence".into() };
-            config
-                .settings
-                .fences
-                .insert(device.into(), FenceConfig { comment, kind, ports, timeout, retries, delay });
-        }
-        config.servers.get_mut(&"kiki".into()).unwrap().fencing =
-            vec![vec!["bmc".into()], vec!["pdu".into()]];
+        let resources = &mut config.groups.get_mut(&"web".into()).unwrap().resources;
+        resources.insert("proxy".into(), resources[&"app".into()].clone());
     });
+    let account = |user: &str, uid| Account { user: user.to_owned(), uid, gid: 5 };
+    let with_uid = |uid| Rehearsal {
+        accounts: [("app".into(), account("db", uid)), ("proxy".into(), account("www", 200))].into(),
+        ..Rehearsal::default()
+    };
+    let mounted = Rehearsal { owners: [("app".into(), 101)].into(), ..with_uid(101) };
+    for (server, rehearsal) in [("kiki", mounted), ("lala", with_uid(102)), ("momo", with_uid(101))] {
+        cluster.publish(Lane::Resources, server, &rehearsal);
+    }
+    assert_eq!(cluster.web_after_losing_kiki(), Some("momo".into()));
+
+    cluster.publish(Lane::Resources, "kiki", &with_uid(101));
+    let no_lookup = Finding::unknown(Subject::Resource("app".into()), Part::Program, "no answer");
+    cluster.publish(Lane::Resources, "lala", &found(&[no_lookup]));
+    assert_eq!(cluster.web_after_losing_kiki(), Some("momo".into()), "an unmount or a timeout changes no id");
+
+    cluster.stop("lala");
+    assert_eq!(cluster.sentences(), NONE, "a server that is down has no findings");
+}
+
+#[test]
+fn a_failback_waits_for_the_rehearsal_after_a_restart_and_after_a_standby() {
+    let mut cluster =
+        Cluster::new(|config| config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto);
+    cluster.hand_over("kiki", "lala");
+    cluster.report("lala", ResourceState::Online);
+    let fails_back = |cluster: &Cluster| matches!(cluster.decisions()[..], [Command::Release { .. }]);
+    let rehearse = |cluster: &mut Cluster| cluster.publish(Lane::Resources, "kiki", &Rehearsal::default());
+    let outstanding =
+        |since| [format!("the rehearsal on kiki is inconclusive: it has not finished since {since}")];
+    rehearse(&mut cluster);
+
+    let before_restart = Occasion::of(cluster.state(), &"kiki".into(), Lane::Resources).unwrap();
+    cluster.stop("kiki");
+    cluster.start("kiki", "boot-1");
+    let (mut schedule, passed) = (Schedule::new(Lane::Resources), Rehearsal::default());
+    assert_eq!(
+        schedule.on_round(cluster.state(), &"kiki".into(), &before_restart, passed, Duration::ZERO),
+        None
+    );
+    assert_eq!(cluster.sentences(), outstanding("the restart of Tasuki"));
+    assert!(!fails_back(&cluster));
+    rehearse(&mut cluster);
+    assert!(fails_back(&cluster));
+
+    cluster.0.operator(Command::ServerStandby { server: "kiki".into(), until: None, force: false });
+    rehearse(&mut cluster);
+    assert_eq!(cluster.sentences(), NONE);
+    let resumed = forecast(&cluster.snapshot(), &[Change::Resume { server: "kiki".into() }], "").unwrap();
+    let web = resumed.interruptions.into_iter().find(|one| one.group.as_str() == "web");
+    assert_eq!(web.and_then(|web| web.to), Some("kiki".into()), "a forecast shows the failback");
+    cluster.0.operator(Command::ServerResume { server: "kiki".into() });
+    assert_eq!(cluster.sentences(), outstanding("the end of the standby"));
+    assert!(!fails_back(&cluster));
+    let timeout = Finding::unknown(Subject::Server, Part::Program, "no answer");
+    cluster.publish(Lane::Resources, "kiki", &found(&[timeout]));
+    assert!(fails_back(&cluster), "a round that times out ends the wait too");
+}
+
+#[test]
+fn the_groups_of_a_server_are_stranded_when_every_fencing_level_has_a_dead_device() {
+    let mut cluster = Cluster::new(fence_kiki);
     let config = cluster.state().config().unwrap();
     let trials = |server: &str| fence_trials(cluster.state(), &config, &server.into()).len();
     assert_eq!([trials("kiki"), trials("lala")], [0, 2]);
     assert_eq!(SERVERS.map(|server| fencing_offset(cluster.state(), &server.into()).as_secs()), [0, 3, 6]);
-    let dead = |device: &str| {
-        Finding::failed(
-            Subject::Fence { device: device.into(), target: "kiki".into() },
-            Part::Fencing,
-            "no answer",
-        )
-    };
     cluster.publish(Lane::Fencing, "momo", &found(&[dead("bmc")]));
     assert_eq!(cluster.sentences(), ["momo is not ready to fence kiki: fencing device bmc: no answer"]);
     assert_eq!(cluster.stranded(), NONE, "the second level works");

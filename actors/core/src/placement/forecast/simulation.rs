@@ -13,6 +13,7 @@ use crate::{
     config::{FinalAction, TieBreak},
     group::lifecycle::{CheckedState, Event, Lifecycle},
     ids::{Epoch, GroupName, NetworkName, ResourceName, Revision, ServerName},
+    internal::rehearsal::supposed_round,
     placement::{
         plan::{Decision, Input, decide},
         survivors::IsolatedGroups,
@@ -382,7 +383,8 @@ impl<'a> Simulation<'a> {
     ) -> Result<(), Refusal> {
         let at = self.wall();
         let lineage = self.state.lineage.clone();
-        match apply(&mut self.state, &Proposal { id: None, author, at, lineage, read, reason, command }) {
+        let proposal = Proposal { id: None, author, at, lineage, read, reason, command };
+        match apply(&mut self.state, &proposal) {
             Reply::Refused(refusal) => Err(refusal),
             Reply::Applied { .. } => {
                 let keys = self.state.history.back().map(|change| change.keys.clone());
@@ -391,6 +393,12 @@ impl<'a> Simulation<'a> {
                         self.update_outage(&group);
                         self.touched.insert(group);
                     }
+                }
+                if let Command::ServerResume { server } = proposal.command
+                    && let Some(round) = supposed_round(&self.state, &server)
+                {
+                    // Without it, the forecast only lacks the failback.
+                    let _ = self.apply(Author::Server(server), None, Vec::new(), round);
                 }
                 Ok(())
             }
