@@ -183,6 +183,9 @@ impl SystemAgent {
                         rehearsal.usage.insert(one.name.clone(), percent);
                     }
                     Ok(_) => {}
+                    Err(unmet) if need.is_optional => {
+                        objections.push(unmet.unless("its unit creates it or does without it"));
+                    }
                     Err(unmet) if one.has_provider && need.may_be_provided => {
                         objections.push(unmet.unless_provided())
                     }

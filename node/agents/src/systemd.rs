@@ -322,10 +322,10 @@ impl Services {
             true => Objection::failed(Part::Program, why),
             false => Objection::doubtful(Part::Program, why),
         };
-        let daemon = seen.daemon.as_deref().map(Need::program);
+        let programs = seen.start_programs.iter().map(Need::of_unit);
         Ok(Validation {
             objections: harm.into_iter().map(objection).collect(),
-            needs: seen.user.as_deref().map(Need::user).into_iter().chain(daemon).collect(),
+            needs: seen.user.as_deref().map(Need::user).into_iter().chain(programs).collect(),
         })
     }
 }

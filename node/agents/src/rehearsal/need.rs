@@ -11,7 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use nix::libc;
-use tasuki_core::internal::rehearsal::{Account, Part};
+use tasuki_core::internal::rehearsal::{Account, Part, UnitProgram};
 use tasuki_volume::device::isolated::run_isolated;
 use tokio::{
     sync::Semaphore,
@@ -53,6 +53,8 @@ pub(crate) struct Need {
     name: String,
     /// A resource that starts earlier could create it.
     pub(super) may_be_provided: bool,
+    /// The resource's own start could create it, or do without it.
+    pub(super) is_optional: bool,
     check: Arc<Check>,
 }
 
@@ -62,7 +64,7 @@ impl Need {
         name: String,
         check: impl Fn(&[PathBuf]) -> Answer + Send + Sync + 'static,
     ) -> Self {
-        Self { part, name, may_be_provided: false, check: Arc::new(check) }
+        Self { part, name, may_be_provided: false, is_optional: false, check: Arc::new(check) }
     }
 
     pub(crate) fn providable(self) -> Self {
@@ -113,8 +115,8 @@ impl Need {
         Self { may_be_provided: false, ..Self::executable("agent", path) }
     }
 
-    pub(crate) fn program(path: &Path) -> Self {
-        Self::executable("program", path)
+    pub(crate) fn of_unit(program: &UnitProgram) -> Self {
+        Self { is_optional: !program.must_exist, ..Self::executable("program", &program.path) }
     }
 
     fn executable(what: &'static str, path: &Path) -> Self {

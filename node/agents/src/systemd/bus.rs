@@ -12,6 +12,7 @@ use std::{
 
 use tasuki_core::{
     group::isolation::units::{UnitTraits, must_repeat_stop},
+    internal::rehearsal::{UnitCommand, UnitProgram, unit_programs},
     types::unit::{Activity, Unit},
 };
 use tokio::{
@@ -92,8 +93,8 @@ pub(super) struct UnitStatus {
     pub(super) after: Vec<String>,
     /// The name in its `User=`, if that user has to exist.
     pub(super) user: Option<String>,
-    /// The daemon that it runs, if that has to exist at this path before the start.
-    pub(super) daemon: Option<PathBuf>,
+    /// The programs that its start runs, as far as they are files of this server.
+    pub(super) start_programs: Vec<UnitProgram>,
     stop_commands: StopCommands,
     /// One of [`Self::commands_to_ensure`] was repeated since the last start, and has failed.
     pub(super) has_failed_to_stop: bool,
@@ -160,20 +161,18 @@ impl Bus {
         let mut common = self.properties(&path, UNIT).await?;
         let mut own = self.properties(&path, SERVICE).await?;
         let (_, load_error): (String, String) = common.get("LoadError");
-        // The program is a command's first field.
-        let start_commands = START_PROPERTIES.map(|of| own.get::<Vec<(String,)>>(of));
+        let [before, mut start, after] = START_PROPERTIES.map(|list| own.start_commands(list));
         let kind: String = own.get("Type");
-        // An earlier command could create the program, and a oneshot unit may allow its commands to fail.
-        let daemon = match start_commands.each_ref().map(Vec::as_slice) {
-            [[], [(program,)], _] if kind != "oneshot" && !own.has_own_files() => {
-                Some(PathBuf::from(program))
-            }
-            _ => None,
-        };
+        for command in &mut start {
+            // A daemon has to run, also if its line has the prefix `-`.
+            command.may_fail &= kind == "oneshot";
+        }
+        let commands = [before, start].concat();
+        let start_programs = if own.has_own_files() { Vec::new() } else { unit_programs(&commands) };
         let is_dynamic: bool = own.get("DynamicUser");
         let is_name = |user: &String| !user.chars().all(|letter| letter.is_ascii_digit());
         let mut programs: Vec<String> =
-            start_commands.into_iter().flatten().map(|(program,)| program).collect();
+            commands.into_iter().chain(after).map(|command| command.program).collect();
         let (stop, _) = own.commands("ExecStop");
         let (stop_post, has_failed_to_stop) = own.commands("ExecStopPost");
         programs.extend(stop.iter().chain(&stop_post).map(|command| command.program.clone()));
@@ -210,7 +209,7 @@ impl Bus {
             started_at: common.time("InactiveExitTimestamp").unwrap_or_default(),
             after: common.get("After"),
             user: own.find("User").filter(|user| !is_dynamic && is_name(user)),
-            daemon: daemon.filter(|program| program.is_absolute()),
+            start_programs,
             stop_commands: StopCommands { stop, stop_post },
             has_failed_to_stop,
         })
@@ -470,6 +469,13 @@ impl Properties {
 
     fn started_by(&mut self) -> Vec<String> {
         STARTED_BY_PROPERTIES.iter().flat_map(|of| self.get::<Vec<String>>(of)).collect()
+    }
+
+    fn start_commands(&mut self, list: &str) -> Vec<UnitCommand> {
+        let runs: Vec<(String, Vec<String>, bool)> = self.get(list);
+        runs.into_iter()
+            .map(|(program, arguments, may_fail)| UnitCommand { program, arguments, may_fail })
+            .collect()
     }
 
     /// The unit's own commands in a list, and whether one that the drop-in adds to that list has failed.

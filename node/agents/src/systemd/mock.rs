@@ -68,6 +68,8 @@ pub(super) struct Unit {
     pub(super) after: Vec<&'static str>,
     /// The program of its ExecStart=.
     pub(super) program: &'static str,
+    /// The words of each ExecStartPre=, and whether it has the prefix `-`.
+    pub(super) preparations: Vec<(Vec<&'static str>, bool)>,
     /// The last argument of its ExecStopPost=, and that command's exit code.
     pub(super) last_command: (&'static str, i32),
     /// When it was started, in microseconds since the Unix epoch.
@@ -92,6 +94,7 @@ impl Default for Unit {
             before: Vec::new(),
             after: Vec::new(),
             program: "/usr/sbin/daemon",
+            preparations: Vec::new(),
             last_command: ("", 0),
             started_at: 0,
             is_collected: false,
@@ -422,6 +425,8 @@ impl Answering {
             let forced: Vec<i32> =
                 last("RestartForceExitStatus=").and_then(|code| code.parse().ok()).into_iter().collect();
             let command = (unit.program.to_owned(), vec![unit.program.to_owned()], false);
+            let preparations =
+                unit.preparations.iter().map(|(words, may_fail)| (words[0], words.clone(), *may_fail));
             let (argument, code) = unit.last_command;
             let run = |arguments, code: i32| {
                 Variant::new(vec![(
@@ -442,6 +447,7 @@ impl Answering {
                 ("ExecStopPost", run(vec![argument], code)),
                 ("Restart", last("Restart=").unwrap_or("always").to_owned().into()),
                 ("RestartForceExitStatus", Variant::new((forced, Vec::<i32>::new()))),
+                ("ExecStartPre", Variant::new(preparations.collect::<Vec<_>>())),
                 ("ExecStart", Variant::new(vec![command])),
                 ("Type", unit.kind.into()),
                 ("RemainAfterExit", (unit.program == "/bin/true").into()),

@@ -208,8 +208,14 @@ async fn a_rehearsal_fails_only_for_what_is_certain_to_do_harm() {
     assert_eq!(outcomes(Unit { loaded: "not-found", ..Unit::default() }, typed(&[])).await, [Failed]);
     let hasty = typed(&[("start_timeout", Value::Duration(5000))]);
     assert_eq!(outcomes(Unit { file: "enabled", ..Unit::default() }, hasty).await, [Failed, Unknown]);
+
+    let preparations = vec![(vec!["/opt/optional"], true), (vec!["/bin/sh", "-c", "exec /opt/check"], false)];
+    bench.systemd.set(UNIT, Unit { preparations, ..Unit::default() });
     let seen = bench.services.bus.read_state(UNIT).await.unwrap();
-    assert_eq!((seen.user, seen.daemon), (None, Some("/usr/sbin/daemon".into())));
+    let programs: Vec<_> =
+        seen.start_programs.iter().map(|it| (it.path.to_str().unwrap(), it.must_exist)).collect();
+    assert_eq!(programs, [("/bin/sh", true), ("/opt/check", false), ("/usr/sbin/daemon", true)]);
+    assert_eq!(seen.user, None);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@
 //! | `report` | what a server publishes |
 //! | `schedule` | when a server rehearses, and whether its last result is outdated |
 //! | `evidence` | which findings a server publishes, given its earlier rounds |
+//! | `unit_programs` | which programs the start of a systemd unit needs |
 //! | `fencing` | which fencing devices a server tries, and when it must leave them alone |
 //! | `readiness` | what follows from all servers' results for each group |
 
@@ -19,6 +20,7 @@ mod report;
 mod schedule;
 #[cfg(test)]
 mod tests;
+mod unit_programs;
 
 pub(crate) use self::readiness::FAILED_STARTS;
 pub(crate) use self::schedule::{SUPPOSED_BOOT, is_rehearsal, supposed_round};
@@ -27,4 +29,5 @@ pub use self::{
     readiness::{NEARLY_FULL, Readiness, ServerFinding},
     report::{Account, Finding, Outcome, Part, Progress, Rehearsal, Subject},
     schedule::{Lane, Occasion, Schedule, has_answered, last_request, request},
+    unit_programs::{UnitCommand, UnitProgram, unit_programs},
 };
