@@ -113,6 +113,15 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
             other.because.remove(0);
         }
         other.because.extend(rehearsed(server));
+        let fails_back = entry.config.as_ref().is_some_and(|config| config.value.failback == Automatic::Auto);
+        if fails_back
+            && matches!(status, CandidateStatus::Stays { .. })
+            && let Some(outstanding) = readiness.findings(name, server).find(|it| it.part == Part::Pending)
+        {
+            other
+                .because
+                .push(say!("a failback waits for its rehearsal: {detail}", detail = &outstanding.text));
+        }
         if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
             other.because.push(say!("it also lacks something that the group needs: {what}", what));
         }
