@@ -104,6 +104,17 @@ fn an_operators_comment_is_shown_with_the_action() {
     assert_eq!(group.reason.as_deref(), Some("operator aoi stopped it: new disks"));
 }
 
+#[test]
+fn the_first_problem_is_about_the_users_service() {
+    let mut registry = Registry::running();
+    let mut config = registry.0.config().unwrap();
+    let web = config.groups[&"web".into()].clone();
+    config.groups.extend(["WebManager", "db"].map(|name| (name.into(), web.clone())));
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    let because = health(&status::cluster(&registry.0, &view(&["lala"]), &node_status(&ALL), true)).because;
+    assert!(because[0].starts_with("db is") && because[1].starts_with("WebManager is"), "{because:?}");
+}
+
 /// `web` isolates, and is online on lala.
 fn isolating_on_lala(servers: &[&str], failover_delay: Option<std::time::Duration>) -> Registry {
     let mut registry = Registry::founded();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use tasuki_core::{
     ids::GroupName,
+    internal::verdict::is_web_manager,
     registry::state::{GroupState, MonitorState, Target},
     verdict::{EvidenceKind, Verdict},
 };
@@ -153,8 +154,9 @@ fn service_problems(status: &ClusterStatus, services: &[ServiceStatus]) -> Vec<(
     }
     let mut verdicts = Vec::new();
     for service in services.iter().filter(|service| level_of(service) > HealthLevel::Ok) {
+        let verdict = (&service.group, (level_of(service), service.sentence()));
         match (groups.get_mut(&service.group), service.kind) {
-            (_, EvidenceKind::InstancesMissing) => verdicts.push((level_of(service), service.sentence())),
+            (_, EvidenceKind::InstancesMissing) => verdicts.push(verdict),
             (Some((level, _)), _) => *level = level_of(service).max(*level),
             // These have a line about the monitor, the database or the quorum.
             (
@@ -164,11 +166,12 @@ fn service_problems(status: &ClusterStatus, services: &[ServiceStatus]) -> Vec<(
                 | EvidenceKind::NoSpareVote
                 | EvidenceKind::NoQuorum,
             ) => {}
-            (None, _) => verdicts.push((level_of(service), service.sentence())),
+            (None, _) => verdicts.push(verdict),
         }
     }
-    verdicts.extend(groups.into_values());
-    verdicts
+    verdicts.extend(groups);
+    verdicts.sort_by_key(|(group, _)| is_web_manager(group.as_str()));
+    verdicts.into_iter().map(|(_, problem)| problem).collect()
 }
 
 fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{GroupName, ServerName},
     incidents::{Description, Incident, Outage, Phase, Status, describe_in},
+    internal::verdict::is_web_manager,
     registry::{
         State,
         alerts::{Alert, Severity},
@@ -100,6 +101,8 @@ impl IncidentReport {
     pub fn of(state: &State, incident: &Incident, now: WallTime) -> Self {
         let Description { headline, cause, did, next } =
             describe_in(crate::wording::current(), state, incident, now);
+        let mut groups = incident.groups.clone();
+        groups.sort_by_key(|group| is_web_manager(group.as_str()));
         Self {
             id: incident.id,
             status: incident.status(),
@@ -115,7 +118,7 @@ impl IncidentReport {
             resolved: incident.resolved,
             outage_ms: millis(incident.outage(now)),
             reopened: incident.reopened,
-            groups: incident.groups.clone(),
+            groups,
             affected: incident.affected,
             down: incident.down,
             servers: incident.servers.keys().cloned().collect(),

@@ -5,7 +5,10 @@ use tasuki_app::{
     health::HealthLevel,
     status::{ClusterStatus, ServiceStatus},
 };
-use tasuki_core::verdict::{EvidenceKind, Verdict};
+use tasuki_core::{
+    internal::verdict::is_web_manager,
+    verdict::{EvidenceKind, Verdict},
+};
 
 use crate::{
     language::{self, t, t_html},
@@ -66,7 +69,9 @@ fn verdict(status: &ClusterStatus, services: &[ServiceStatus], level: HealthLeve
         _ => group_link(&service.group),
     };
     let down = services.iter().filter(|it| it.verdict == Verdict::Down && it.kind != EvidenceKind::Changing);
-    let down: Vec<Markup> = down.map(link).collect();
+    let mut down = Vec::from_iter(down);
+    down.sort_by_key(|service| is_web_manager(&service.name));
+    let down: Vec<Markup> = down.into_iter().map(link).collect();
     let running = services.iter().filter(|service| service.verdict <= Verdict::Degraded).count();
     let badge = match level {
         _ if !status.confirmed || !down.is_empty() => Badge::Bad,

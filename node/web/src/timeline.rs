@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use tasuki_core::{
     ids::GroupName,
     incidents::{Outage, span_in},
+    internal::verdict::is_web_manager,
     time::WallTime,
 };
 
@@ -68,7 +69,8 @@ impl Window {
     }
 }
 
-/// At most `most` lanes: first the groups with the longest unplanned outages, then the rest of `groups`.
+/// At most `most` lanes: first the groups with the longest unplanned outages, then the rest of `groups`. The web
+/// manager's comes last.
 pub fn timeline<'a>(
     groups: impl Iterator<Item = &'a GroupName>,
     outages: &[&'a Outage],
@@ -80,8 +82,9 @@ pub fn timeline<'a>(
         lanes.entry(&outage.group).or_default().push(outage);
     }
     let mut lanes: Vec<_> = lanes.into_iter().collect();
-    lanes
-        .sort_by_cached_key(|(_, outages)| (Reverse(total(outages, true, window.now).1), outages.is_empty()));
+    lanes.sort_by_cached_key(|(group, outages)| {
+        (is_web_manager(group.as_str()), Reverse(total(outages, true, window.now).1), outages.is_empty())
+    });
     let until = WallTime(window.from.0 + window.length_ms);
     html! {
         div.timeline {

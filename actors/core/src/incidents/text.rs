@@ -8,6 +8,7 @@ use super::{Absence, Cause, Incident, Outage, Status, between, groups::is_servin
 use crate::{
     config::Automatic,
     ids::{GroupName, ServerName},
+    internal::verdict::is_web_manager,
     registry::{
         State,
         fencing::FencingState,
@@ -43,8 +44,9 @@ pub fn describe_in(wording: Wording, state: &State, incident: &Incident, now: Wa
         return describe_local(wording, incident, me, now);
     }
     let lasting = state.incidents.outages_of(incident.id).filter(|one| one.until.is_none());
-    let (tolerated, down): (Vec<&Outage>, _) =
+    let (tolerated, mut down): (Vec<&Outage>, _) =
         lasting.partition(|one| state.incidents.tolerated.contains(&one.group));
+    down.sort_by_key(|outage| is_web_manager(outage.group.as_str()));
     let missing = tolerated.first().map(|outage| &outage.group);
     let headline = headline(wording, state, incident, &down, missing, now);
     let cause = cause(wording, state, incident, now);
@@ -84,8 +86,11 @@ pub fn span_in(wording: Wording, length: Duration) -> String {
     }
 }
 
-/// Names the first of `count` groups.
-fn names<'a>(wording: Wording, mut groups: impl Iterator<Item = &'a GroupName>, count: u32) -> String {
+/// Names the first of `count` groups, beginning with the user's.
+fn names<'a>(wording: Wording, groups: impl Iterator<Item = &'a GroupName>, count: u32) -> String {
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|group| is_web_manager(group.as_str()));
+    let mut groups = groups.into_iter();
     match (groups.next(), groups.next()) {
         (None, _) => String::new(),
         (Some(first), _) if count <= 1 => first.to_string(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    config::WEB_GROUP,
     ids::GroupName,
     registry::State,
     verdict::{EvidenceKind, Observer, group::Assessor},
@@ -13,4 +14,10 @@ use crate::{
 pub fn assess_groups(state: &State, observer: &Observer) -> BTreeMap<GroupName, EvidenceKind> {
     let assessor = Assessor::new(state, observer);
     state.groups.keys().filter_map(|name| Some((name.clone(), assessor.observe(name)?.kind))).collect()
+}
+
+/// The sort key that puts the user's services first, in a list of groups or services that may be cut short.
+#[must_use]
+pub fn is_web_manager(name: &str) -> bool {
+    name == WEB_GROUP
 }

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use tasuki_core::{
     config::{Role, TieBreak},
     ids::{GroupName, ServerName},
+    internal::verdict::is_web_manager,
     membership::view::PathState,
     mirror::LinkState,
 };
@@ -138,11 +139,13 @@ fn stands_out(group: &Group) -> bool {
     group.change.is_some() || group.condition.needs_attention()
 }
 
-/// Those that a plan changes come first, then the worst.
+/// Those that a plan changes come first, then the worst, then the user's.
 fn groups_on<'a>(scene: &'a Scene, server: Option<&ServerName>) -> Vec<(&'a GroupName, &'a Group)> {
     let mut groups: Vec<_> =
         scene.groups.iter().filter(|(_, group)| group.server.as_ref() == server).collect();
-    groups.sort_by_key(|(_, group)| (group.change.is_none(), group.condition));
+    groups.sort_by_key(|(name, group)| {
+        (group.change.is_none(), group.condition, is_web_manager(name.as_str()))
+    });
     groups
 }
 

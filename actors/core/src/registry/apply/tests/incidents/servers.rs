@@ -337,6 +337,26 @@ fn a_server_with_a_thousand_groups_is_one_small_incident() {
 }
 
 #[test]
+fn the_users_groups_are_named_before_the_web_managers() {
+    for (others, named) in [(0, "web and WebManager"), (1, "g0 and 2 more"), (12, "g0 and 13 more")] {
+        let mut story = Story::new();
+        story
+            .fixture
+            .configure(|config| config.groups.extend([("WebManager".into(), group(&["kiki", "lala"]))]));
+        story.start("WebManager", "kiki");
+        let groups = if others > 0 { story.add_groups(others) } else { Vec::new() };
+        story.lose("kiki", 1000);
+        let text = describe(story.state(), story.incident(), WallTime(story.now));
+        assert!(text.headline.starts_with(&format!("{named}: down")), "{text:?}");
+        assert!(!text.next.contains("WebManager"), "{text:?}");
+        groups.iter().map(String::as_str).chain(["web"]).for_each(|group| story.start(group, "lala"));
+        assert!(story.summary().starts_with("down | WebManager: down"), "{}", story.summary());
+        story.start("WebManager", "lala");
+        assert!(story.summary().contains(&format!("| {named}: failed over")), "{}", story.summary());
+    }
+}
+
+#[test]
 fn a_forced_recovery_keeps_open_incidents_and_records_the_lost_quorum() {
     let mut story = Story::new();
     story.start("mail", "lala");
