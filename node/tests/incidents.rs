@@ -5,6 +5,7 @@ use std::time::Duration;
 use tasuki_actors::handle::NodeStatus;
 use tasuki_app::{Caller, Role, status};
 use tasuki_core::{
+    config::{MirrorDiskConfig, ResourceConfig, ResourceKind},
     ids::Incarnation,
     incidents::Status,
     reason::Reason,
@@ -52,4 +53,28 @@ fn without_a_quorum_the_status_says_so_first_and_claims_nothing_about_other_serv
     let text = tasuki_render::cluster(&status, AT, false);
     assert!(text.starts_with("No quorum") && text.contains("unreachable"), "{text}");
     assert!(!text.contains("running") && !text.contains("starts with the cluster"), "{text}");
+}
+
+#[tokio::test]
+async fn the_incident_and_the_refusal_agree_that_a_server_with_a_replica_must_be_replaced() {
+    let mut registry = Registry::running().at_newest_level();
+    let mut config = registry.0.config().unwrap();
+    let disk = ResourceKind::MirrorDisk(MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into()));
+    config.groups.get_mut(&"web".into()).unwrap().resources.insert("data".into(), ResourceConfig::of(disk));
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    let lost = Command::ServerGone { server: "lala".into(), incarnation: Incarnation(1) };
+    let why = Reason::LeaseRanOut { silent: Duration::from_secs(1) };
+    registry.must(Author::Leader("kiki".into()), Some(why), lost);
+    let data = tempfile::tempdir().unwrap();
+    let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[]).unwrap();
+    let app = app_of(FakeNode::new(registry, true), identity);
+    let (admin, lala) = (Caller { name: "aoi".into(), role: Role::Admin }, "lala".into());
+
+    let next = app.incident_show(&admin, 1).unwrap().next;
+    assert!(next.contains("`tasuki server replace lala`"), "{next}");
+    let refusal = app.server_remove(&admin, &lala, false, true).await.unwrap_err();
+    assert_eq!(refusal.code(), "TSK-1760");
+    assert!(refusal.to_string().contains("mirrored disk data"), "{refusal}");
+    assert!(refusal.remedy().contains("tasuki server replace"), "{}", refusal.remedy());
+    app.server_replace(&admin, &lala, None).await.unwrap();
 }

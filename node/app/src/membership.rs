@@ -8,6 +8,7 @@ use tasuki_config::NewServer;
 use tasuki_core::{
     config::ClusterConfig,
     ids::ServerName,
+    internal::removal,
     registry::{
         Command, Key, Refusal, State,
         state::{AfterStop, ServerMode},
@@ -58,7 +59,8 @@ impl From<MembershipError> for AppError {
         let (code, remedy) = match &error {
             MembershipError::Needed { .. } => (
                 "TSK-1760",
-                "assign other servers to these objects, or delete them, and push; then remove the server",
+                "to let a new machine take its place, run `tasuki server replace SERVER` while it is down; to do without it, \
+                 assign other servers to these objects, or delete them, and push; then remove the server",
             ),
             MembershipError::LastVoter(_) => {
                 ("TSK-1761", "add another server first, or stop the cluster with `tasuki cluster shutdown`")
@@ -147,10 +149,10 @@ impl App {
         let present = state
             .config()
             .ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))?;
-        present.without_server(server).map_err(|needs| {
-            let why = needs.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-            MembershipError::Needed { server: server.clone(), why }
-        })?;
+        let dependents = removal::dependents(&present, server);
+        if !dependents.is_empty() {
+            return Err(MembershipError::Needed { server: server.clone(), why: dependents.join("; ") }.into());
+        }
         self.check_quorum_without(&state, server)?;
         if let Some(presence) = entry.presence.as_ref().map(|presence| &presence.value)
             && presence.up

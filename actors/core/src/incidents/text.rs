@@ -8,14 +8,15 @@ use super::{Absence, Cause, Incident, Outage, Status, between, groups::is_servin
 use crate::{
     config::Automatic,
     ids::{GroupName, ServerName},
-    internal::verdict::is_web_manager,
+    internal::{removal::is_removable, verdict::is_web_manager},
+    membership::lease::takeover::waits,
     registry::{
         State,
         fencing::FencingState,
         state::{ClusterMode, FailureKind, StartEvent},
     },
     time::WallTime,
-    wording::{Wording, sentence},
+    wording::{Worded as _, Wording, sentence},
 };
 
 /// An incident in words.
@@ -380,23 +381,41 @@ fn next(
 ) -> String {
     match (down, away(incident).next()) {
         (Some(outage), _) => next_for_group(wording, state, incident, &outage.group),
-        // A forced recovery has left it behind. With its old registry, it could run services twice.
-        (None, Some(server)) if state.presence(server).is_none() => sentence!(
+        (None, Some(server)) => next_for_server(wording, state, server),
+        (None, None) => missing.map_or_else(
+            || sentence!(wording, "nothing"),
+            |group| next_for_group(wording, state, incident, group),
+        ),
+    }
+}
+
+/// A server that is down can always be replaced, but not always removed.
+fn next_for_server(wording: Wording, state: &State, server: &ServerName) -> String {
+    // A forced recovery has left it behind. With its old registry, it could run services twice.
+    let is_left_behind = state.presence(server).is_none();
+    match (is_left_behind, is_removable(state, server)) {
+        (true, true) => sentence!(
             wording,
             "keep {server} off until its data directory is erased, then join it again; \
              or run `tasuki server remove {server}`",
             server
         ),
-        (None, Some(server)) => {
-            sentence!(
-                wording,
-                "start {server} again; if it is lost for good, run `tasuki server remove {server}`",
-                server
-            )
-        }
-        (None, None) => missing.map_or_else(
-            || sentence!(wording, "nothing"),
-            |group| next_for_group(wording, state, incident, group),
+        (true, false) => sentence!(
+            wording,
+            "keep {server} off until its data directory is erased, then join it again with \
+             `tasuki server replace {server}`",
+            server
+        ),
+        (false, true) => sentence!(
+            wording,
+            "start {server} again; if it is lost for good, run `tasuki server remove {server}`",
+            server
+        ),
+        (false, false) => sentence!(
+            wording,
+            "start {server} again; if it is lost for good, run `tasuki server replace {server}` to let a new \
+             machine take its place",
+            server
         ),
     }
 }
@@ -425,7 +444,21 @@ fn next_for_group(wording: Wording, state: &State, incident: &Incident, group: &
                 sentence!(wording, "{group} fails over once {owner} is fenced", group, owner)
             }
             _ if incident.cause.is_of_servers() => {
-                sentence!(wording, "{group} waits for {owner} until its failover delay ends", group, owner)
+                match waits(state, owner).remove(group).and_then(|wait| wait.obstacle) {
+                    Some(obstacle) => sentence!(
+                        wording,
+                        "{group} waits for {owner}, because {obstacle}",
+                        group,
+                        owner,
+                        obstacle = obstacle.worded(wording)
+                    ),
+                    None => sentence!(
+                        wording,
+                        "{group} waits for {owner} until its failover delay ends",
+                        group,
+                        owner
+                    ),
+                }
             }
             _ => explain(),
         };
@@ -440,6 +473,14 @@ fn next_for_group(wording: Wording, state: &State, incident: &Incident, group: &
         return sentence!(
             wording,
             "the cluster is suspended or shutting down, so {group} is not recovered",
+            group
+        );
+    }
+    // `tasuki group start` refuses a disabled group.
+    if entry.config.as_ref().is_some_and(|config| !config.value.enabled) {
+        return sentence!(
+            wording,
+            "{group} is disabled, and does not start until the configuration enables it",
             group
         );
     }

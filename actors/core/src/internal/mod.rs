@@ -11,5 +11,6 @@ pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;
 pub mod rehearsal;
+pub mod removal;
 pub mod replica_requests;
 pub mod verdict;

@@ -4,7 +4,7 @@ use super::Change;
 use crate::{
     config::ClusterConfig,
     ids::{Incarnation, RaftId, Revision, ServerName},
-    membership::fencing::is_guarded,
+    internal::removal::group_that_may_run,
     reason::Reason,
     registry::{
         Author, Key, Level, Refusal,
@@ -85,10 +85,8 @@ impl Change<'_> {
         if entry.presence.as_ref().is_some_and(|presence| presence.value.up) {
             return Err(Refusal::StillUp(server.clone()));
         }
-        // R13: its groups may still run there until it is known to have stopped.
-        let is_isolated = self.state.is_awaited(server) && !is_guarded(self.state, server);
-        if let Some((group, _)) = self.state.owned_by(server).next().filter(|_| !is_isolated) {
-            return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
+        if let Some(group) = group_that_may_run(self.state, server) {
+            return Err(Refusal::StillOwned { group, owner: server.clone() });
         }
         self.check_config(config, Some(server))?;
         self.vacate_all_of(server, &Reason::ServerGone { server: server.clone() });

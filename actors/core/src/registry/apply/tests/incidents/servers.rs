@@ -1,6 +1,7 @@
 //! Incidents of lost servers and of a lost quorum.
 
 use super::*;
+use crate::config::{HeartbeatPath, MirrorDiskConfig};
 
 impl Story {
     pub(super) fn gap(&mut self, server: &str, since: u64, restarted: bool) {
@@ -353,6 +354,78 @@ fn the_users_groups_are_named_before_the_web_managers() {
         assert!(story.summary().starts_with("down | WebManager: down"), "{}", story.summary());
         story.start("WebManager", "lala");
         assert!(story.summary().contains(&format!("| {named}: failed over")), "{}", story.summary());
+    }
+}
+
+#[test]
+fn a_lost_server_that_cannot_be_removed_is_to_be_replaced() {
+    let advice = |lost: &str, edit: &dyn Fn(&mut ClusterConfig)| {
+        let mut story = Story::new();
+        story.fixture.configure(|config| {
+            config.groups.remove(&"mail".into());
+            config.groups.get_mut(&web()).unwrap().servers = vec!["kiki".into(), "lala".into()];
+            edit(config);
+        });
+        story.lose(lost, 1000);
+        let next = describe(story.state(), story.incident(), WallTime(story.now)).next;
+        next.split('`').nth(1).unwrap().to_owned()
+    };
+    let mirror = |config: &mut ClusterConfig| {
+        let disk = ResourceKind::MirrorDisk(MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into()));
+        config.groups.get_mut(&web()).unwrap().resources.insert("data".into(), ResourceConfig::of(disk));
+    };
+    let serial = |config: &mut ClusterConfig| {
+        config.settings.heartbeats.push(HeartbeatPath::Com { device: "/dev/ttyS0".into() });
+    };
+    let pool = |min| {
+        move |config: &mut ClusterConfig| {
+            config.pools.insert(
+                "front".into(),
+                PoolConfig { comment: String::new(), min, max: None, importance: 0, servers: Vec::new() },
+            );
+        }
+    };
+    assert_eq!(advice("lala", &|_| {}), "tasuki server remove lala");
+    assert_eq!(advice("lala", &mirror), "tasuki server replace lala");
+    assert_eq!(advice("momo", &mirror), "tasuki server remove momo");
+    assert_eq!(advice("lala", &serial), "tasuki server replace lala");
+    assert_eq!(advice("lala", &pool(3)), "tasuki server replace lala");
+    assert_eq!(advice("lala", &pool(1)), "tasuki server remove lala");
+}
+
+#[test]
+fn a_disabled_group_is_not_to_be_started() {
+    for enabled in [true, false] {
+        let mut story = Story::new();
+        story.fixture.configure_web(|web| (web.failover, web.enabled) = (Automatic::Manual, enabled));
+        story.lose("kiki", 1000);
+        let next = describe(story.state(), story.incident(), WallTime(story.now)).next;
+        let start = Command::StartGroup { group: web(), on: None };
+        let reply = apply(&mut story.state().clone(), &proposal(story.state(), start));
+        assert_eq!(matches!(reply, Reply::Applied { .. }), enabled, "{reply:?}");
+        assert_eq!(next.contains("tasuki group start"), enabled, "{next}");
+    }
+}
+
+#[test]
+fn a_group_that_nothing_takes_over_says_why_it_waits() {
+    for (failover, expected) in [
+        (Automatic::Auto, "web waits for kiki until its failover delay ends"),
+        (
+            Automatic::Manual,
+            "web waits for kiki, because its failover is manual; `tasuki group start` starts it elsewhere",
+        ),
+    ] {
+        let mut story = Story::new();
+        story.fixture.configure_web(|web| {
+            (web.failover, web.failover_delay) = (failover, Some(Duration::from_secs(30)));
+            web.on_quorum_loss = crate::config::QuorumLoss::Isolate;
+        });
+        let incarnation = Incarnation(story.incarnation("kiki"));
+        let silent = Reason::LeaseRanOut { silent: Duration::from_secs(1) };
+        let revoke = Command::RevokeGroups { server: "kiki".into(), incarnation, groups: Default::default() };
+        story.because(Some(silent), revoke);
+        assert_eq!(describe(story.state(), story.incident(), WallTime(story.now)).next, expected);
     }
 }
 
