@@ -26,6 +26,7 @@ mod completion;
 mod config_comments;
 mod convert;
 mod convert_engine;
+mod event_watch;
 mod grpc_docs;
 mod grpc_roles;
 mod incidents;

@@ -1,5 +1,7 @@
 //! Streams cluster events to subscribers.
 
+mod objects;
+
 use futures::{Stream, StreamExt as _, stream};
 use tasuki_actors::handle::Event;
 use tasuki_core::ids::Revision;
@@ -21,19 +23,25 @@ impl App {
         from: Option<Revision>,
     ) -> Result<impl Stream<Item = Event> + Send + 'static, AppError> {
         by.must_be(Role::Viewer)?;
-        let heard = self.local_events();
-        let events = match from {
+        let (app, wanted) = (self.clone(), object.clone());
+        let heard = self.local_events().filter(move |event| {
+            let is_wanted = event.kind == EVENTS_LOST_KIND
+                || is_about(&event.object, &wanted)
+                || event.revision.is_some_and(|revision| {
+                    let state = app.applied();
+                    let change = state.history.iter().rev().find(|change| change.revision == revision);
+                    change.is_some_and(|change| objects::concerns(&state, change, &wanted))
+                });
+            std::future::ready(is_wanted)
+        });
+        Ok(match from {
             None => heard.boxed(),
             // Read changes from the registry, which has no gaps.
             Some(_) => {
                 let others = heard.filter(|event| std::future::ready(event.revision.is_none()));
-                stream::select(self.changes(by, from)?, others).boxed()
+                stream::select(self.changes(by, from, object)?, others).boxed()
             }
-        };
-        Ok(events.filter(move |event| {
-            let wanted = event.kind == EVENTS_LOST_KIND || is_about(&event.object, &object);
-            async move { wanted }
-        }))
+        })
     }
 
     /// This node's events.
@@ -54,20 +62,23 @@ impl App {
         })
     }
 
-    /// The changes after a revision, each as its event.
+    /// The changes after a revision that concern `wanted`, each as its event.
     fn changes(
         &self,
         by: &Caller,
         after: Option<Revision>,
+        wanted: String,
     ) -> Result<impl Stream<Item = Event> + Send + 'static, AppError> {
         let app = self.clone();
         Ok(self.registry_watch(by, after, String::new())?.flat_map(move |WatchedChange { change, gap }| {
             let status = app.node.status();
             let event = Event::of(&change, &status.server, status.now);
+            let is_wanted =
+                is_about(&event.object, &wanted) || objects::concerns(&app.applied(), &change, &wanted);
             let lost = gap.then(|| {
                 app.gap_event(format!("changes before revision {} are no longer kept", change.revision))
             });
-            stream::iter(lost.into_iter().chain([event]))
+            stream::iter(lost.into_iter().chain(is_wanted.then_some(event)))
         }))
     }
 

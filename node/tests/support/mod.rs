@@ -335,6 +335,13 @@ impl FakeNode {
         let _ = self.events.send(event);
     }
 
+    /// Emits the event of each change after a revision, as a node does when it applies one.
+    pub fn emit_changes(&self, after: Revision) {
+        for change in self.watch().borrow().history.iter().filter(|change| change.revision > after) {
+            let _ = self.events.send(Event::of(change, &"kiki".into(), Timestamp(1)));
+        }
+    }
+
     pub fn listeners(&self) -> usize {
         self.events.receiver_count()
     }
