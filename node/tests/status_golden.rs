@@ -5,7 +5,11 @@ use tasuki_actors::handle::{NodeStatus, TieBreakReading};
 use tasuki_app::{explain::explain, health::health, plan, status, times};
 use tasuki_cli::check;
 use tasuki_core::{
-    config::{GroupConfig, QuorumLoss, Role as MemberRole, TieBreak},
+    config::{
+        FloatingIpConfig, GroupConfig, QuorumLoss, ResourceConfig, ResourceKind, Role as MemberRole, Startup,
+        TieBreak,
+    },
+    events::Placement,
     ids::{Epoch, Incarnation, RaftId},
     membership::{
         jitter::JitterWarning,
@@ -18,6 +22,7 @@ use tasuki_core::{
         state::{AfterStop, ClusterMode, FailureKind, GroupState, ResourceState, StartEvent},
     },
     time::{Timestamp, WallTime},
+    wording::Wording,
 };
 
 use crate::support::{AT, Registry, for_people, golden, node_status, view};
@@ -138,6 +143,58 @@ fn a_group_waits_for_its_silent_server() {
     assert!(!render_status(&registry, &["lala"], &ALL, true).contains("waiting for"));
     let why = explained(&registry);
     assert!(why.contains("app is frozen") && why.contains("its failover delay is 3s"), "{why}");
+}
+
+#[test]
+fn an_address_is_removed_at_lease_expiry_and_not_frozen() {
+    let mut registry = isolating_on_lala(&["lala", "kiki"], None);
+    let mut config = registry.0.config().unwrap();
+    let address = ResourceKind::FloatingIp(FloatingIpConfig {
+        address: [127, 0, 2, 100].into(),
+        prefix: 24,
+        device: None,
+        per_server: Default::default(),
+        extras: Default::default(),
+    });
+    config.groups.get_mut(&"web".into()).unwrap().resources.insert("ip".into(), ResourceConfig::of(address));
+    registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+    let why = explained(&registry);
+    assert!(why.contains("at lease expiry, app is frozen; ip is removed"), "{why}");
+}
+
+#[test]
+fn a_move_for_a_standby_is_in_the_past_tense_except_for_programs() {
+    let (mut registry, standby) =
+        (Registry::founded().at_newest_level(), Reason::ServerOnStandby { server: "lala".into() });
+    registry.own("web", "kiki", standby.clone());
+    for text in [render_status(&registry, &[], &["kiki"], true), explained(&registry)] {
+        assert!(
+            text.contains("moved when lala was put on standby") && !text.contains("is on standby"),
+            "{text}"
+        );
+    }
+    for wording in [Wording::Stable, Wording::Check] {
+        assert_eq!(standby.in_the_past(Placement::Arrived, wording), "its server lala is on standby");
+    }
+}
+
+#[test]
+fn only_a_group_that_starts_with_the_cluster_says_so() {
+    for (startup, enabled, expected) in [
+        (Startup::Always, true, "the group starts with the cluster"),
+        (Startup::Never, true, "it is configured not to start with the cluster"),
+        (Startup::Always, false, "it is disabled"),
+    ] {
+        let mut registry = Registry::running();
+        let mut config = registry.0.config().unwrap();
+        let batch = GroupConfig { startup, enabled, ..config.groups[&"web".into()].clone() };
+        config.groups.insert("batch".into(), batch);
+        registry.must(Author::Operator("root".into()), None, Command::SetConfig { config });
+        let why = explain(&registry.0, &"batch".into()).unwrap();
+        assert_eq!(why.group.reason.as_deref(), Some(expected));
+        assert!(!why.because.iter().any(|line| line.contains("given up")), "{:?}", why.because);
+        assert!(why.because.iter().filter(|line| *line == expected).count() <= 1, "{:?}", why.because);
+    }
 }
 
 #[test]

@@ -106,6 +106,7 @@ impl Event {
     pub(crate) fn worded_in_the_past(&self, placement: Placement, wording: Wording) -> String {
         let past = match wording {
             Wording::Stable => None,
+            Wording::Check if !self.has_stable_past(placement) => None,
             _ => self.render_in_the_past(placement, &|english, fields| wording.fill_event(english, fields)),
         };
         past.unwrap_or_else(|| self.worded(wording))

@@ -143,7 +143,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         because.extend(rehearsed(owner));
         because.extend(readiness.fencing_obstacle(owner).as_ref().map(worded));
     }
-    because.extend(lease_expiry_reasons(state, &group));
+    because.extend(lease_expiry_reasons(state, entry, &group));
     Ok(Explanation {
         group,
         because,
@@ -230,8 +230,14 @@ fn placement_reasons(
         });
     }
     if let Some(vacated) = &ownership.vacated {
-        let reason = vacated.reason.in_the_past(Placement::Left, wording::current());
-        reasons.push(say!("it was given up: {reason}" => "it was released: {reason}", reason));
+        match status::why_not_started(entry) {
+            Some(reason) if !reasons.contains(&reason) => reasons.push(reason),
+            None if ownership.previous.is_some() => {
+                let reason = vacated.reason.in_the_past(Placement::Left, wording::current());
+                reasons.push(say!("it was given up: {reason}" => "it was released: {reason}", reason));
+            }
+            _ => {}
+        }
         if let Some(to) = &vacated.to {
             reasons.push(say!("{to} is chosen as the next owner", to));
         }
@@ -288,7 +294,7 @@ pub(crate) fn quorum_ended_by_shutdown(state: &State) -> Option<String> {
 }
 
 /// The effect of a silent server on the group. Empty below feature level 12.
-fn lease_expiry_reasons(state: &State, group: &GroupStatus) -> Vec<String> {
+fn lease_expiry_reasons(state: &State, entry: &GroupEntry, group: &GroupStatus) -> Vec<String> {
     if let Some(server) = &group.retained_on {
         return vec![say!(
             "it needs no lease and may still be running on {server}, so no other server gets it; if {server} is \
@@ -296,7 +302,16 @@ fn lease_expiry_reasons(state: &State, group: &GroupStatus) -> Vec<String> {
             server
         )];
     }
-    let mut reasons = group.lease_expiry_sentences();
+    // The status names a user's own type, but the built-in type behind it decides what happens.
+    let mut by_built_in_type = group.clone();
+    for resource in &mut by_built_in_type.resources {
+        if let Some(config) =
+            entry.config.as_ref().and_then(|config| config.value.resources.get(&resource.name))
+        {
+            config.kind.type_name().clone_into(&mut resource.kind);
+        }
+    }
+    let mut reasons = by_built_in_type.lease_expiry_sentences();
     let (Some(owner), Some(own_delay)) = (&group.server, group.failover_delay_ms) else { return reasons };
     let longest = if is_guarded(state, owner) { server_delay(state, owner) } else { Duration::ZERO };
     if longest > Duration::from_millis(own_delay) {

@@ -18,14 +18,16 @@ use tasuki_core::{
 use super::{
     App, AppError,
     internal::request::{self, Options, Outcome},
-    status::{current_report, lacks_quorum},
+    status::{IsolationEffect, current_report, lacks_quorum},
     wall_now,
 };
 
 /// The detail of a resource whose stop is not in the registry.
 const STOPPED_DETAIL: &str = "stopped here, because the quorum was lost";
-/// The detail of a resource that is isolated.
+/// The details of a program, an address and a disk that are isolated.
 const FROZEN_DETAIL: &str = "frozen here, because the quorum was lost";
+const REMOVED_DETAIL: &str = "removed here, because the quorum was lost";
+const MOUNTED_DETAIL: &str = "still mounted here, but not in use, because the quorum was lost";
 
 /// Runs a request, and returns whether its answer may be stale.
 pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, bool) {
@@ -68,7 +70,7 @@ fn with_groups_stopped(known: &State, me: &ServerName, since: WallTime, had_leas
         if let (true, Some(config), Some(report)) = (owned, &entry.config, &mut entry.report) {
             report.at = since;
             match actions.filter(|_| config.value.quorum_loss() == QuorumLoss::Isolate) {
-                Some(actions) => mark_isolated(&actions, &mut report.value, since, had_lease),
+                Some(actions) => mark_isolated(&config.value, &actions, &mut report.value, since, had_lease),
                 None => mark_stopped(&config.value, &mut report.value, since),
             }
         }
@@ -77,16 +79,20 @@ fn with_groups_stopped(known: &State, me: &ServerName, since: WallTime, had_leas
 }
 
 fn mark_isolated(
+    config: &GroupConfig,
     actions: &BTreeMap<ResourceName, AtLeaseEnd>,
     report: &mut GroupReport,
     since: WallTime,
     had_lease: bool,
 ) {
     for (name, reported) in &mut report.resources {
-        let (state, detail) = match actions.get(name) {
+        let type_name = config.resources.get(name).map_or("", |resource| resource.kind.type_name());
+        let (state, detail) = match actions.get(name).map(|action| IsolationEffect::of(*action, type_name)) {
             _ if reported.state == ResourceState::Offline => continue,
-            Some(AtLeaseEnd::RunOn) => continue,
-            Some(AtLeaseEnd::Freeze) if had_lease => (ResourceState::Intermediate, FROZEN_DETAIL),
+            Some(IsolationEffect::Running) => continue,
+            Some(IsolationEffect::Removed) => (ResourceState::Offline, REMOVED_DETAIL),
+            Some(IsolationEffect::Frozen) if had_lease => (ResourceState::Intermediate, FROZEN_DETAIL),
+            Some(IsolationEffect::Mounted) if had_lease => (ResourceState::Intermediate, MOUNTED_DETAIL),
             _ => (ResourceState::Offline, STOPPED_DETAIL),
         };
         (reported.state, reported.detail, reported.since) = (state, detail.to_owned(), since);
@@ -104,5 +110,50 @@ fn mark_stopped(config: &GroupConfig, report: &mut GroupReport, since: WallTime)
                 (ResourceState::Offline, STOPPED_DETAIL.to_owned(), since);
             report.state = GroupState::Offline;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tasuki_core::{
+        config::{ExecConfig, FloatingIpConfig, MirrorDiskConfig, ResourceConfig, ResourceKind},
+        ids::Epoch,
+        registry::state::ResourceReport,
+    };
+
+    use super::*;
+
+    #[test]
+    fn only_a_program_is_shown_as_frozen() {
+        let kinds = [
+            ("app", ResourceKind::Exec(ExecConfig::of(Vec::new()))),
+            ("data", ResourceKind::MirrorDisk(MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into()))),
+            (
+                "ip",
+                ResourceKind::FloatingIp(FloatingIpConfig {
+                    address: [192, 0, 2, 1].into(),
+                    prefix: 24,
+                    device: None,
+                    per_server: Default::default(),
+                    extras: Default::default(),
+                }),
+            ),
+        ];
+        let resources = kinds.map(|(name, kind)| (name.into(), ResourceConfig::of(kind))).into();
+        let config = GroupConfig { resources, ..GroupConfig::default() };
+        let online =
+            ResourceReport { state: ResourceState::Online, detail: String::new(), since: WallTime(0) };
+        let mut report = GroupReport {
+            epoch: Epoch(1),
+            server: "kiki".into(),
+            state: GroupState::Online,
+            resources: config.resources.keys().map(|name| (name.clone(), online.clone())).collect(),
+            failed: None,
+        };
+        let actions = config.resources.keys().map(|name| (name.clone(), AtLeaseEnd::Freeze)).collect();
+        mark_isolated(&config, &actions, &mut report, WallTime(1), true);
+        let shown: Vec<_> = report.resources.values().map(|it| (it.state, it.detail.as_str())).collect();
+        let (isolated, offline) = (ResourceState::Intermediate, ResourceState::Offline);
+        assert_eq!(shown, [(isolated, FROZEN_DETAIL), (isolated, MOUNTED_DETAIL), (offline, REMOVED_DETAIL)]);
     }
 }

@@ -31,7 +31,7 @@ mod services;
 mod survival;
 
 pub(super) use self::{
-    groups::{current_report, group_state, unmet_requirement},
+    groups::{current_report, group_state, unmet_requirement, why_not_started},
     no_quorum::lacks_quorum,
     survival::{OUTDATED_FORECAST, StrandedCache, tie_break, votes},
 };
@@ -41,7 +41,11 @@ pub use self::{
     services::{ClusterReport, ServiceStatus, count_verdicts, services},
     survival::Survival,
 };
-pub(crate) use self::{lease_expiry::SilentServers, readiness::file_systems, services::observer};
+pub(crate) use self::{
+    lease_expiry::{IsolationEffect, SilentServers},
+    readiness::file_systems,
+    services::observer,
+};
 
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use tasuki_app::wording;
 pub use tasuki_core::events::match_template;
 use tasuki_core::{
     events::{ChangeEvent, Event, EventLog, Language, Placement, fill},
+    internal::reasons,
     registry::{Change, alerts::Alert},
 };
 
@@ -37,15 +38,18 @@ pub(super) fn reword_reason(text: &str, owned: bool) -> Cow<'_, str> {
 
 /// Like [`reword_reason`], with only the display forms that are part of `check --json`.
 pub(super) fn reword_reason_for_json(text: &str, owned: bool) -> Cow<'_, str> {
-    in_the_past(text, owned).map_or(Cow::Borrowed(text), Cow::Owned)
+    if is_worded() { text.into() } else { reasons::for_check(text, placement(owned)).into() }
+}
+
+fn placement(owned: bool) -> Placement {
+    if owned { Placement::Arrived } else { Placement::Left }
 }
 
 fn in_the_past(reason: &str, owned: bool) -> Option<String> {
     if is_worded() {
         return None;
     }
-    let placement = if owned { Placement::Arrived } else { Placement::Left };
-    Event::from_stored_reason(reason).render_in_the_past(placement, &fill)
+    Event::from_stored_reason(reason).render_in_the_past(placement(owned), &fill)
 }
 
 /// Rewords the text of a `Command`.

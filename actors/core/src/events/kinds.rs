@@ -345,6 +345,29 @@ pub(super) const IN_THE_PAST: &[(Placement, &str, &str)] = &[
     (Placement::Left, "network_lost", "{resource} lost its network on {server}"),
 ];
 
+/// Like [`IN_THE_PAST`], but `check --json` does not print these, so they may change. A group's reason is shown until it
+/// moves again, so every reason that names a passing state needs a row.
+pub(super) const IN_THE_PAST_FOR_PEOPLE: &[(Placement, &str, &str)] = &[
+    (Placement::Arrived, "owner_on_standby", "moved when {server} was put on standby"),
+    (Placement::Arrived, "cluster_stopping", "started again after a shutdown"),
+    (Placement::Arrived, "not_configured", "moved when the configuration excluded its previous server"),
+    (Placement::Arrived, "pool_left", "moved when {server} left its server pools"),
+    (
+        Placement::Arrived,
+        "dependency_stopped",
+        "started again after its dependency {group} had stopped or moved",
+    ),
+    (Placement::Arrived, "instance_stopped", "started again after the promoted instance {group} had stopped"),
+    (Placement::Left, "owner_on_standby", "{server} was put on standby"),
+    (Placement::Left, "pool_left", "{server} left its server pools"),
+    (Placement::Left, "dependency_stopped", "its dependency {group} stopped or moved"),
+    (Placement::Left, "instance_stopped", "the promoted instance {group} stopped"),
+];
+
+pub(super) fn in_the_past() -> impl Iterator<Item = &'static (Placement, &'static str, &'static str)> {
+    IN_THE_PAST.iter().chain(IN_THE_PAST_FOR_PEOPLE)
+}
+
 kinds! { ALERTS:
     // Servers
     server_is_lost(server, reason) = "{server} is lost: {reason}";

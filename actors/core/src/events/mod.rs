@@ -116,7 +116,7 @@ impl Event {
 
     /// Every English template, for translations.
     pub fn templates() -> impl Iterator<Item = &'static str> {
-        let in_the_past = kinds::IN_THE_PAST.iter().map(|(_, _, template)| *template);
+        let in_the_past = kinds::in_the_past().map(|(_, _, template)| *template);
         kinds::all().map(|kind| kind.english).chain(in_the_past)
     }
 
@@ -171,9 +171,14 @@ impl Event {
     /// Renders a reason in the past tense, if it has such a wording.
     #[must_use]
     pub fn render_in_the_past(&self, placement: Placement, language: Language<'_>) -> Option<String> {
-        let mut wordings = kinds::IN_THE_PAST.iter();
+        let mut wordings = kinds::in_the_past();
         let (_, _, template) = wordings.find(|(of, kind, _)| *of == placement && *kind == self.kind())?;
         Some(self.render_as(template, language))
+    }
+
+    /// Whether `check --json` prints this reason in the past tense.
+    pub(crate) fn has_stable_past(&self, placement: Placement) -> bool {
+        kinds::IN_THE_PAST.iter().any(|(of, kind, _)| *of == placement && *kind == self.kind())
     }
 
     fn render_as(&self, template: &str, language: Language<'_>) -> String {

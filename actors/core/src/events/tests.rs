@@ -11,12 +11,12 @@ fn kinds_are_unique_and_their_templates_use_their_fields() {
     let mut names = BTreeSet::new();
     for kind in kinds::all() {
         assert!(names.insert(kind.name), "{} occurs twice", kind.name);
-        let in_the_past = kinds::IN_THE_PAST.iter().filter(|(_, name, _)| *name == kind.name);
+        let in_the_past = kinds::in_the_past().filter(|(_, name, _)| *name == kind.name);
         let templates = [kind.stored, kind.english].into_iter().chain(in_the_past.map(|row| row.2));
         let used: BTreeSet<_> = templates.flat_map(placeholders).collect();
         assert_eq!(used, kind.fields.iter().copied().collect(), "{}", kind.name);
     }
-    assert!(kinds::IN_THE_PAST.iter().all(|(_, name, _)| names.contains(name)));
+    assert!(kinds::in_the_past().all(|(_, name, _)| names.contains(name)));
 }
 
 #[test]

@@ -10,6 +10,7 @@ pub mod call_context;
 pub mod first_start;
 pub(crate) mod json;
 pub mod mount_table;
+pub mod reasons;
 pub mod rehearsal;
 pub mod removal;
 pub mod replica_requests;

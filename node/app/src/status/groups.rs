@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use tasuki_core::{
+    config::Startup,
     events::Placement,
     ids::{GroupName, ResourceName},
     reason::Reason,
     registry::{
         Author, Change, Key, State,
-        state::{GroupEntry, GroupReport, GroupState, Ownership, ResourceState},
+        state::{GroupEntry, GroupReport, GroupState, Ownership, ResourceState, Target},
     },
     time::WallTime,
     types::PROMOTED,
@@ -76,7 +77,9 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
         home: config.and_then(|config| config.servers.first().cloned()),
         releasing: ownership.release.is_some(),
         next: vacate.and_then(|vacate| vacate.to.clone()),
-        reason: failure_reason(state, report, &resources).or_else(|| placement_reason(ownership)),
+        reason: failure_reason(state, report, &resources)
+            .or_else(|| why_not_started(entry))
+            .or_else(|| placement_reason(ownership)),
         resources,
         monitors: Vec::new(),
         failed_at,
@@ -206,6 +209,25 @@ fn failure_reason(
             || found == Some(&resource.name)
     })?;
     Some(say!("resource {resource}: {detail}", resource = failed.name, detail = failed.detail))
+}
+
+/// Why a group has not started with the cluster. The registry stores that start as the reason of every new group, even
+/// of one that stays offline.
+pub(crate) fn why_not_started(entry: &GroupEntry) -> Option<String> {
+    let (ownership, config) = (&entry.ownership.value, &entry.config.as_ref()?.value);
+    let is_start =
+        matches!(ownership.vacated.as_ref()?.reason, Reason::ClusterStarted | Reason::ServerStarted { .. });
+    if !is_start || ownership.owner.is_some() {
+        return None;
+    }
+    match (config.enabled, entry.target.value, config.startup) {
+        (false, ..) => Some(say!("it is disabled")),
+        (true, Target::Online, _) => None,
+        (true, Target::Offline, Startup::Never) => {
+            Some(say!("it is configured not to start with the cluster"))
+        }
+        (true, Target::Offline, _) => Some(say!("its desired state is offline")),
+    }
 }
 
 fn placement_reason(ownership: &Ownership) -> Option<String> {

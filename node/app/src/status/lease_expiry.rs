@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
-    config::AtLeaseEnd::{Freeze, RunOn, Stop},
+    config::AtLeaseEnd::{self, Freeze, RunOn, Stop},
     ids::{GroupName, ServerName},
     membership::{
         fencing::is_guarded,
@@ -16,11 +16,39 @@ use tasuki_core::{
         State,
         state::{GroupEntry, GroupState, ResourceState},
     },
-    types::SYSTEMD,
+    types::{self, DISK, MIRROR_DISK, ResourceType, SYSTEMD},
 };
 
 use super::{GroupStatus, ResourceStatus, wall_now};
 use crate::wording::{say, worded};
+
+/// What the action at lease expiry does to a resource of some type. Only processes can be frozen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IsolationEffect {
+    Frozen,
+    Removed,
+    Mounted,
+    Killed,
+    Stopped,
+    Running,
+}
+
+impl IsolationEffect {
+    const ALL: [Self; 6] =
+        [Self::Frozen, Self::Removed, Self::Mounted, Self::Killed, Self::Stopped, Self::Running];
+
+    pub(crate) fn of(action: AtLeaseEnd, type_name: &str) -> Self {
+        match (action, type_name) {
+            (Freeze, _) if types::find(type_name).is_some_and(ResourceType::is_address) => Self::Removed,
+            (Freeze, DISK | MIRROR_DISK) => Self::Mounted,
+            (Freeze, _) => Self::Frozen,
+            // The guard runs no stop command for a unit.
+            (Stop, SYSTEMD) => Self::Killed,
+            (Stop, _) => Self::Stopped,
+            (RunOn, _) => Self::Running,
+        }
+    }
+}
 
 /// The servers that are up in the registry and that this one does not hear, with the waits of their groups.
 pub(crate) struct SilentServers<'a>(BTreeMap<&'a ServerName, SilentServer<'a>>);
@@ -101,25 +129,26 @@ impl GroupStatus {
     /// The actions at lease expiry and the failover delay, one sentence each. Empty below feature level 12.
     #[must_use]
     pub fn lease_expiry_sentences(&self) -> Vec<String> {
-        // The guard runs no stop command for a unit.
-        let outcome = |resource: &ResourceStatus| {
-            (resource.at_lease_end, resource.at_lease_end == Some(Stop) && resource.kind == SYSTEMD)
-        };
-        let outcomes = [(Freeze, false), (Stop, true), (Stop, false), (RunOn, false)];
-        let clauses = outcomes.into_iter().filter_map(|(action, is_killed)| {
-            let resources = self.resources.iter().filter(|one| outcome(one) == (Some(action), is_killed));
+        let effect_of =
+            |resource: &ResourceStatus| Some(IsolationEffect::of(resource.at_lease_end?, &resource.kind));
+        let clauses = IsolationEffect::ALL.into_iter().filter_map(|effect| {
+            let resources = self.resources.iter().filter(|one| effect_of(one) == Some(effect));
             let names: Vec<&str> = resources.map(|resource| resource.name.as_str()).collect();
             let resources = names.join(", ");
-            Some(match (action, names.len()) {
+            Some(match (effect, names.len()) {
                 (_, 0) => return None,
-                (Freeze, 1) => say!("{resources} is frozen", resources),
-                (Freeze, _) => say!("{resources} are frozen", resources),
-                (Stop, 1) if is_killed => say!("{resources} is killed", resources),
-                (Stop, _) if is_killed => say!("{resources} are killed", resources),
-                (Stop, 1) => say!("{resources} is stopped", resources),
-                (Stop, _) => say!("{resources} are stopped", resources),
-                (RunOn, 1) => say!("{resources} keeps running", resources),
-                (RunOn, _) => say!("{resources} keep running", resources),
+                (IsolationEffect::Frozen, 1) => say!("{resources} is frozen", resources),
+                (IsolationEffect::Frozen, _) => say!("{resources} are frozen", resources),
+                (IsolationEffect::Removed, 1) => say!("{resources} is removed", resources),
+                (IsolationEffect::Removed, _) => say!("{resources} are removed", resources),
+                (IsolationEffect::Mounted, 1) => say!("{resources} stays mounted", resources),
+                (IsolationEffect::Mounted, _) => say!("{resources} stay mounted", resources),
+                (IsolationEffect::Killed, 1) => say!("{resources} is killed", resources),
+                (IsolationEffect::Killed, _) => say!("{resources} are killed", resources),
+                (IsolationEffect::Stopped, 1) => say!("{resources} is stopped", resources),
+                (IsolationEffect::Stopped, _) => say!("{resources} are stopped", resources),
+                (IsolationEffect::Running, 1) => say!("{resources} keeps running", resources),
+                (IsolationEffect::Running, _) => say!("{resources} keep running", resources),
             })
         });
         let clauses: Vec<String> = clauses.collect();
