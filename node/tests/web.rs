@@ -202,6 +202,31 @@ async fn changes_up_to_a_given_time_are_shown() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_outage_is_one_event_except_on_request_and_for_programs() {
+    let mut registry = Registry::running().at_newest_level();
+    let epoch = registry.0.groups[&"web".into()].ownership.value.epoch;
+    for (server, what) in [("kiki", Some("no carrier")), ("lala", Some("no carrier")), ("kiki", None)] {
+        let (group, resource, what) = ("web".into(), "app".into(), what.map(str::to_owned));
+        let lacks = Command::Lacks { group, epoch, resource, server: server.into(), what };
+        registry.must(Author::Server(server.into()), None, lacks);
+    }
+    let server = Server::before(registry);
+    let cookie = server.log_in("mei", Role::Viewer, None).await;
+    for (path, is_summary) in
+        [("/", true), ("/events", true), ("/events?all=yes", false), ("/events?about=web", false)]
+    {
+        let (_, text) = server.get(path, &cookie).await;
+        let found = (text.contains("summary of 3 changes"), text.contains("web has no network on lala"));
+        assert_eq!(found, (is_summary, !is_summary), "{path}: {text}");
+    }
+    let (data, _stop) = support::program::served(server.app.clone()).await;
+    for arguments in [&["history"][..], &["history", "--json"]] {
+        let out = support::program::run(data.path(), arguments).await.out;
+        assert!(out.contains("web lacks something on lala") && !out.contains("summary of"), "{out}");
+    }
+}
+
 #[tokio::test]
 async fn operators_take_the_logs_of_all_servers_away() {
     let server = Server::new();

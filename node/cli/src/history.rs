@@ -11,7 +11,11 @@ use tasuki_core::{
     registry::{Change, Key, state::HISTORY_LIMIT},
 };
 pub use tasuki_render::spans::Since;
-use tasuki_render::{spans::since, stored_text};
+use tasuki_render::{
+    internal::history::{condensed, without_transitions},
+    spans::since,
+    stored_text,
+};
 use tasuki_rpc::client::Client;
 
 use super::{
@@ -30,10 +34,14 @@ pub struct HistoryArgs {
     /// Only changes since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: Option<Since>,
+    /// List each change of a network outage, which a terminal otherwise shows as one summary
+    #[arg(long)]
+    all: bool,
 }
 
 pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result<(), AppError> {
-    let HistoryArgs { name, limit, since } = arguments;
+    let HistoryArgs { name, limit, since, all } = arguments;
+    let summarises = !all && name.is_none();
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     let shown = limit.unwrap_or(if since.is_some() { HISTORY_LIMIT } else { HISTORY_SHOWN });
     // A script that reads the table also gets the transitional states.
@@ -52,12 +60,13 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
         changes.retain(|change| since.covers(change.at, now));
     }
     if interactive {
-        changes.retain(|change| !events.of_change(change).is_transitional());
+        changes =
+            if summarises { condensed(&changes, &events) } else { without_transitions(&changes, &events) };
     }
     changes.drain(..changes.len().saturating_sub(shown));
     context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
         true => "no changes".to_owned(),
-        false if interactive => render_with(changes, &events, context.out.color),
+        false if interactive => render_worded(changes, context.out.color),
         false => render_for_scripts(changes, &events, context.out.color),
     })
 }
@@ -104,11 +113,11 @@ const HEADING: [&str; 6] = ["REVISION", "TIME", "AUTHOR", "CHANGE", "REASON", "S
 /// Renders one row per change, reworded for people from its stored sentence.
 #[must_use]
 pub fn render(changes: &[Change], color: bool) -> String {
-    render_with(changes, &EventLog::default(), color)
+    render_worded(&stored_text::changes(changes), color)
 }
 
-fn render_with(changes: &[Change], events: &EventLog, color: bool) -> String {
-    let rows: Vec<_> = stored_text::changes_in(&fill, changes, events).iter().map(|it| row(it, "")).collect();
+fn render_worded(changes: &[Change], color: bool) -> String {
+    let rows: Vec<_> = changes.iter().map(|it| row(it, "")).collect();
     table(&HEADING, &rows, color)
 }
 

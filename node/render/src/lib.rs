@@ -5,6 +5,8 @@ pub mod attributes;
 pub mod clocks;
 pub mod forecast;
 pub mod incidents;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 pub mod mirror;
 pub mod resources;
 pub mod spans;

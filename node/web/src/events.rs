@@ -1,12 +1,12 @@
 //! `/events`: the history of changes with time, author and reason, newest first.
 
 use maud::{Markup, html};
-use tasuki_app::{AppError, wall_now, wording};
-use tasuki_core::{
-    registry::{Author, Change, state::HISTORY_LIMIT},
-    time::WallTime,
+use tasuki_app::{AppError, wall_now};
+use tasuki_core::registry::{Author, Change, state::HISTORY_LIMIT};
+use tasuki_render::{
+    internal::history::{condensed, without_transitions},
+    spans::since,
 };
-use tasuki_render::{spans::since, stored_text};
 
 use super::{
     language::{self, t, worded},
@@ -15,19 +15,32 @@ use super::{
 };
 
 const MAX_EVENTS_SHOWN: usize = 200;
+/// More than are shown, because transitional states are left out and network outages are summarised.
+const CHANGES_READ: usize = 2 * MAX_EVENTS_SHOWN;
 
 pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
     let (about, until) = (field("about"), field("until"));
-    let changes = match until {
-        "" => changes(seen, about, MAX_EVENTS_SHOWN)?,
-        until => changes_until(seen, about, since(until).map_err(AppError::Invalid)?.begins(wall_now()))?,
-    };
+    let mut changes = seen.app.history(
+        seen.by,
+        about,
+        Some(if until.is_empty() { CHANGES_READ } else { HISTORY_LIMIT }),
+    )?;
+    if !until.is_empty() {
+        // That whole second is included.
+        let end = since(until).map_err(AppError::Invalid)?.begins(wall_now()).0 + 1000;
+        changes.retain(|change| change.at.0 < end);
+    }
+    let all = !field("all").is_empty();
+    let entries =
+        if all || !about.is_empty() { told(seen, &changes) } else { condensed(&changes, &seen.events()) };
+    let changes = newest(entries, MAX_EVENTS_SHOWN);
     let search = html! {
         form.search method="get" action="/events" {
             label for="about" { (t!("About")) }
             input #about name="about" value=(about) placeholder=(t!("a server, group, resource or monitor"));
             label { (t!("Until")) input name="until" value=(until) placeholder="2026-11-23 01:00 (UTC)"; }
+            label { input type="checkbox" name="all" value="yes" checked[all]; " " (t!("List each change of a network outage")) }
             button { (t!("Show")) }
             @if !about.is_empty() || !until.is_empty() { a href="/events" { (t!("All")) } }
         }
@@ -36,32 +49,20 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     Ok(Page::new(t!("Events"), parts))
 }
 
-/// The newest `most` changes that concern `about` (all if it is empty), worded for display.
-pub fn changes(seen: &PageContext<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
-    // Transitional states are filtered out, so fetch more than needed.
-    let mut changes = told(seen, &seen.app.history(seen.by, about, Some(2 * most))?);
-    changes.drain(..changes.len().saturating_sub(most));
-    Ok(changes)
+/// The newest `most` entries of the whole history, worded for display.
+pub fn recent(seen: &PageContext<'_>, most: usize) -> Result<Vec<Change>, AppError> {
+    let changes = seen.app.history(seen.by, "", Some(CHANGES_READ))?;
+    Ok(newest(condensed(&changes, &seen.events()), most))
 }
 
-/// The last changes up to `until`, including that whole second.
-fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
-    let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
-    changes.retain(|change| change.at.0 < until.0 + 1000);
-    let mut changes = told(seen, &changes);
-    changes.drain(..changes.len().saturating_sub(MAX_EVENTS_SHOWN));
-    Ok(changes)
+fn newest(mut changes: Vec<Change>, most: usize) -> Vec<Change> {
+    changes.drain(..changes.len().saturating_sub(most));
+    changes
 }
 
 /// Drops transitional states and words the rest in the request's language.
 pub fn told(seen: &PageContext<'_>, changes: &[Change]) -> Vec<Change> {
-    let (events, mut changes) = (seen.events(), changes.to_vec());
-    changes.retain(|change| !events.of_change(change).is_transitional());
-    stored_text::changes_in(
-        &|english, fields| wording::current().fill_event(english, fields),
-        &changes,
-        &events,
-    )
+    without_transitions(changes, &seen.events())
 }
 
 /// The reason for a change. An operator's own words are shown as they are.

@@ -52,7 +52,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
     };
     let recent = html! {
         h2 { (t!("Recent events")) }
-        (events::table(&events::changes(seen, "", RECENT_EVENTS)?))
+        (events::table(&events::recent(seen, RECENT_EVENTS)?))
         p {
             a href="/events" { (t!("All events")) }
             @if seen.may_act() { " · " a href="/logs" download { (t!("Logs of all servers")) } }
