@@ -123,6 +123,7 @@ fn await_notice(step: &Context<'_>, has_acted: bool) {
     let began = history.now();
     history.record(Event::Sabotaged { step: step.index });
     while !is_noticed(&history.read(), began) && history.now() <= began + NOTICE_LIMIT {
+        // The history signals no change, so this polls it.
         thread::sleep(POLL_INTERVAL);
     }
 }
