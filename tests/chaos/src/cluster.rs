@@ -37,6 +37,10 @@ pub const NEW_PROGRAMS: [(&str, &str); 2] =
 pub const OLDER_UNIT: &str = "/etc/systemd/system/tasuki.service.d/older.conf";
 /// Exists once systemd has stopped every unit, and would kill the remaining processes and turn the power off.
 pub const READY_FOR_POWER_OFF: &str = "/run/ready-for-power-off";
+/// A machine gets its cables only after systemd has started its units, as if the switch were slow after a power loss.
+/// With this file, Tasuki waits for them at the next boot, as it does for `network-online.target` on a real machine.
+pub const AWAITS_NETWORK: &str = "/etc/awaits-network";
+const UNITS: [&str; 2] = ["tasuki", "tasuki-witness"];
 /// The timeout of a script, which allows for a busy host.
 const SCRIPT_LIMIT: Duration = Duration::from_secs(60);
 const DATA_MEBIBYTES: usize = 256;
@@ -85,6 +89,10 @@ impl Cluster {
                 "[Unit]\nSuccessAction=none\n[Service]\nType=oneshot\nExecStart=/bin/touch {READY_FOR_POWER_OFF}"
             ),
         );
+        for unit in UNITS {
+            let path = format!("/etc/systemd/system/{unit}.service.d/network.conf");
+            script += &drop_in(&path, &format!("[Unit]\nConditionPathExists=!{AWAITS_NETWORK}"));
+        }
         if installed_older_program(&self.history.read().plan).is_some() {
             script += &drop_in(OLDER_UNIT, "[Service]\nType=simple");
         }
@@ -193,6 +201,14 @@ impl Cluster {
         self.history.record(Event::Power { machine: machine.name().to_owned(), on: true });
         site.power_on(machine.name());
         machine.set_init(Some(site.on(machine.name()).first()));
+        if fs::remove_file(machine.path(AWAITS_NETWORK)).is_ok() {
+            for unit in UNITS {
+                self.sh(
+                    machine,
+                    &format!("! systemctl -q is-enabled {unit} || systemctl start --no-block {unit}"),
+                );
+            }
+        }
     }
 
     /// Makes a machine boot with the programs of this build from now on.

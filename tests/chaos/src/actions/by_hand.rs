@@ -13,7 +13,7 @@ use crate::{
 
 pub const ACTIONS: &[Action] = &[
     Action::new("restart-by-hand", Operation, restart)
-        .variants(&["in-maintenance", "unannounced"])
+        .variants(&["in-maintenance", "suspended", "unannounced"])
         .only(|_, service| service.restart_by_hand.is_some()),
     Action::new("reload-by-hand", Operation, reload)
         .at_once()
@@ -42,18 +42,27 @@ fn restart(step: &Context<'_>) {
     let Some(restart) = &step.service.restart_by_hand else { return };
     step.on_group(Impact::Restarts);
     let maintenance = format!("tasuki --idempotent group maintenance {}", step.group);
-    if step.how == "in-maintenance" {
-        step.on_group(Impact::Unmanaged);
-        step.admin(&format!("{maintenance} --for 10m"));
-    }
+    let end = match step.how {
+        "in-maintenance" => {
+            step.on_group(Impact::Unmanaged);
+            step.admin(&format!("{maintenance} --for 10m"));
+            Some(format!("{maintenance} --end"))
+        }
+        "suspended" => {
+            step.on_every_group(Impact::Unmanaged);
+            step.admin("tasuki --idempotent cluster suspend");
+            Some("tasuki --idempotent cluster resume".to_owned())
+        }
+        _ => None,
+    };
     // An administrator restarts only what runs there.
     let running = step.service.process().and_then(|text| step.machine.process(text));
     if running.is_some_and(|process| !process.is_frozen()) {
         step.here(&in_lasting_shell(restart));
     }
-    if step.how == "in-maintenance" {
+    if let Some(end) = end {
         step.hold();
-        step.insist(&format!("{maintenance} --end"));
+        step.insist(&end);
     }
 }
 

@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(crate) use self::power::SHUTDOWN_EVERYWHERE;
+pub(crate) use self::power::SHUTDOWNS;
 use crate::{
     cluster::Cluster,
     history::{Event, History, Impact, presences, reports},

@@ -1,7 +1,7 @@
 //! Machines lose power, are shut down, or are paused as a hypervisor pauses them.
 
 use std::{
-    iter, thread,
+    fs, iter, thread,
     time::{Duration, Instant},
 };
 
@@ -13,12 +13,15 @@ use rand::{
 
 use super::{ANY_MACHINE, Action, Context, Kind};
 use crate::{
-    cluster::{Cluster, READY_FOR_POWER_OFF},
+    cluster::{AWAITS_NETWORK, Cluster, READY_FOR_POWER_OFF},
     history::{Event, Impact},
     machine::Machine,
 };
 
-pub const SHUTDOWN_EVERYWHERE: &str = "shutdown-everywhere";
+const REBOOT: &str = "reboot";
+const SHUTDOWN_EVERYWHERE: &str = "shutdown-everywhere";
+/// The actions in which systemd shuts a machine down.
+pub const SHUTDOWNS: [&str; 2] = [REBOOT, SHUTDOWN_EVERYWHERE];
 /// The times between two shutdowns: none, less than a stop, about a switchover, and more than a lease.
 const GAPS_MILLIS: [u64; 6] = [0, 0, 50, 300, 1_500, 4_000];
 /// Long enough for any other step to undo its fault, and for the stops after that.
@@ -29,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub const ACTIONS: &[Action] = &[
     Action::new("power-loss", Kind::Failure, power_loss).on(ANY_MACHINE),
     Action::new("power-loss-everywhere", Kind::Failure, |step| power_cycle_all(step, || ())),
+    Action::new(REBOOT, Kind::Operation, reboot).on(ANY_MACHINE).variants(&["plain", "on-standby"]),
     Action::new(SHUTDOWN_EVERYWHERE, Kind::Operation, shutdown_everywhere)
         .on(ANY_MACHINE)
         .variants(&["running", "suspended"]),
@@ -56,6 +60,26 @@ pub fn power_cycle_all(step: &Context<'_>, meanwhile: impl FnOnce()) {
     meanwhile();
     step.hold();
     step.cluster.machines.iter().for_each(|machine| step.cluster.power_on(machine));
+}
+
+/// With `on-standby`, this is the patching procedure of `docs/operate/servers.md`.
+fn reboot(step: &Context<'_>) {
+    let name = step.machine.name();
+    let is_drained = step.how == "on-standby" && step.cluster.layout.witness.as_deref() != Some(name);
+    step.on_machine(Impact::Lost);
+    // A group that has no other server stays down for as long.
+    step.on_every_group(Impact::Unmanaged);
+    if is_drained {
+        step.on_every_group(Impact::Moves);
+        step.admin(&format!("tasuki server standby {name} --timeout 40s"));
+    }
+    if shut_down(step.cluster, step.machine) {
+        step.hold();
+        step.cluster.power_on(step.machine);
+    }
+    if is_drained {
+        step.insist(&format!("tasuki --idempotent server resume {name}"));
+    }
 }
 
 /// systemd powers every machine off, as it does when a UPS runs low.
@@ -93,15 +117,16 @@ fn shutdown_schedule<'a>(step: &Context<'a>) -> Vec<(Duration, &'a Machine)> {
     [Duration::ZERO].into_iter().chain(iter::repeat_with(gap)).zip(machines).collect()
 }
 
-/// Shuts a machine down, and cuts its power when that has ended or its time is over.
-fn shut_down(cluster: &Cluster, machine: &Machine) {
-    let Some(init) = machine.init() else { return };
+/// Shuts a machine down, and cuts its power when that has ended or its time is over. Returns false if another step
+/// has cut its power first.
+fn shut_down(cluster: &Cluster, machine: &Machine) -> bool {
+    let Some(init) = machine.init() else { return false };
     // What `systemctl poweroff` asks logind for, which these machines lack.
     cluster.sh(machine, "systemctl start --no-block --job-mode=replace-irreversibly poweroff.target");
     let began = Instant::now();
     let ended = loop {
         if machine.init() != Some(init) {
-            return; // Another step has cut its power.
+            return false;
         }
         let ended = machine.path(READY_FOR_POWER_OFF).exists();
         if ended || began.elapsed() > SHUTDOWN_LIMIT {
@@ -113,7 +138,8 @@ fn shut_down(cluster: &Cluster, machine: &Machine) {
     if !ended {
         cluster.sh(machine, "systemctl list-jobs");
     }
-    cluster.power_off(machine);
+    let _it_may_be_off = fs::write(machine.path(AWAITS_NETWORK), "");
+    cluster.power_off(machine)
 }
 
 fn pause(step: &Context<'_>) {

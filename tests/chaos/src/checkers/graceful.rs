@@ -1,4 +1,4 @@
-//! When all machines are shut down, every shutdown ends, and every service has had its `stop` before the power goes.
+//! When machines are shut down, every shutdown ends, and every service has had its `stop` before the power goes.
 
 use super::{Checker, Finding, undisturbed::STALLED};
 use crate::{

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::{actions::SHUTDOWN_EVERYWHERE, cluster::Cluster, history::Event, layout::RunLog};
+use crate::{actions::SHUTDOWNS, cluster::Cluster, history::Event, layout::RunLog};
 
 const READ_LIMIT: Duration = Duration::from_secs(30);
 
-/// Records a count for each service and server, if the plan shuts the machines down.
+/// Records a count for each service and server, if the plan shuts a machine down.
 pub fn record(cluster: &Cluster) {
-    if !cluster.history.read().plan.rounds.iter().flatten().any(|step| step.action == SHUTDOWN_EVERYWHERE) {
+    if !cluster.history.read().plan.rounds.iter().flatten().any(|step| SHUTDOWNS.contains(&&*step.action)) {
         return;
     }
     for service in &cluster.layout.services {

@@ -16,7 +16,7 @@ pub const WORKLOAD: Workload = Workload {
     hosts: &PAIR_AND_WITNESS,
     programs: &["/usr/sbin/mariadbd", "/usr/bin/mariadb"],
     copied: &["/etc/mysql"],
-    features: &[SECOND_DISK, ACKNOWLEDGE_FLUSH],
+    features: &[SECOND_DISK, MONITORS, ACKNOWLEDGE_FLUSH],
     second_instance: "rm -rf /var/lib/second/*; chown mysql .; register instance
         exec mariadbd --no-defaults --user=mysql --datadir=$PWD --socket=$PWD/socket --skip-networking \
         --skip-grant-tables --skip-innodb --default-storage-engine=MyISAM --key-buffer-size=1M \
@@ -48,6 +48,37 @@ type = "mirror_disk"
 data = "/var/tmp/archive.data"
 metadata = "/var/tmp/archive.metadata"
 size = "16 MiB"
+"#;
+/// Every server checks the router and the service's port, and the owner also the service. They only raise alerts.
+const MONITORS: &str = "monitors";
+const ALERTING_MONITORS: &str = r#"
+[[monitor]]
+name = "router"
+type = "ip"
+addresses = ["10.1.0.1"]
+interval = "5s"
+timeout = "2s"
+retries = 1
+recovery = { target = "shop", failovers = 0 }
+
+[[monitor]]
+name = "shop-port"
+type = "tcp"
+address = "10.1.0.89"
+port = 3306
+interval = "1s"
+timeout = "2s"
+recovery = { target = "shop", failovers = 0 }
+
+[[monitor]]
+name = "shop-answers"
+type = "exec"
+command = "mariadb-admin ping"
+target = "shop-mariadb"
+timing = "while_active"
+interval = "1s"
+timeout = "5s"
+recovery = { target = "shop-mariadb", failovers = 0 }
 "#;
 const SHARED_DISK: &str = r#"
 name = "shop-disk"
@@ -104,6 +135,9 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     }
     if features.has(SECOND_DISK) {
         groups += ARCHIVE_DISK;
+    }
+    if features.has(MONITORS) {
+        groups += ALERTING_MONITORS;
     }
     form_cluster(cluster, features, &groups)
 }
