@@ -5,18 +5,20 @@ use std::{
     fmt::Write as _,
     ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Instant, SystemTime},
 };
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     layout::{Layout, Part},
-    plan::Plan,
+    plan::{Plan, Step},
 };
 
 /// A duration, or the time since the history began, in milliseconds.
 pub type Millis = u64;
+/// A time as Tasuki states it, in milliseconds since 1970. All machines have the host's clock.
+pub type WallTime = u64;
 
 /// The machine of an [`Event::Output`] that records a failure of the harness itself.
 pub(crate) const HARNESS: &str = "harness";
@@ -29,6 +31,8 @@ pub(crate) const ALERTMANAGER: &str = "alertmanager";
 pub struct History {
     pub plan: Plan,
     pub layout: Layout,
+    #[serde(default)]
+    pub began: WallTime,
     #[serde(skip)]
     pub entries: Vec<Entry>,
 }
@@ -109,6 +113,8 @@ pub enum Event {
     Presence(Vec<Sighting>),
     Report(Report),
     Message(Message),
+    /// An entry of the alert log, read after a round.
+    Alert(Alert),
     /// A step's command, or something that Tasuki shows to a viewer.
     Output {
         machine: String,
@@ -187,6 +193,8 @@ pub struct Incident {
     /// `down`, `degraded` or `resolved`.
     pub status: String,
     pub groups: Vec<String>,
+    #[serde(default)]
+    pub since: WallTime,
     pub outage: Millis,
     pub reopened: u32,
     /// Its headline and cause.
@@ -202,9 +210,29 @@ pub struct Message {
     pub first: bool,
     pub incident: Option<u64>,
     pub subject: String,
+    #[serde(default)]
+    pub severity: String,
+    /// When its matter began.
+    #[serde(default)]
+    pub since: WallTime,
+    #[serde(default)]
+    pub alerts: Vec<Alert>,
     /// The whole body.
     #[serde(default)]
     pub body: String,
+}
+
+/// An alert, with the keys that it has in a webhook's body and in `tasuki alert list --json`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Alert {
+    pub at: WallTime,
+    pub severity: String,
+    pub kind: String,
+    pub object: String,
+    pub text: String,
+    /// It resolves an earlier alert.
+    #[serde(default)]
+    pub over: bool,
 }
 
 /// An amount that must reach a plateau, measured after a round.
@@ -244,6 +272,17 @@ impl History {
     #[must_use]
     pub fn round_at(&self, at: Millis) -> Option<Round<'_>> {
         self.rounds().take_while(|round| round.span().start <= at).last()
+    }
+
+    /// The steps that the plan has for a round.
+    #[must_use]
+    pub fn steps_of(&self, round: Round<'_>) -> &[Step] {
+        round.number.checked_sub(1).and_then(|index| self.plan.rounds.get(index)).map_or(&[], Vec::as_slice)
+    }
+
+    #[must_use]
+    pub fn time_of(&self, wall: WallTime) -> Millis {
+        wall.saturating_sub(self.began)
     }
 
     #[must_use]
@@ -390,6 +429,13 @@ pub fn messages(entries: &[Entry]) -> impl Iterator<Item = (Millis, &Message)> {
     })
 }
 
+pub fn alerts(entries: &[Entry]) -> impl Iterator<Item = &Alert> {
+    entries.iter().filter_map(|entry| match &entry.event {
+        Event::Alert(alert) => Some(alert),
+        _ => None,
+    })
+}
+
 /// The history of a run in progress, shared by its threads.
 #[derive(Debug)]
 pub struct Recorder {
@@ -400,7 +446,11 @@ pub struct Recorder {
 impl Recorder {
     #[must_use]
     pub fn new(plan: Plan, layout: Layout) -> Self {
-        Self { began: Instant::now(), history: Mutex::new(History { plan, layout, entries: Vec::new() }) }
+        let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as WallTime;
+        Self {
+            began: Instant::now(),
+            history: Mutex::new(History { plan, layout, began, entries: Vec::new() }),
+        }
     }
 
     #[must_use]

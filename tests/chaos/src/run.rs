@@ -12,7 +12,7 @@ use tasuki_tests::failure;
 
 use crate::{
     actions, bystanders,
-    checkers::{self, Finding, recovers},
+    checkers::{self, Finding, paging, recovers},
     clients,
     cluster::Cluster,
     history::{ALERTMANAGER, Event, HARNESS, History},
@@ -180,6 +180,10 @@ fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &d
         }
     }
     compare_replicas(cluster);
+    while paging::awaits_resolution(&cluster.history.read()) {
+        thread::sleep(POLL_INTERVAL);
+    }
+    reports::record_alerts(cluster, true);
 }
 
 /// Reads the drives of both replicas of a mirror. A block that the clients are writing differs only for a moment.
@@ -242,6 +246,7 @@ fn finish_round(cluster: &Cluster) -> bool {
     read_all_rows(cluster);
     usage::record(cluster);
     stops::record(cluster);
+    reports::record_alerts(cluster, recovered);
     reports::record_views(cluster);
     if !recovered {
         let diagnosis =

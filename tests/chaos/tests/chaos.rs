@@ -85,6 +85,16 @@ fn bystanders_survive_a_restart_by_hand_and_a_move() {
     scenario("bystanders");
 }
 
+#[test]
+fn planned_work_on_a_mirrored_service_pages_nobody() {
+    scenario("planned-mirror");
+}
+
+#[test]
+fn planned_work_on_a_replicated_database_pages_nobody() {
+    scenario("planned-replication");
+}
+
 /// Each sabotage waits for the next rehearsal, so these take minutes.
 mod sabotaged {
     use super::scenario;

@@ -6,6 +6,7 @@ use super::Checker;
 use crate::{
     history::{Entry, Event, GroupReport, History, Impact, Incident, Millis, Report, Sighting},
     layout::{Layout, Part, Protocol, Service},
+    plan::{Role, Step},
 };
 
 const SERVERS: [&str; 3] = ["kiki", "lala", "momo"];
@@ -71,6 +72,16 @@ impl Example {
                 .event(Event::Impact { step, impact });
         }
         self
+    }
+
+    /// Begins the next round now, with a step for each action and variant.
+    pub fn round_of(&mut self, steps: &[(&str, &str)]) -> &mut Self {
+        let step = |&(action, how): &(&str, &str)| {
+            let (action, how, group) = (action.to_owned(), how.to_owned(), "web".to_owned());
+            Step { at: 0.0, action, how, group, on: Role::Owner, seconds: 0 }
+        };
+        self.history.plan.rounds.push(steps.iter().map(step).collect());
+        self.event(Event::RoundBegan(self.history.plan.rounds.len()))
     }
 
     /// One sample with all parts on these servers. After one without any, the processes are new ones.

@@ -11,7 +11,8 @@ mod exclusive;
 mod firing;
 mod graceful;
 mod harmless;
-mod paging;
+pub(crate) mod paging;
+mod quiet;
 pub(crate) mod ready;
 pub mod recovers;
 mod truthful;
@@ -27,7 +28,7 @@ const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 13] = [
+static ALL: [Checker; 14] = [
     exclusive::CHECKER,
     durable::CHECKER,
     harmless::CHECKER,
@@ -39,6 +40,7 @@ static ALL: [Checker; 13] = [
     truthful::CHECKER,
     paging::CHECKER,
     firing::CHECKER,
+    quiet::CHECKER,
     discreet::CHECKER,
     bounded::CHECKER,
 ];

@@ -1,11 +1,12 @@
-//! One outage sends one page and one resolution, in time, and no resolution while its clients still fail.
+//! One outage sends one page and one resolution, in time, and no resolution while its clients still fail. No page is
+//! left open at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Checker, Exception, Finding, seconds, truthful::PLANNED};
-use crate::history::{Event, History, Impact, Incident, Message, Millis, messages, reports};
+use crate::history::{Alert, Event, History, Impact, Incident, Message, Millis, Round, messages, reports};
 
-pub const CHECKER: Checker =
+pub(super) const CHECKER: Checker =
     Checker { name: "truthful", check, exceptions: &[RETRIED, SUBSTITUTE, REPEATED, FLAPS, PLANNED] };
 
 pub(super) const RETRIED: Exception = Exception {
@@ -29,6 +30,8 @@ const FLAPS: Exception = Exception {
 pub(super) const DUE: Millis = 25_000;
 /// What that sentence adds for the last of three servers.
 const SUBSTITUTE_DELAY: Millis = 55_000;
+/// A server that has paged without quorum resolves its page 30 s after it has a lease again.
+const LAST_RESOLUTION: Millis = 30_000 + DUE;
 /// Clients must have failed for this long on both sides of a resolution.
 pub(super) const MARGIN: Millis = 4_000;
 
@@ -57,6 +60,46 @@ fn check(history: &History) -> Vec<Finding> {
     }
     findings.extend(split_outages(history, &incidents));
     findings
+        .extend(open_pages(history).into_iter().filter(|page| page.at + LAST_RESOLUTION <= history.end()));
+    findings
+}
+
+/// Whether the run must go on, because a page is open and still has time for its resolution.
+pub(crate) fn awaits_resolution(history: &History) -> bool {
+    open_pages(history)
+        .iter()
+        .any(|page| page.allowed_by.is_none() && history.end() < page.at + LAST_RESOLUTION)
+}
+
+/// The pages without a resolution, each with the time at which the last round recovered.
+fn open_pages(history: &History) -> Vec<Finding> {
+    let Some(recovered) = history.rounds().last().and_then(Round::recovered_at) else { return vec![] };
+    let mut open: BTreeMap<&str, &Message> = BTreeMap::new();
+    for (_, message) in messages(&history.entries) {
+        open.retain(|_, page| !resolves(message, page));
+        if message.status == "open" {
+            open.insert(&message.key, message);
+        }
+    }
+    let incidents = track(history);
+    let finding = |page: &Message| {
+        // The page of a server without quorum has the number 0, and is resolved with the leader's incident.
+        let mut own = incidents.iter().filter(|(id, _)| [Some(0), Some(**id)].contains(&page.incident));
+        let text = format!("the cluster has recovered, but {} is still open: {}", page.key, page.subject);
+        Finding::new("left-open", recovered, &page.key, text)
+            .allow(RETRIED, may_be_delayed(history, recovered))
+            .allow(FLAPS, own.any(|(_, tracked)| tracked.incident.reopened > 0))
+    };
+    open.into_values().map(finding).collect()
+}
+
+/// The resolution of a single alert has another key if it shares a message with further alerts.
+fn resolves(message: &Message, page: &Message) -> bool {
+    let is_over = |raised: &Alert| {
+        message.alerts.iter().any(|it| it.over && (&it.kind, &it.object) == (&raised.kind, &raised.object))
+    };
+    message.status == "resolved" && message.key == page.key
+        || page.incident.is_none() && page.alerts.iter().any(is_over)
 }
 
 fn track(history: &History) -> BTreeMap<u64, Tracked<'_>> {
@@ -127,8 +170,7 @@ pub(super) fn may_be_delayed(history: &History, since: Millis) -> bool {
 pub(super) fn has_pulled_cable(history: &History, since: Millis) -> bool {
     let rounds =
         history.rounds().filter(|round| round.span().start < since + DUE && since < round.span().end);
-    let mut steps =
-        rounds.filter_map(|round| history.plan.rounds.get(round.number.checked_sub(1)?)).flatten();
+    let mut steps = rounds.flat_map(|round| history.steps_of(round));
     steps.any(|step| step.action == "pull-cable" && step.how == "public")
 }
 
@@ -220,6 +262,28 @@ mod tests {
         assert_eq!(with_messages(30_000, &[page, (20_000, "open", 1), resolution]), [""; 0]);
         assert_eq!(with_messages(30_000, &[page, (20_000, "open", 2), resolution]), ["paged-twice"]);
         assert_eq!(with_messages(60_000, &[page, resolution]), ["resolved-while-down"]);
+    }
+
+    #[test]
+    fn every_page_is_resolved_by_the_end() {
+        let message = |status: &str, key: &str, object: &str| {
+            let alert = Alert { object: object.to_owned(), over: status != "open", ..Alert::default() };
+            let (status, key) = (status.to_owned(), key.to_owned());
+            Event::Message(Message { status, key, alerts: vec![alert], ..Message::default() })
+        };
+        // The verdict, and whether the run must go on.
+        let after = |recovered, last: Event, end| {
+            let mut example = Example::new();
+            example.round(&[]).event(message("open", "space", "monitor/space"));
+            example.event(Event::RoundEnded { recovered }).event(last).requests(end, true);
+            (example.violations(&CHECKER), awaits_resolution(&example.finish()))
+        };
+        let other = || message("resolved", "ping", "monitor/ping");
+        assert_eq!(after(true, other(), 60_000), (vec!["left-open"], false));
+        assert_eq!(after(true, other(), 20_000), (vec![], true));
+        assert_eq!(after(false, other(), 60_000), (vec![], false));
+        assert_eq!(after(true, message("resolved", "space", ""), 60_000), (vec![], false));
+        assert_eq!(after(true, message("event", "several", "monitor/space"), 60_000), (vec![], false));
     }
 
     #[test]

@@ -25,7 +25,7 @@ const FINAL: Exception =
 const FAULTS_TO_FINAL_ACTION: usize = 3;
 
 /// A warning of `tasuki check` that does not count. A busy host and most faults cause it.
-const JITTER: Exception = Exception {
+pub(super) const JITTER: Exception = Exception {
     page: "install/timing.md",
     sentence: "`tasuki cluster status` also warns, and suggests a value, when heartbeat jitter",
 };

@@ -6,7 +6,6 @@ use super::{Checker, Exception, Finding, seconds};
 use crate::{
     history::{Event, History, Impact, Millis, Report, Round, reports},
     layout::{Service, TAKEOVER},
-    plan::Step,
 };
 
 pub const CHECKER: Checker = Checker {
@@ -79,16 +78,14 @@ fn check(history: &History) -> Vec<Finding> {
 
 /// The service keeps running if the monitor's recovery has used up its attempts.
 fn has_injected_failure(history: &History, round: Round<'_>, service: &Service) -> bool {
-    steps(history, round)
+    history
+        .steps_of(round)
+        .iter()
         .any(|step| step.action == "monitor" && step.how == "fail" && step.group == service.group)
 }
 
 fn has_action(history: &History, round: Round<'_>, actions: &[&str]) -> bool {
-    steps(history, round).any(|step| actions.contains(&step.action.as_str()))
-}
-
-fn steps<'a>(history: &'a History, round: Round<'_>) -> impl Iterator<Item = &'a Step> {
-    round.number.checked_sub(1).and_then(|index| history.plan.rounds.get(index)).into_iter().flatten()
+    history.steps_of(round).iter().any(|step| actions.contains(&step.action.as_str()))
 }
 
 /// Whether the service's only server may have lost its lease.

@@ -13,7 +13,7 @@ use tasuki_tests::hosts::{calls::Calls, program};
 use crate::{
     clients,
     cluster::Cluster,
-    history::{Event, GroupReport, Incident, Report},
+    history::{Alert, Event, GroupReport, Incident, Report, alerts},
     machine::Machine,
     run::Stop,
 };
@@ -50,6 +50,7 @@ fn ask(cluster: &Cluster, server: &Machine, calls: &Calls) -> Option<Report> {
         id: incident.id,
         status: incident.status,
         groups: incident.groups,
+        since: incident.since_ms,
         outage: incident.outage_ms,
         reopened: incident.reopened,
         text: format!("{}: {}", incident.headline, incident.cause),
@@ -64,6 +65,22 @@ fn ask(cluster: &Cluster, server: &Machine, calls: &Calls) -> Option<Report> {
         groups: status.groups.into_iter().map(group).collect(),
         incidents: incidents.into_iter().map(incident).collect(),
     })
+}
+
+/// Records the alerts that the history does not have yet. Panics if a cluster that has recovered cannot list them.
+pub fn record_alerts(cluster: &Cluster, has_recovered: bool) {
+    let list = |server: &Machine| {
+        let listed = server.sh("tasuki --json alert list --limit 1000", VIEWER_LIMIT);
+        serde_json::from_str::<Vec<Alert>>(&listed.text).ok()
+    };
+    let log = cluster.servers().filter(|server| server.is_running()).find_map(list);
+    assert!(log.is_some() || !has_recovered, "no server lists the alerts");
+    for alert in log.into_iter().flatten() {
+        let is_new = !alerts(&cluster.history.read().entries).any(|known| *known == alert);
+        if is_new {
+            cluster.history.record(Event::Alert(alert));
+        }
+    }
 }
 
 /// Records the metrics, and what a user with the role `viewer` can read. The calling thread must be in the client's
