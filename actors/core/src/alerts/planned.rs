@@ -23,6 +23,8 @@ use crate::{
 const WORK_TIME: Duration = Duration::from_secs(30 * 60);
 /// After the work, links connect and monitors check again within this time.
 const SETTLE_TIME: Duration = Duration::from_secs(2 * 60);
+/// A check that is still waiting when its service starts fails within this time, or gets through.
+const CHECK_IN_FLIGHT: Duration = Duration::from_secs(10);
 /// A witness cannot announce its reboot, so any absence of it that is shorter than this counts as one.
 pub(super) const WITNESS_REBOOT_TIME: Duration = Duration::from_secs(5 * 60);
 
@@ -132,9 +134,12 @@ impl PlannedWork<'_> {
         let ownership = &group.ownership.value;
         let report = group.report.as_ref().filter(|report| report.value.epoch == ownership.epoch);
         match report.filter(|report| ownership.owner.is_some() && report.value.state == GroupState::Online) {
-            // Its last result stands until it checks again.
+            // The result of a check that began before the service was online stands until the next one.
             Some(online) => {
-                let is_older = |result: &Item<_>| result.modified < online.modified;
+                let in_flight = monitor.config.value.timeout.min(CHECK_IN_FLIGHT);
+                let is_older = |result: &Item<_>| {
+                    Duration::from_millis(result.at.0.saturating_sub(online.at.0)) < in_flight
+                };
                 monitor.reports.get(server).is_some_and(is_older) && self.is_recent(online.at, SETTLE_TIME)
             }
             None if group.target.value == Target::Offline => true,

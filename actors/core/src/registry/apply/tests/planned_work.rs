@@ -225,9 +225,13 @@ fn a_check_may_fail_during_a_move_but_not_after_it() {
     fixture.assign("web", "lala", 2);
     assert_eq!(fixture.overdue(29), NONE, "a start may take long");
     fixture.ok(report(2, "lala", GroupState::Online));
+    fixture.ok(check("answers", "lala", MonitorState::Error));
     assert_eq!((fixture.alerts(), fixture.overdue(1)), (vec![], vec![]));
-    assert_eq!(fixture.overdue(2), ["monitor-error monitor/answers/momo"]);
-    fixture.ok(check("answers", "kiki", MonitorState::Error));
+    assert_eq!(
+        fixture.overdue(2),
+        ["monitor-error monitor/answers/lala", "monitor-error monitor/answers/momo"]
+    );
+    fixture.ok_after(1, check("answers", "kiki", MonitorState::Error));
     assert_eq!(fixture.alerts(), ["monitor-error monitor/answers/kiki"]);
 }
 
