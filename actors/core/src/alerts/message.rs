@@ -9,6 +9,7 @@ use crate::{
     config::{ClusterSettings, NotifyChannel, NotifyFilter},
     events::EventLog,
     ids::ServerName,
+    internal::verdict::is_web_manager,
     monitor::ProbeRequest,
     registry::{
         State,
@@ -58,9 +59,10 @@ pub fn next(state: &State, channel: NotifyChannel) -> Option<Message> {
     (!alerts.is_empty()).then(|| Message::of(&settings.name, alerts))
 }
 
-/// One line that names the most severe alert.
+/// One line that names the most severe alert. Among equals, the web manager's come last.
 pub(super) fn summary(alerts: &[Arc<Alert>], wording: impl Fn(&Alert) -> String) -> String {
-    let first = alerts.iter().rev().max_by_key(|alert| (!alert.over, alert.severity));
+    let is_of_user = |alert: &Alert| !alert.object.split('/').nth(1).is_some_and(is_web_manager);
+    let first = alerts.iter().rev().max_by_key(|alert| (!alert.over, alert.severity, is_of_user(alert)));
     let mut text = first.map_or_else(String::new, |alert| wording(alert));
     if alerts.len() > 1 {
         write!(text, " (and {} more)", alerts.len() - 1).unwrap_or_default();

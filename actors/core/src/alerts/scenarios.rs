@@ -353,6 +353,17 @@ fn a_condition_that_had_a_message_of_its_own_is_resolved_under_that_key() {
 }
 
 #[test]
+fn a_batch_leads_with_the_alert_of_a_users_group() {
+    let mut history = History::new();
+    for group in ["WebManager", "web"] {
+        let (alert, _) =
+            of_event(history.now, &"kiki".into(), "not-moving", &format!("group/{group}"), group).unwrap();
+        history.by("kiki", Command::Alerts { command: AlertCommand::Note { alert } });
+    }
+    assert_eq!(history.pass(60)[0].text, "web (and 1 more)");
+}
+
+#[test]
 fn a_filter_selects_incidents_and_a_wider_one_does_not_send_old_ones() {
     let only = |kind: &str| webhook(NotifyFilter { level: None, kinds: [kind.to_owned()].into() });
     let errors = webhook(NotifyFilter { level: Some(Severity::Error), kinds: BTreeSet::new() });
