@@ -12,7 +12,6 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const DROP_IN: &str = "/etc/systemd/system/mariadb.service.d/sabotage.conf";
 const POSTGRESQL_CONF: &str = "/var/lib/postgresql/pg/data/postgresql.conf";
 
 pub const ACTIONS: &[Action] = &[
@@ -42,14 +41,7 @@ fn unit(step: &Context<'_>) {
     let scripts = match step.how {
         "masked" => systemctl("mask", "unmask"),
         "enabled" => systemctl("enable", "disable"),
-        // Debian's unit runs the daemon through `sh -c`, into which no rehearsal can see.
-        "program" => (
-            format!(
-                "mkdir -p $(dirname {DROP_IN}) && printf '[Service]\\nExecStart=\\nExecStart=/opt/mariadbd\\n' \
-                 >{DROP_IN} && systemctl daemon-reload"
-            ),
-            format!("rm {DROP_IN}; systemctl daemon-reload"),
-        ),
+        "program" => hide("/usr/sbin/mariadbd"),
         "no-user" => edit("/etc/passwd", "/^mysql:/d"),
         "other-uid" => edit("/etc/passwd", "s/^mysql:x:[0-9]*/mysql:x:4711/"),
         _ => (
