@@ -110,6 +110,12 @@ pub(crate) fn record_reported(state: &mut State, mut alert: Alert, now: WallTime
     state.alerts.record_alert(alert);
 }
 
+/// The alert that has raised an active condition, unless the bounded log has dropped it.
+pub(super) fn raised<'a>(state: &'a State, condition: &ActiveCondition) -> Option<&'a Alert> {
+    let mut kept = state.alerts.kept.iter().rev().map(|alert| &**alert);
+    kept.find(|alert| alert.kind == condition.kind && alert.lasting().as_ref() == Some(condition))
+}
+
 /// The alert that resolves an active condition.
 pub(super) fn resolution(
     state: &State,
@@ -117,10 +123,7 @@ pub(super) fn resolution(
     at: WallTime,
     event: &Event,
 ) -> Option<Alert> {
-    let mut kept = state.alerts.kept.iter().rev();
-    let raised =
-        kept.find(|alert| alert.kind == condition.kind && alert.lasting().as_ref() == Some(condition));
-    // The log is bounded, so it may no longer have the alert.
+    let raised = raised(state, condition);
     let server =
         condition.found_by.as_ref().or(raised.map(|it| &it.server)).or(state.servers.keys().next())?;
     let kind = kinds::kind(&condition.kind)?;

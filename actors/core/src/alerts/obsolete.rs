@@ -1,7 +1,7 @@
 //! Ends the active alerts whose subject was removed or stopped. Nothing reports on such a subject again, so its page
 //! would otherwise stay open for ever.
 
-use super::derived::drift_kind;
+use super::{checked_service, derived::drift_kind};
 use crate::{
     config::Receiver,
     events::{Event, kinds as event},
@@ -28,15 +28,14 @@ pub(super) fn may_follow(key: &Key) -> bool {
 
 /// Why an active alert no longer applies; `None` if it does, or if only a later report can tell.
 pub(super) fn reason(state: &State, condition: &ActiveCondition) -> Option<Event> {
-    let removed = |kind: &str, name: &str| Some(event::subject_was_removed(format!("{kind}/{name}")));
     let has_server = |server: &str| state.servers.contains_key(&server.into());
     if let Some(finder) = condition.found_by.as_ref().filter(|finder| !has_server(finder.as_str())) {
-        return removed("server", finder.as_str());
+        return Some(removed("server", finder.as_str(), None));
     }
     let mut parts = condition.object.splitn(3, '/');
     let (kind, name, part) = (parts.next()?, parts.next()?, parts.next());
     let exists = match kind {
-        "server" | "path" if !has_server(name) => return removed("server", name),
+        "server" | "path" if !has_server(name) => return Some(removed("server", name, None)),
         "path" => has_path(state, part?),
         "group" => state.groups.get(&name.into()).is_some_and(|group| group.config.is_some()),
         "resource" => has_drift(state, condition, name, part?),
@@ -51,10 +50,14 @@ pub(super) fn reason(state: &State, condition: &ActiveCondition) -> Option<Event
         _ => true,
     };
     if !exists {
-        return Some(event::subject_was_removed(&condition.object));
+        return Some(removed(kind, name, part));
     }
     match condition.kind.as_str() {
         "group-failed" => stopped(state, &name.into()).filter(|_| !has_owner(state, &name.into())),
+        "monitor-error" | "monitor-degraded" => {
+            let monitor = &state.monitors.get(&name.into())?.config.value;
+            stopped(state, checked_service::group_of(state, monitor, &part?.into())?.0)
+        }
         "commits-wait" | "no-standby" => stopped(state, state.promoter(name)?),
         "fence-try-failed" => {
             let is_needed = state.servers.keys().any(|server| needs_fencing(state, server));
@@ -62,6 +65,12 @@ pub(super) fn reason(state: &State, condition: &ActiveCondition) -> Option<Event
         }
         _ => None,
     }
+}
+
+fn removed(kind: &str, name: &str, part: Option<&str>) -> Event {
+    let kind = if kind == "notify" { "receiver" } else { kind };
+    let part = part.map(|part| format!(" ({part})")).unwrap_or_default();
+    event::subject_was_removed(format!("{kind} {name}{part}"))
 }
 
 fn stopped(state: &State, group: &GroupName) -> Option<Event> {

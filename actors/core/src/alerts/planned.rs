@@ -6,30 +6,30 @@
 
 use std::time::Duration;
 
+use super::checked_service;
 use crate::{
-    config::{GroupConfig, MonitorConfig, MonitorKind, MonitorTiming},
+    config::{MonitorConfig, MonitorKind},
     ids::{Generation, GroupName, ResourceName, ServerName, VolumeName},
     membership::readiness::BLOCKED_PORTS,
     registry::{
         Item, Key, State,
         alerts::Alert,
-        state::{GroupState, MonitorEntry, Presence, ServerMode, Target},
+        state::{Presence, ServerMode, Target},
     },
     time::WallTime,
-    verdict::services::{Watched, tests_service},
 };
 
 /// How long planned work may take, unless the operator has announced a later end.
 const WORK_TIME: Duration = Duration::from_secs(30 * 60);
 /// After the work, links connect and monitors check again within this time.
 const SETTLE_TIME: Duration = Duration::from_secs(2 * 60);
-/// A check that is still waiting when its service starts fails within this time, or gets through.
-const CHECK_IN_FLIGHT: Duration = Duration::from_secs(10);
+/// Within this time, every server has noticed that a service is online, and has withdrawn the failures from before.
+const NOTICE_TIME: Duration = Duration::from_secs(10);
 /// A witness cannot announce its reboot, so any absence of it that is shorter than this counts as one.
 pub(super) const WITNESS_REBOOT_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// The types of monitors whose result does not depend on any service.
-const SERVER_CHECKS: [&str; 2] = ["nic", "user_space"];
+/// The changes with which a server goes down. An incident tells whether it did so by itself.
+const DEPARTURES: [&str; 4] = ["server_leaving", "server_stopped", "server_lost", "server_awaited"];
 
 /// The work that is under way at one time.
 pub(crate) struct PlannedWork<'a> {
@@ -59,9 +59,8 @@ impl PlannedWork<'_> {
         has_run && !presence.value.up && !self.state.incidents.is_away(server) && !self.is_absent(server)
     }
 
-    /// The times come from the clocks of several servers, so `at` may be slightly ahead.
     fn is_recent(&self, at: WallTime, span: Duration) -> bool {
-        Duration::from_millis(self.now.0.abs_diff(at.0)) < span
+        is_near(self.now, at, span)
     }
 
     fn is_before(&self, end: Option<WallTime>) -> bool {
@@ -95,11 +94,25 @@ impl PlannedWork<'_> {
         standby.is_some_and(|it| self.is_recent(it.at, WORK_TIME) || self.is_before(it.value.until))
     }
 
-    /// Whether a server has come back from a shutdown within `span`.
+    /// Whether a server has come back from a shutdown within `span`. A node that has crashed has not.
     fn has_returned(&self, server: &ServerName, span: Duration) -> bool {
-        self.presence(server).is_some_and(|Item { value: presence, at, .. }| {
-            presence.up && presence.incarnation.0 > 1 && !presence.after_loss && self.is_recent(*at, span)
-        })
+        let presence = self.presence(server).filter(|it| it.value.up && self.is_recent(it.at, span));
+        let Some(started) = presence.map(|presence| presence.value.started) else { return false };
+        let key = Key::Presence(server.clone());
+        let mut earlier = self.state.history.iter().rev().skip_while(|change| change.revision > started);
+        let Some(start) = earlier.next().filter(|start| self.is_recent(start.at, span)) else { return false };
+        // In a shutdown of the cluster, the last server has no quorum to record its stop.
+        let has_left = earlier.find_map(|change| {
+            let is_departure = || DEPARTURES.contains(&self.state.events().of_change(change).event.kind());
+            change
+                .keys
+                .contains(&Key::Mode)
+                .then_some(true)
+                .or_else(|| change.keys.contains(&key).then(is_departure))
+        });
+        let mut absences = self.state.incidents.all().filter_map(|incident| incident.servers.get(server));
+        let was_lost = absences.any(|it| it.back.is_none_or(|back| is_near(back, start.at, NOTICE_TIME)));
+        has_left == Some(true) && !was_lost
     }
 
     fn is_restarting(&self, server: &ServerName) -> bool {
@@ -120,50 +133,25 @@ impl PlannedWork<'_> {
             }
             // A booting server may lack its network, for example. Once it runs a group, its checks matter.
             _ if self.is_restarting(server) && self.state.owned_by(server).next().is_none() => true,
-            _ => self.misses_stopped_service(entry, server),
+            _ => self.misses_stopped_service(config, server),
         }
     }
 
     /// Whether a monitor that always runs has checked a service while that was stopped or moving, without a fault.
-    fn misses_stopped_service(&self, monitor: &MonitorEntry, server: &ServerName) -> bool {
-        let Some(name) = self.service_of(&monitor.config.value, server) else { return false };
-        let Some(group) = self.state.groups.get(name).filter(|_| !self.state.incidents.has_failed(name))
-        else {
+    fn misses_stopped_service(&self, monitor: &MonitorConfig, server: &ServerName) -> bool {
+        let service = checked_service::group_of(self.state, monitor, server);
+        let Some((name, group)) = service.filter(|(name, _)| !self.state.incidents.has_failed(name)) else {
             return false;
         };
         let ownership = &group.ownership.value;
-        let report = group.report.as_ref().filter(|report| report.value.epoch == ownership.epoch);
-        match report.filter(|report| ownership.owner.is_some() && report.value.state == GroupState::Online) {
-            // The result of a check that began before the service was online stands until the next one.
-            Some(online) => {
-                let in_flight = monitor.config.value.timeout.min(CHECK_IN_FLIGHT);
-                let is_older = |result: &Item<_>| {
-                    Duration::from_millis(result.at.0.saturating_sub(online.at.0)) < in_flight
-                };
-                monitor.reports.get(server).is_some_and(is_older) && self.is_recent(online.at, SETTLE_TIME)
-            }
+        match checked_service::online_report(group) {
+            Some(online) => self.is_recent(online.at, NOTICE_TIME),
             None if group.target.value == Target::Offline => true,
             None if ownership.owner.is_some() => self.is_changing(name),
             None => {
                 ownership.previous.as_ref() == Some(server) && self.has_standby_time(server)
                     || self.is_recent(group.ownership.at.max(group.target.at), SETTLE_TIME)
             }
-        }
-    }
-
-    /// The group that a monitor needs, if it keeps checking while that group is stopped.
-    fn service_of<'a>(&'a self, monitor: &'a MonitorConfig, server: &ServerName) -> Option<&'a GroupName> {
-        let checks_server = SERVER_CHECKS.contains(&monitor.kind.type_name());
-        if monitor.timing != MonitorTiming::Always || checks_server || !tests_service(monitor) {
-            return None;
-        }
-        match Watched::by(monitor)? {
-            Watched::Group(group) => Some(group),
-            Watched::Resource(resource) => self.state.instance_at(resource, server).or_else(|| {
-                let has = |config: &Item<GroupConfig>| config.value.resources.contains_key(resource);
-                let mut groups = self.state.groups.iter();
-                groups.find(|(_, entry)| entry.config.as_deref().is_some_and(has)).map(|(name, _)| name)
-            }),
         }
     }
 
@@ -223,6 +211,11 @@ impl PlannedWork<'_> {
         self.state.is_unmanaged(group)
             || keys.any(|key| matches!(key, Key::Mode) || matches!(key, Key::Maintenance(it) if it == group))
     }
+}
+
+/// The times come from the clocks of several servers, so either may be the later one.
+fn is_near(one: WallTime, other: WallTime, span: Duration) -> bool {
+    Duration::from_millis(one.0.abs_diff(other.0)) < span
 }
 
 pub(super) fn is_witness(state: &State, server: &ServerName) -> bool {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    derived::resolution,
+    derived::{raised, resolution},
     kinds,
     planned::{WITNESS_REBOOT_TIME, is_witness},
 };
@@ -51,7 +51,10 @@ impl OwnFindings {
     pub fn resolutions(&self, state: &State, me: &ServerName, now: WallTime) -> Vec<Alert> {
         let own = state.alerts.lasting.iter().filter(|condition| condition.found_by.as_ref() == Some(me));
         own.filter(|condition| !self.0.contains(condition) && !kinds::is_of_drift(&condition.kind))
-            .filter_map(|it| resolution(state, it, now, &event::finding_is_gone(me, &it.kind, &it.object)))
+            .filter_map(|condition| {
+                let text = raised(state, condition).map_or(&condition.kind, |alert| &alert.text);
+                resolution(state, condition, now, &event::finding_is_gone(me, text))
+            })
             .collect()
     }
 }

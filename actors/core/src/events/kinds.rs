@@ -416,7 +416,7 @@ kinds! { ALERTS:
 
     // The end of any alert
     subject_was_removed(subject) = "{subject} is no longer configured, so its alert has ended";
-    finding_is_gone(server, alert, subject) = "{server} no longer finds {alert} for {subject}";
+    finding_is_gone(server, detail) = "{server} has restarted, and no longer reports this: {detail}";
 }
 
 // A server proposes its own alerts as sentences, which are shown as they are. This one is reworded.

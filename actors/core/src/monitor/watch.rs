@@ -19,6 +19,9 @@
 //!
 //! After a start of the target, failures do not count during its [grace period](super::startup).
 //!
+//! A monitor that always runs also checks its service while that is stopped. What it has found then is forgotten when the
+//! service is online, and so is the failure of a probe that was still running.
+//!
 //! An operator may suspend the monitor, which clears its failure, or inject a failure. An injected failure
 //! holds until the target is restarted, or for one `interval` and at least five seconds.
 //!
@@ -135,6 +138,11 @@ pub struct Watch {
     since: Timestamp,
     startup: Startup,
     is_in_outage: bool,
+    is_service_online: bool,
+    /// The present Error began while the service was not online.
+    failed_without_service: bool,
+    /// The running probe began before the service was online.
+    probe_predates_service: bool,
     phase: Phase,
     /// A probe is running. `stale`: discard its result. `again`: probe again at once.
     probing: bool,
@@ -174,6 +182,9 @@ impl Watch {
             since: now,
             startup: Startup::new(config),
             is_in_outage: false,
+            is_service_online: true,
+            failed_without_service: false,
+            probe_predates_service: false,
             phase: Phase::Off,
             probing: false,
             stale: false,
@@ -236,6 +247,24 @@ impl Watch {
         self.is_in_outage = is_in_outage;
     }
 
+    /// For a monitor that always runs: whether the service that it checks is online. Returns whether that has just
+    /// started; the next event then reports the state. No probe follows at once, because a program may not listen yet.
+    #[doc(hidden)]
+    pub fn set_service_online(&mut self, is_online: bool) -> bool {
+        let has_started = !std::mem::replace(&mut self.is_service_online, is_online) && is_online;
+        if !has_started || self.injected_failure.is_some() {
+            return false;
+        }
+        self.probe_predates_service = self.probing;
+        if self.state == MonitorState::Error && self.failed_without_service {
+            self.set_state(MonitorState::Unknown, "");
+        }
+        if self.state != MonitorState::Error {
+            self.consecutive_failures = 0;
+        }
+        true
+    }
+
     /// The target was frozen for this long, which counts for neither its start delay nor its grace period (R48).
     pub fn on_resumed(&mut self, isolated_for: Duration, now: Timestamp) {
         self.startup.postpone(isolated_for);
@@ -283,7 +312,9 @@ impl Watch {
                 // A probe that began before the request does not answer a cross-check.
                 let answers_cross_check = !self.probe_again;
                 let healthy = answer.is_ok();
-                if self.finish_probe(now, healthy) {
+                // A server that asks for a cross-check waits for any result.
+                let is_outdated = self.probe_predates_service && !healthy && !self.cross_check_pending;
+                if self.finish_probe(now, healthy) && !is_outdated {
                     self.on_probe_result(answer, answers_cross_check, now, &mut actions);
                 }
             }
@@ -368,7 +399,7 @@ impl Watch {
 
     /// Ends a probe. Returns whether its result counts.
     fn finish_probe(&mut self, now: Timestamp, healthy: bool) -> bool {
-        (self.probing, self.unchecked_since) = (false, None);
+        (self.probing, self.probe_predates_service, self.unchecked_since) = (false, false, None);
         let again = std::mem::take(&mut self.probe_again);
         let counts = !std::mem::take(&mut self.stale) && matches!(self.phase, Phase::Watching { .. });
         if counts {
@@ -498,6 +529,9 @@ impl Watch {
     }
 
     fn mark_failed(&mut self, detail: String, actions: &mut Vec<Action>) {
+        if self.state != MonitorState::Error || self.is_service_online {
+            self.failed_without_service = !self.is_service_online;
+        }
         self.set_state(MonitorState::Error, &detail);
         actions.push(Action::Found { detail });
     }

@@ -344,6 +344,6 @@ mod tests {
         tokio::time::sleep(RECHECK_TIME / 2).await;
         assert_eq!(known(&context), ["backup-failed", "store-stalled"]);
         tokio::time::sleep(RECHECK_TIME).await;
-        assert_eq!(known(&context)[2..], ["kiki no longer finds store-stalled for server/kiki"]);
+        assert_eq!(known(&context)[2..], ["kiki has restarted, and no longer reports this: store-stalled"]);
     }
 }

@@ -662,3 +662,38 @@ fn a_slow_start_after_a_failure_is_not_degraded_and_has_the_same_grace_period() 
     assert!(watch.detail.ends_with("exit code 1"));
     assert!(recovers_at(&mut watch, 20));
 }
+
+/// A monitor that always runs, and whose first probe has begun at 30 s.
+fn probing_always() -> Watch {
+    let mut watch = new(&watch(script(), MonitorTiming::Always, 0));
+    run_scenario(&mut watch, &[(30, Event::Tick, "Unknown, look", None)]);
+    watch
+}
+
+#[test]
+fn what_a_monitor_finds_while_its_service_is_stopped_does_not_count_after_the_start() {
+    let (mut watch, failed) = (probing_always(), "Error (exit code 1), found: exit code 1");
+    watch.set_service_online(false);
+    run_scenario(&mut watch, &[(31, bad(), failed, Some(36)), (36, Event::Tick, "look", None)]);
+    assert!(watch.set_service_online(true));
+    run_scenario(
+        &mut watch,
+        &[
+            (37, Event::Tick, "Unknown", None),
+            (38, bad(), "", Some(43)),
+            (43, Event::Tick, "look", None),
+            (44, bad(), failed, Some(49)),
+        ],
+    );
+}
+
+#[test]
+fn a_start_keeps_an_earlier_failure_and_a_pass() {
+    let mut watch = probing_always();
+    run_scenario(&mut watch, &[(31, bad(), "Error (exit code 1), found: exit code 1", Some(36))]);
+    watch.set_service_online(false);
+    run_scenario(&mut watch, &[(36, Event::Tick, "look", None), (37, bad(), "found: exit code 1", Some(42))]);
+    run_scenario(&mut watch, &[(42, Event::Tick, "look", None)]);
+    watch.set_service_online(true);
+    run_scenario(&mut watch, &[(43, Event::Tick, "", None), (44, GOOD, "Normal, mended", Some(49))]);
+}

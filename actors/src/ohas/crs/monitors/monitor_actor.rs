@@ -13,6 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
+    internal::alerting::is_service_online,
     monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     recovery::pace::{Attempts, Pace},
     registry::{
@@ -234,6 +235,7 @@ impl State {
         let notifications = request.and_then(|request| self.context.ports.prober.told(&request));
         self.os_notifications = notifications
             .map(|notifications| TaskGuard::changes(notifications, self.me.clone(), || WatchMsg::Told));
+        self.watch.set_service_online(is_service_online(registry, &self.config, self.context.me()));
         self.on_event(Event::Suspended(self.suspended));
         if self.operator_suspended {
             self.on_event(Event::SetAside(true));
@@ -257,6 +259,9 @@ impl State {
         if suspended != self.suspended {
             self.suspended = suspended;
             self.on_event(Event::Suspended(suspended));
+        }
+        if self.watch.set_service_online(is_service_online(&registry, &self.config, self.context.me())) {
+            self.on_event(Event::Tick);
         }
         self.apply_operator_requests(&registry);
         let facts = input_revision_of(&registry, &self.config);

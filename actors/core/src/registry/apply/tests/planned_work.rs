@@ -9,7 +9,7 @@ use super::{
     *,
 };
 use crate::{
-    config::{NotifyFilter, Role, TypedConfig, mirror_monitors},
+    config::{FloatingIpConfig, NotifyFilter, Role, TypedConfig, mirror_monitors},
     internal::alerting::{overdue_alerts, path_alert_delay},
     membership::readiness::BLOCKED_PORTS,
     registry::{
@@ -225,14 +225,49 @@ fn a_check_may_fail_during_a_move_but_not_after_it() {
     fixture.assign("web", "lala", 2);
     assert_eq!(fixture.overdue(29), NONE, "a start may take long");
     fixture.ok(report(2, "lala", GroupState::Online));
-    fixture.ok(check("answers", "lala", MonitorState::Error));
-    assert_eq!((fixture.alerts(), fixture.overdue(1)), (vec![], vec![]));
-    assert_eq!(
-        fixture.overdue(2),
-        ["monitor-error monitor/answers/lala", "monitor-error monitor/answers/momo"]
-    );
+    assert_eq!((fixture.alerts(), fixture.overdue(0)), (vec![], vec![]));
+    fixture.ok(check("answers", "momo", MonitorState::Unknown));
+    assert_eq!(fixture.overdue(600), NONE);
     fixture.ok_after(1, check("answers", "kiki", MonitorState::Error));
     assert_eq!(fixture.alerts(), ["monitor-error monitor/answers/kiki"]);
+    fixture.ok(Command::StopGroup { group: web(), force: false });
+    assert_eq!(fixture.alerts()[1..], ["-monitor-error monitor/answers/kiki"]);
+}
+
+#[test]
+fn a_ping_of_a_stopped_groups_own_address_raises_nothing() {
+    let (mut fixture, address) = (Fixture::alert(), [10, 1, 0, 88].into());
+    let ip = FloatingIpConfig {
+        address,
+        prefix: 24,
+        device: None,
+        per_server: BTreeMap::new(),
+        extras: Default::default(),
+    };
+    fixture.configure_web(|web| {
+        drop(web.resources.insert("ip".into(), ResourceConfig::of(ResourceKind::FloatingIp(ip))))
+    });
+    fixture.ok(Command::StopGroup { group: web(), force: false });
+    for (name, addresses) in [("own", vec![address]), ("both", vec![address, [10, 1, 0, 1].into()])] {
+        let ping = MonitorConfig { kind: MonitorKind::Ip { addresses }, ..monitor() };
+        fixture.configure(|config| drop(config.monitors.insert(name.into(), ping)));
+        fixture.ok(check(name, "kiki", MonitorState::Error));
+    }
+    assert_eq!(fixture.alerts(), ["monitor-error monitor/both/kiki"]);
+}
+
+#[test]
+fn the_crash_of_a_node_explains_nothing() {
+    let mut fixture = Fixture::mirrored();
+    fixture.start("lala", 2, "boot-1");
+    fixture.ok(check("mdnw1", "kiki", MonitorState::Error));
+    assert_eq!(fixture.alerts(), WITHOUT_LALA[..1]);
+
+    let mut fixture = Fixture::mirrored();
+    fixture.lost("lala", 1);
+    fixture.start("lala", 2, "boot-2");
+    fixture.ok(check("mdnw1", "kiki", MonitorState::Error));
+    assert_eq!(fixture.alerts()[2..], WITHOUT_LALA[..1]);
 }
 
 fn record(standbys: &str) -> Command {
