@@ -80,7 +80,7 @@ pub(crate) const POSSIBLE_STRAY: (&str, &str) = ("possible-stray", "possible-str
 pub(crate) const UNCONFINED: (&str, &str) = ("unconfined", "confined");
 pub(crate) const NO_PROCESS: (&str, &str) = ("no-process", "no-process-over");
 
-pub(super) const TIE_BREAK: (&str, &str) = ("tie-break-trouble", "tie-break-fine");
+pub(super) const TIE_BREAK_TROUBLE: &str = "tie-break-trouble";
 
 pub(super) fn is_of_drift(kind: &str) -> bool {
     [STRAY, POSSIBLE_STRAY, UNCONFINED, NO_PROCESS].iter().any(|(raises, _)| *raises == kind)
@@ -105,7 +105,7 @@ pub const KINDS: &[Kind] = &[
     path_condition("path-one-way", "path-both-ways", "TSK-1791"),
     path_condition("path-far", "path-near", "TSK-1792"),
     path_condition("detect-too-tight", "detect-fits", "TSK-1790"),
-    server_condition(TIE_BREAK.0, TIE_BREAK.1, AlertReporter::Leader, Error, "TSK-1781"),
+    server_condition(TIE_BREAK_TROUBLE, "tie-break-fine", AlertReporter::Leader, Error, "TSK-1781"),
     server_condition("fence-try-failed", "fence-confirmed", AlertReporter::Leader, Warning, "TSK-1736"),
     server_condition("backup-failed", "backup-made", AlertReporter::Each, Warning, "TSK-1787"),
     server_condition("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),

@@ -68,14 +68,13 @@ pub struct TieBreakReports {
 }
 
 impl TieBreakReports {
-    /// Takes the result of a read of the record, and returns the event and the text to report, if any.
+    /// Takes the result of a read of the record, and returns what to report, if anything: its health, or its problem.
     pub fn on_read(
         &mut self,
         state: &State,
         problem: Option<&TieBreakProblem>,
         now: Timestamp,
-    ) -> Option<(&'static str, String)> {
-        let (raises, resolves) = kinds::TIE_BREAK;
+    ) -> Option<Result<(), String>> {
         let is_at_witness = state
             .settings
             .as_ref()
@@ -86,15 +85,13 @@ impl TieBreakReports {
             return None;
         }
         let is_first = !std::mem::replace(&mut self.has_read, true);
-        let is_inherited = is_first && state.alerts.lasting.iter().any(|active| active.kind == raises);
+        let is_inherited =
+            is_first && state.alerts.lasting.iter().any(|active| active.kind == kinds::TIE_BREAK_TROUBLE);
         let problem = problem.map(ToString::to_string);
         if self.reported == problem && !is_inherited {
             return None;
         }
         self.reported.clone_from(&problem);
-        Some(match problem {
-            Some(problem) => (raises, format!("TSK-1781: {problem}")),
-            None => (resolves, "the tie-break record is healthy again".to_owned()),
-        })
+        Some(problem.map_or(Ok(()), Err))
     }
 }

@@ -196,9 +196,12 @@ impl State {
         }
         let problem = step.as_ref().err().filter(|_| location.is_some());
         if (found != RecordReading::NotRead || location.is_none())
-            && let Some((event, text)) = self.record_reports.on_read(&registry, problem, now)
+            && let Some(health) = self.record_reports.on_read(&registry, problem, now)
         {
-            context.tell(event, "cluster", text);
+            match health {
+                Ok(()) => context.tell("tie-break-fine", "cluster", "the tie-break record is healthy again"),
+                Err(text) => context.tell("tie-break-trouble", "cluster", format!("TSK-1781: {text}")),
+            }
         }
         if let Ok(Some(step)) = step {
             return Some(Step::Roster(step, location, last.number));

@@ -125,7 +125,8 @@ fn reported(state: &State, reads: &[(u64, Option<TieBreakProblem>)]) -> Vec<(u64
     let mut reports = TieBreakReports::default();
     let report = |(minute, problem): &(u64, Option<TieBreakProblem>)| {
         let now = Timestamp(0) + Duration::from_secs(minute * 60);
-        Some((*minute, reports.on_read(state, problem.as_ref(), now)?.0))
+        let health = reports.on_read(state, problem.as_ref(), now)?;
+        Some((*minute, if health.is_ok() { "tie-break-fine" } else { "tie-break-trouble" }))
     };
     reads.iter().filter_map(report).collect()
 }
