@@ -87,6 +87,8 @@ impl Level {
     pub const COMMITTED_INCIDENTS: Self = Self(31);
     /// Servers publish their rehearsals, and the registry remembers where a start has failed; a resource's key `ready`.
     pub const REHEARSALS: Self = Self(32);
+    /// Fencing by reboot and through another server; the keys for priorities, failback, minor members and retries.
+    pub const POLICIES: Self = Self(33);
 
     /// What only a newer version can read needs at least this level, so this version refuses it.
     pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
@@ -94,7 +96,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::REHEARSALS;
+pub const KNOWN: Level = Level::POLICIES;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
