@@ -119,3 +119,43 @@ fn the_web_server_response_is_shown_and_a_killed_helper_costs_nothing() {
     await_some("looks for the next node", || Ok((site.asked() > asked + 3).then_some(()))).unwrap();
     until(kiki, "Normal");
 }
+
+#[test]
+fn a_program_that_is_slow_to_answer_is_not_restarted_by_a_monitor_that_always_runs() {
+    let (site, dir) = (Site::open().unwrap(), tempfile::tempdir().unwrap());
+    site.set_response(SICK);
+    let starts = dir.path().join("starts");
+    let service = format!(
+        r#"
+[[group]]
+name = "slow"
+servers = ["kiki", "lala"]
+[[group.resource]]
+name = "slow-app"
+type = "exec"
+start = ["sh", "-c", "echo started >>{}; exec sleep 100000"]
+wait = false
+
+[[monitor]]
+name = "shop"
+type = "http"
+url = "http://{}/health"
+interval = "200ms"
+recovery = {{ target = "slow", restarts = 1 }}
+"#,
+        starts.display(),
+        site.at
+    );
+    let mut trio = Trio::new().unwrap();
+    trio.found(&trio.subnet.config("ours", &service)).unwrap();
+    await_some("the start", || Ok(starts.exists().then_some(()))).unwrap();
+    let asked = site.asked();
+    await_some("failed checks", || Ok((site.asked() > asked + 12).then_some(()))).unwrap();
+    site.set_response(WELL);
+    until(&trio.servers[0], "Normal");
+    assert_eq!(fs::read_to_string(&starts).unwrap(), "started\n");
+
+    site.set_response(SICK);
+    let is_restarted = || Ok((fs::read_to_string(&starts)?.lines().count() > 1).then_some(()));
+    await_some("a restart, now that the program has answered", is_restarted).unwrap();
+}

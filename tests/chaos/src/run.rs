@@ -180,6 +180,7 @@ fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &d
         }
     }
     compare_replicas(cluster);
+    // The last page's resolution may still be on its way. The wait has a limit, after which the checker reports it.
     while paging::awaits_resolution(&cluster.history.read()) {
         thread::sleep(POLL_INTERVAL);
     }

@@ -5,7 +5,6 @@
 //! | [`kinds`] | the table of alert kinds: **add a new kind there** |
 //! | [`derived`] | derives alerts from registry changes and from one server's events |
 //! | `planned` | which alerts are expected during planned work, and for how long |
-//! | `checked_service` | the group without which a monitor that always runs fails |
 //! | `obsolete` | which active alerts end because their subject was removed or stopped |
 //! | `reporting` | what a node remembers, so that its alerts are resolved after a restart or a change of leader |
 //! | [`message`] | filters and batches alerts |
@@ -17,7 +16,6 @@
 //! | [`requests`] | the probe requests that deliver a notification |
 //! | [`delivery`] | retries |
 
-pub(crate) mod checked_service;
 pub mod delivery;
 pub mod derived;
 pub mod kinds;

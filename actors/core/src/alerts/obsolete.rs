@@ -1,11 +1,12 @@
 //! Ends the active alerts whose subject was removed or stopped. Nothing reports on such a subject again, so its page
 //! would otherwise stay open for ever.
 
-use super::{checked_service, derived::drift_kind};
+use super::{derived::drift_kind, planned::passes_somewhere};
 use crate::{
     config::Receiver,
     events::{Event, kinds as event},
     ids::{GroupName, ServerName},
+    monitor::checked_service,
     registry::{Key, State, alerts::ActiveCondition, fencing::FencingState, state::Target},
 };
 
@@ -55,8 +56,9 @@ pub(super) fn reason(state: &State, condition: &ActiveCondition) -> Option<Event
     match condition.kind.as_str() {
         "group-failed" => stopped(state, &name.into()).filter(|_| !has_owner(state, &name.into())),
         "monitor-error" | "monitor-degraded" => {
-            let monitor = &state.monitors.get(&name.into())?.config.value;
-            stopped(state, checked_service::group_of(state, monitor, &part?.into())?.0)
+            // If it passes elsewhere, the cause may be in this server, which the stop does not repair.
+            let monitor = state.monitors.get(&name.into()).filter(|it| !passes_somewhere(state, it))?;
+            stopped(state, checked_service::group_of(state, &monitor.config.value, &part?.into())?.0)
         }
         "commits-wait" | "no-standby" => stopped(state, state.promoter(name)?),
         "fence-try-failed" => {

@@ -6,15 +6,17 @@
 
 use std::time::Duration;
 
-use super::checked_service;
 use crate::{
-    config::{MonitorConfig, MonitorKind},
+    config::MonitorKind,
+    events::kinds as event,
     ids::{Generation, GroupName, ResourceName, ServerName, VolumeName},
     membership::readiness::BLOCKED_PORTS,
+    monitor::checked_service,
     registry::{
-        Item, Key, State,
+        Change, Item, Key, State,
         alerts::Alert,
-        state::{Presence, ServerMode, Target},
+        refusal::ClusterModeLabel,
+        state::{ClusterMode, GroupEntry, MonitorEntry, MonitorState, Presence, ServerMode, Target},
     },
     time::WallTime,
 };
@@ -104,15 +106,19 @@ impl PlannedWork<'_> {
         // In a shutdown of the cluster, the last server has no quorum to record its stop.
         let has_left = earlier.find_map(|change| {
             let is_departure = || DEPARTURES.contains(&self.state.events().of_change(change).event.kind());
-            change
-                .keys
-                .contains(&Key::Mode)
-                .then_some(true)
-                .or_else(|| change.keys.contains(&key).then(is_departure))
+            let is_shutdown = change.keys.contains(&Key::Mode)
+                && !self.sets_mode(change, ClusterMode::Running)
+                && !self.sets_mode(change, ClusterMode::Suspended);
+            is_shutdown.then_some(true).or_else(|| change.keys.contains(&key).then(is_departure))
         });
         let mut absences = self.state.incidents.all().filter_map(|incident| incident.servers.get(server));
         let was_lost = absences.any(|it| it.back.is_none_or(|back| is_near(back, start.at, NOTICE_TIME)));
         has_left == Some(true) && !was_lost
+    }
+
+    /// Whether a change is an operator's command that sets this mode.
+    fn sets_mode(&self, change: &Change, mode: ClusterMode) -> bool {
+        self.state.events().of_change(change).event == event::cluster_mode_set(ClusterModeLabel(mode))
     }
 
     fn is_restarting(&self, server: &ServerName) -> bool {
@@ -133,19 +139,20 @@ impl PlannedWork<'_> {
             }
             // A booting server may lack its network, for example. Once it runs a group, its checks matter.
             _ if self.is_restarting(server) && self.state.owned_by(server).next().is_none() => true,
-            _ => self.misses_stopped_service(config, server),
+            _ => self.misses_stopped_service(entry, server),
         }
     }
 
     /// Whether a monitor that always runs has checked a service while that was stopped or moving, without a fault.
-    fn misses_stopped_service(&self, monitor: &MonitorConfig, server: &ServerName) -> bool {
-        let service = checked_service::group_of(self.state, monitor, server);
+    fn misses_stopped_service(&self, monitor: &MonitorEntry, server: &ServerName) -> bool {
+        let service = checked_service::group_of(self.state, &monitor.config.value, server);
         let Some((name, group)) = service.filter(|(name, _)| !self.state.incidents.has_failed(name)) else {
             return false;
         };
         let ownership = &group.ownership.value;
         match checked_service::online_report(group) {
             Some(online) => self.is_recent(online.at, NOTICE_TIME),
+            None if self.passes_without(monitor, group) => false,
             None if group.target.value == Target::Offline => true,
             None if ownership.owner.is_some() => self.is_changing(name),
             None => {
@@ -153,6 +160,18 @@ impl PlannedWork<'_> {
                     || self.is_recent(group.ownership.at.max(group.target.at), SETTLE_TIME)
             }
         }
+    }
+
+    /// Whether a monitor still passes on a server that has had the time to notice the group's stop. It then checks the
+    /// servers, and not the group's service.
+    fn passes_without(&self, monitor: &MonitorEntry, group: &GroupEntry) -> bool {
+        let config = &monitor.config.value;
+        let attempts = config.retries.saturating_add(1);
+        let time_to_fail =
+            (config.interval + config.timeout).saturating_mul(attempts).saturating_add(NOTICE_TIME);
+        group.ownership.value.owner.is_none()
+            && !self.is_recent(group.ownership.at, time_to_fail)
+            && passes_somewhere(self.state, monitor)
     }
 
     fn servers_of(&self, group: &GroupName) -> impl Iterator<Item = &ServerName> {
@@ -206,16 +225,27 @@ impl PlannedWork<'_> {
 
     /// Whether an operator looks after a group, or has just handed it back.
     fn is_maintained(&self, group: &GroupName) -> bool {
-        let changes = self.state.history.iter().rev();
-        let mut keys = changes.take_while(|it| self.is_recent(it.at, SETTLE_TIME)).flat_map(|it| &it.keys);
-        self.state.is_unmanaged(group)
-            || keys.any(|key| matches!(key, Key::Mode) || matches!(key, Key::Maintenance(it) if it == group))
+        let mut recent = self.state.history.iter().rev().take_while(|it| self.is_recent(it.at, SETTLE_TIME));
+        let maintenance = Key::Maintenance(group.clone());
+        let hands_back = |change: &Change| {
+            change.keys.contains(&maintenance)
+                || change.keys.contains(&Key::Mode) && self.sets_mode(change, ClusterMode::Running)
+        };
+        self.state.is_unmanaged(group) || recent.any(|change| hands_back(change))
     }
 }
 
 /// The times come from the clocks of several servers, so either may be the later one.
 fn is_near(one: WallTime, other: WallTime, span: Duration) -> bool {
     Duration::from_millis(one.0.abs_diff(other.0)) < span
+}
+
+/// Whether the monitor passes on a server that is up.
+pub(super) fn passes_somewhere(state: &State, monitor: &MonitorEntry) -> bool {
+    monitor.reports.iter().any(|(server, report)| {
+        report.value.state == MonitorState::Normal
+            && state.presence(server).is_some_and(|presence| presence.up)
+    })
 }
 
 pub(super) fn is_witness(state: &State, server: &ServerName) -> bool {

@@ -11,7 +11,10 @@ use crate::{
     config::TieBreak,
     events::kinds as event,
     ids::ServerName,
-    membership::roster::TieBreakProblem,
+    membership::{
+        roster::TieBreakProblem,
+        view::{PeerView, View},
+    },
     registry::{
         State,
         alerts::{ActiveCondition, Alert},
@@ -24,10 +27,34 @@ pub const RECHECK_TIME: Duration = Duration::from_secs(2 * 60);
 /// A lost path is held back for this many leases, until it is known whether the peer itself is down.
 const PATH_DELAY_LEASES: u32 = 3;
 
-/// How long an alert about the path to a peer is held back.
-#[must_use]
-pub fn path_alert_delay(state: &State, peer: &ServerName, lease: Duration) -> Duration {
-    if is_witness(state, peer) { WITNESS_REBOOT_TIME } else { lease * PATH_DELAY_LEASES }
+/// What becomes of an alert about the path to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathAlert {
+    /// Decide again after this time, unless the path works by then.
+    HoldFor(Duration),
+    Raise,
+    /// All paths to a server that is down are lost, and need no alerts of their own.
+    Drop,
+}
+
+impl PathAlert {
+    /// `held`: for how long the alert has been held back so far.
+    #[must_use]
+    pub fn decide(state: &State, view: &View, peer: &ServerName, lease: Duration, held: Duration) -> Self {
+        let is_witness = is_witness(state, peer);
+        if held.is_zero() {
+            Self::HoldFor(lease * PATH_DELAY_LEASES)
+        } else if is_witness
+            && held < WITNESS_REBOOT_TIME
+            && view.peers.get(peer).is_none_or(PeerView::is_silent)
+        {
+            Self::HoldFor(WITNESS_REBOOT_TIME.saturating_sub(held))
+        } else if is_witness || state.presence(peer).is_some_and(|presence| presence.up) {
+            Self::Raise
+        } else {
+            Self::Drop
+        }
+    }
 }
 
 /// The conditions that this node has found since its start, and that have not ended.

@@ -14,7 +14,7 @@ use crate::{
         State,
         fencing::FencingState,
         mirror::volumes_of,
-        state::{ClusterMode, FailureKind, GroupEntry, GroupReport, GroupState, ServerMode, Target},
+        state::{ClusterMode, FailureKind, GroupEntry, GroupState, ServerMode, Target},
     },
 };
 
@@ -151,7 +151,7 @@ fn group_trouble(state: &State, drill: &Drill) -> Option<String> {
             let fell = entry.facts.values().any(|facts| facts.value.fell > drill.id);
             return fell.then(|| format!("{name} was interrupted, which the plan did not foresee"));
         }
-        let report = current_report(entry)?;
+        let report = &entry.current_report()?.value;
         let failed = report.failed.as_ref()?;
         let what = match failed.kind {
             FailureKind::Ended | FailureKind::Found if drill.fault == DrillFault::Service => return None,
@@ -165,15 +165,9 @@ fn group_trouble(state: &State, drill: &Drill) -> Option<String> {
     })
 }
 
-fn current_report(entry: &GroupEntry) -> Option<&GroupReport> {
-    let ownership = &entry.ownership.value;
-    let report = entry.report.as_ref().map(|report| &report.value);
-    report.filter(|report| ownership.owner.is_some() && report.epoch == ownership.epoch)
-}
-
 fn state_of(entry: &GroupEntry) -> GroupState {
     let ownership = &entry.ownership.value;
-    match current_report(entry) {
+    match entry.current_report().map(|report| &report.value) {
         _ if ownership.owner.is_none() => GroupState::Offline,
         _ if ownership.release.is_some() => GroupState::OfflinePending,
         Some(report) if report.state != GroupState::Offline => report.state,

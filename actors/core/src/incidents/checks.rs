@@ -9,8 +9,8 @@ use crate::{
     config::MonitorTiming,
     ids::{GroupName, MonitorName, ServerName},
     monitor::MULTI,
+    monitor::checked_service::tests_service,
     registry::state::{MonitorEntry, MonitorState, ResourceState},
-    verdict::services::tests_service,
 };
 
 /// A degraded answer counts too.

@@ -9,13 +9,13 @@ use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailu
 use crate::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
+    monitor::checked_service::Watched,
     reason::Reason,
     registry::state::{
         FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent, Target,
         Vacate,
     },
     time::WallTime,
-    verdict::services::Watched,
 };
 
 /// The longest output of a program in a cause, in characters.
@@ -32,8 +32,7 @@ pub(super) fn is_wanted(entry: &GroupEntry) -> bool {
 }
 
 pub(super) fn current_report(entry: &GroupEntry) -> Option<&GroupReport> {
-    let (ownership, report) = (&entry.ownership.value, &entry.report.as_ref()?.value);
-    (ownership.owner.is_some() && report.epoch == ownership.epoch).then_some(report)
+    entry.current_report().map(|report| &report.value)
 }
 
 /// Whether its owner last reported it online.

@@ -15,9 +15,10 @@ use super::{
 use crate::{
     config::instances::resource_of,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
+    monitor::checked_service::tests_service,
     registry::state::{GroupEntry, MonitorState},
     time::WallTime,
-    verdict::{EvidenceKind, services::tests_service},
+    verdict::EvidenceKind,
 };
 
 /// How long commits have failed when a primary reports it, with the default `max_delay`.

@@ -9,6 +9,7 @@ pub mod call_context;
 pub mod delivery;
 pub mod first_start;
 pub(crate) mod json;
+pub mod monitoring;
 pub mod mount_table;
 pub mod reasons;
 pub mod rehearsal;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`watch`] | the state machine of one monitor on one server |
 //! | `startup` | the grace period after a start |
+//! | `checked_service` | the group without which a monitor that always runs may fail |
 //! | [`summary`] | a monitor's state over all servers |
 //! | [`concerns`] | the resources that a monitor recovers on a server |
 //! | [`cross_check`] | the cross-check of an external failure on other servers |
@@ -12,6 +13,7 @@
 //! | [`probe`] | probe requests and results |
 //! | [`outcome`] | whether a result is healthy, failed or degraded |
 
+pub(crate) mod checked_service;
 mod concerns;
 mod cross_check;
 mod injection;

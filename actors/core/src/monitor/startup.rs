@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::{
-    config::{ExecConfig, GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, ResourceKind},
+    config::{ExecConfig, GroupConfig, MonitorConfig, MonitorKind, ResourceKind},
     group::order::GroupOrder,
     ids::ResourceName,
     monitor::MULTI,
@@ -55,7 +55,7 @@ impl Startup {
             || kind.is_of_mirror()
             || *kind == MonitorKind::Pid
             || kind.type_name() == MULTI);
-        Self { applies: tests_service && config.timing == MonitorTiming::WhileActive, ..Self::default() }
+        Self { applies: tests_service, ..Self::default() }
     }
 
     /// For a resource's own check. An OCF agent's start must wait for its service, and a program with `wait = false` is

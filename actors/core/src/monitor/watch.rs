@@ -19,8 +19,9 @@
 //!
 //! After a start of the target, failures do not count during its [grace period](super::startup).
 //!
-//! A monitor that always runs also checks its service while that is stopped. What it has found then is forgotten when the
-//! service is online, and so is the failure of a probe that was still running.
+//! A monitor that always runs also checks [its service](super::checked_service) while that is stopped. What it has found
+//! then is forgotten when the service is online, and so is the failure of a probe that was still running. Its grace
+//! period begins at that moment. Neither applies to a monitor that has passed without the service.
 //!
 //! An operator may suspend the monitor, which clears its failure, or inject a failure. An injected failure
 //! holds until the target is restarted, or for one `interval` and at least five seconds.
@@ -39,7 +40,10 @@ use std::{
     time::Duration,
 };
 
-use super::startup::Startup;
+use super::{
+    checked_service::{Dependence, ServiceState},
+    startup::Startup,
+};
 use crate::{
     config::{MonitorConfig, MonitorKind, MonitorTiming},
     ids::{MonitorName, ServerName},
@@ -138,9 +142,7 @@ pub struct Watch {
     since: Timestamp,
     startup: Startup,
     is_in_outage: bool,
-    is_service_online: bool,
-    /// The present Error began while the service was not online.
-    failed_without_service: bool,
+    dependence: Dependence,
     /// The running probe began before the service was online.
     probe_predates_service: bool,
     phase: Phase,
@@ -182,8 +184,7 @@ impl Watch {
             since: now,
             startup: Startup::new(config),
             is_in_outage: false,
-            is_service_online: true,
-            failed_without_service: false,
+            dependence: Dependence::new(config),
             probe_predates_service: false,
             phase: Phase::Off,
             probing: false,
@@ -238,7 +239,9 @@ impl Watch {
 
     /// The target was started at `began`, not adopted. Call it before [`Event::TargetOnline`].
     pub fn on_start(&mut self, began: Timestamp, grace: Duration) {
-        self.startup.on_start(began, grace);
+        if self.needs_target() {
+            self.startup.on_start(began, grace);
+        }
     }
 
     /// Whether the target's group has failed and has not served since. A slow start is then not reported as degraded,
@@ -247,20 +250,32 @@ impl Watch {
         self.is_in_outage = is_in_outage;
     }
 
-    /// For a monitor that always runs: whether the service that it checks is online. Returns whether that has just
-    /// started; the next event then reports the state. No probe follows at once, because a program may not listen yet.
+    /// For a monitor that always runs: the state of the service that it checks. Returns whether that has just come
+    /// online; the next event then reports the state. No probe follows at once, because a program may not listen yet.
     #[doc(hidden)]
-    pub fn set_service_online(&mut self, is_online: bool) -> bool {
-        let has_started = !std::mem::replace(&mut self.is_service_online, is_online) && is_online;
-        if !has_started || self.injected_failure.is_some() {
+    pub fn set_service(
+        &mut self,
+        service: ServiceState,
+        now: Timestamp,
+        grace: impl FnOnce() -> Duration,
+    ) -> bool {
+        let was_online = self.dependence.set_service(service) == ServiceState::Online;
+        let is_online = service == ServiceState::Online;
+        if was_online && !is_online {
+            self.startup.on_stop(self.state == MonitorState::Error);
+        }
+        if was_online || !is_online || self.injected_failure.is_some() {
             return false;
         }
         self.probe_predates_service = self.probing;
-        if self.state == MonitorState::Error && self.failed_without_service {
+        if self.state == MonitorState::Error && self.dependence.is_failure_expected() {
             self.set_state(MonitorState::Unknown, "");
         }
         if self.state != MonitorState::Error {
             self.consecutive_failures = 0;
+        }
+        if self.dependence.needs_service() {
+            self.startup.on_start(now, grace());
         }
         true
     }
@@ -280,8 +295,10 @@ impl Watch {
         let mut actions = Vec::new();
         match event {
             Event::TargetOnline(online) => {
-                if !online {
+                if !online && self.needs_target() {
                     self.startup.on_stop(self.state == MonitorState::Error);
+                }
+                if !online {
                     (self.process_exit, self.injected_failure) = (None, None); // the process is no longer meant to run
                 }
                 if online && !self.target_online && self.needs_target() {
@@ -491,6 +508,7 @@ impl Watch {
         match on_probe_result {
             Ok(()) => {
                 self.startup.on_pass(now);
+                self.dependence.on_pass();
                 self.consecutive_failures = 0;
                 self.mark_healthy(actions);
                 if answers_cross_check && std::mem::take(&mut self.cross_check_pending) {
@@ -502,6 +520,7 @@ impl Watch {
                 if let Some(age) = self.startup.excuses_failure(now) {
                     return self.await_first_pass(age, &detail, now);
                 }
+                self.dependence.on_failure(self.consecutive_failures == 0);
                 self.consecutive_failures = self.consecutive_failures.saturating_add(1);
                 if self.consecutive_failures > self.retries {
                     self.cross_check_pending = false;
@@ -516,7 +535,11 @@ impl Watch {
     fn await_first_pass(&mut self, age: Duration, detail: &str, now: Timestamp) {
         self.phase = Phase::Watching { next: now + self.interval.min(MAX_RETRY_DELAY) };
         let state = if self.is_in_outage { MonitorState::Unknown } else { MonitorState::Caution };
-        if age >= SLOW_START && (self.state != state || self.detail.is_empty()) {
+        // A failure from before the start stands until a check passes.
+        if age >= SLOW_START
+            && self.state != MonitorState::Error
+            && (self.state != state || self.detail.is_empty())
+        {
             self.set_state(state, &format!("it has not passed since its target started: {detail}"));
         }
     }
@@ -529,9 +552,6 @@ impl Watch {
     }
 
     fn mark_failed(&mut self, detail: String, actions: &mut Vec<Action>) {
-        if self.state != MonitorState::Error || self.is_service_online {
-            self.failed_without_service = !self.is_service_online;
-        }
         self.set_state(MonitorState::Error, &detail);
         actions.push(Action::Found { detail });
     }

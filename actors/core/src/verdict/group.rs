@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    Evidence, EvidenceKind, Observer,
-    services::{Watched, tests_service},
-};
+use super::{Evidence, EvidenceKind, Observer};
 use crate::{
     config::GroupConfig,
     ids::{GroupName, MonitorName, ServerName},
     membership::lease::takeover::{has_lost_lease, pause_left},
+    monitor::checked_service::{Watched, tests_service},
     registry::{
         State,
         former::current_report,

@@ -1,4 +1,4 @@
-//! Which groups form a service, and which monitors test it.
+//! Which groups form a service.
 //!
 //! `apply` derives incidents with these functions, so a change to one needs a new feature level.
 
@@ -6,41 +6,13 @@ use std::collections::BTreeSet;
 
 use super::EvidenceKind;
 use crate::{
-    config::{
-        Automatic, Cardinality, DependencyTarget, Exclusive, GroupConfig, MonitorConfig, MonitorKind,
-        RecoveryTarget, StartKind, TieBreak,
-    },
+    config::{Automatic, Cardinality, DependencyTarget, Exclusive, GroupConfig, StartKind, TieBreak},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     registry::{
         State,
         state::{GroupEntry, MonitorEntry},
     },
 };
-
-/// The subject of a monitor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Watched<'a> {
-    Resource(&'a ResourceName),
-    Group(&'a GroupName),
-}
-
-impl<'a> Watched<'a> {
-    /// `None` for a monitor of the whole server.
-    pub(crate) fn by(monitor: &'a MonitorConfig) -> Option<Self> {
-        match (&monitor.target, &monitor.recovery.target) {
-            (Some(resource), _) | (None, RecoveryTarget::Resource(resource)) => {
-                Some(Self::Resource(resource))
-            }
-            (None, RecoveryTarget::Group(group)) => Some(Self::Group(group)),
-            (None, RecoveryTarget::Cluster) => None,
-        }
-    }
-}
-
-/// Whether a monitor's result says something about its service. A start proves as much as a `pid` monitor does.
-pub(crate) fn tests_service(monitor: &MonitorConfig) -> bool {
-    !(monitor.kind == MonitorKind::Pid || monitor.kind.is_of_mirror() || monitor.kind.is_outside())
-}
 
 /// Why a group that is online does not serve.
 pub(crate) struct OnlineFault<'a> {

@@ -17,7 +17,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     alerts::derived::of_event,
     ids::ServerName,
-    internal::alerting::{OwnFindings, RECHECK_TIME, overdue_alerts, path_alert_delay},
+    internal::alerting::{OwnFindings, PathAlert, RECHECK_TIME, overdue_alerts},
     registry::{
         Author, Command, Level, Refusal,
         alerts::{ActiveCondition, Alert, AlertCommand},
@@ -57,8 +57,8 @@ pub struct AlertActor;
 
 pub struct State {
     context: Arc<Context>,
-    /// Alerts being held back.
-    delayed: BTreeMap<ActiveCondition, TaskGuard>,
+    /// Alerts being held back, each with its timer and the total delay at the end of that timer.
+    delayed: BTreeMap<ActiveCondition, (Duration, TaskGuard)>,
     /// `None` if this actor has restarted, and may have missed some.
     findings: Option<OwnFindings>,
     busy: bool,
@@ -99,11 +99,9 @@ impl Actor for AlertActor {
                 alerts.into_iter().rev().for_each(|alert| waiting.push_front(alert));
             }),
             AlertMsg::Ripe(alert, other) => {
-                if let Some(lasting) = alert.lasting() {
-                    state.delayed.remove(&lasting);
-                }
-                if !state.is_down(&other) {
-                    state.change_queue(|waiting| waiting.push_back(alert));
+                // The path may have recovered while this message was in the mailbox.
+                if let Some((held, _)) = alert.lasting().and_then(|lasting| state.delayed.remove(&lasting)) {
+                    state.on_path_alert(&me, alert, other, held);
                 }
             }
             AlertMsg::Look => state.resolve_inherited(),
@@ -137,13 +135,7 @@ impl State {
                 return;
             }
             if let (Some(other), false) = (other, alert.over) {
-                let pause = path_alert_delay(&self.context.state(), &other, self.context.timing().lease);
-                let me = me.clone();
-                let timer = TaskGuard::task(async move {
-                    tokio::time::sleep(pause).await;
-                    let _ = me.cast(AlertMsg::Ripe(alert, other)); // it ends with the actor
-                });
-                self.delayed.insert(lasting, timer);
+                self.on_path_alert(me, alert, other, Duration::ZERO);
                 return;
             }
         }
@@ -160,12 +152,22 @@ impl State {
         self.change_queue(|waiting| waiting.extend(resolutions));
     }
 
-    /// All paths to a server that is down are lost, and need no alerts of their own.
-    fn is_down(&self, server: &ServerName) -> bool {
-        let registry = self.context.state();
-        let runs_groups =
-            registry.servers.get(server).is_some_and(|entry| entry.config.value.role.runs_groups());
-        runs_groups && !registry.presence(server).is_some_and(|presence| presence.up)
+    /// Raises an alert about the path to `peer`, drops it, or holds it back for longer.
+    fn on_path_alert(&mut self, me: &ActorRef<AlertMsg>, alert: Alert, peer: ServerName, held: Duration) {
+        let (context, Some(condition)) = (&self.context, alert.lasting()) else { return };
+        let view = context.view.borrow().clone();
+        match PathAlert::decide(&context.state(), &view, &peer, context.timing().lease, held) {
+            PathAlert::HoldFor(pause) => {
+                let me = me.clone();
+                let timer = TaskGuard::task(async move {
+                    tokio::time::sleep(pause).await;
+                    let _ = me.cast(AlertMsg::Ripe(alert, peer)); // it ends with the actor
+                });
+                self.delayed.insert(condition, (held + pause, timer));
+            }
+            PathAlert::Raise => self.change_queue(|waiting| waiting.push_back(alert)),
+            PathAlert::Drop => {}
+        }
     }
 
     fn change_queue(&self, change_queue: impl FnOnce(&mut VecDeque<Alert>)) {

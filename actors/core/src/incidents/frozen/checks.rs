@@ -9,11 +9,11 @@ use crate::{
     ids::{GroupName, MonitorName, ServerName},
     incidents::{Cause, Phase},
     monitor::MULTI,
+    monitor::checked_service::tests_service,
     registry::{
         Level,
         state::{MonitorEntry, MonitorState, ResourceState},
     },
-    verdict::services::tests_service,
 };
 
 impl<'a> Tracker<'a> {

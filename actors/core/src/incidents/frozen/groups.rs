@@ -7,13 +7,13 @@ use crate::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     incidents::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailure},
+    monitor::checked_service::Watched,
     reason::Reason,
     registry::state::{
         FailureKind, GroupEntry, GroupReport, GroupState, MonitorReport, MonitorState, StartEvent, Target,
         Vacate,
     },
     time::WallTime,
-    verdict::services::Watched,
 };
 
 /// The longest output of a program in a cause, in characters.

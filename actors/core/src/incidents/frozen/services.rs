@@ -10,12 +10,13 @@ use crate::{
     config::instances::resource_of,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
     incidents::{Cause, Outage, Phase, earlier, later},
+    monitor::checked_service::tests_service,
     registry::{
         Level,
         state::{GroupEntry, MonitorState},
     },
     time::WallTime,
-    verdict::{EvidenceKind, services::tests_service},
+    verdict::EvidenceKind,
 };
 
 /// How long commits have failed when a primary reports it, with the default `max_delay`.

@@ -1,10 +1,12 @@
 //! Tests of the monitor state machine: scenarios, the table of all transitions, and all short event
 //! sequences.
 
+mod starts;
+
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::config::{FinalAction, RecoveryConfig, RecoveryTarget};
+use crate::config::{FinalAction, RecoveryConfig, RecoveryTarget, TypedConfig};
 
 fn at(seconds: u64) -> Timestamp {
     Timestamp(seconds * 1_000_000_000)
@@ -584,116 +586,4 @@ fn a_thousand_monitors_spread_their_probes_and_batch_close_ones() {
     }
     assert!(probes.len() <= 21, "{} times", probes.len());
     assert!(probes.values().all(|together| *together < 100), "{probes:?}");
-}
-
-/// A monitor without retries or a start delay, whose target has just started with a grace period of 20 s.
-fn just_started() -> Watch {
-    let config =
-        MonitorConfig { start_delay: Duration::ZERO, ..watch(script(), MonitorTiming::WhileActive, 0) };
-    let mut watch = new(&config);
-    start_at(&mut watch, 0);
-    watch
-}
-
-fn start_at(watch: &mut Watch, second: u64) {
-    watch.on(Event::TargetOnline(false), at(second));
-    watch.on_start(at(second), Duration::from_secs(20));
-    watch.on(Event::TargetOnline(true), at(second));
-}
-
-/// Whether a probe that fails at this second asks for recovery.
-fn recovers_at(watch: &mut Watch, second: u64) -> bool {
-    watch.on(Event::Tick, at(second));
-    describe(&watch.on(bad(), at(second))).contains("found")
-}
-
-#[test]
-fn the_grace_period_of_a_start_ends_with_the_first_pass() {
-    run_scenario(
-        &mut just_started(),
-        &[
-            (0, bad(), "", Some(1)),
-            (1, Event::Tick, "look", None),
-            (1, GOOD, "Normal, mended", Some(6)),
-            (6, Event::Tick, "look", None),
-            (6, bad(), "Error (exit code 1), found: exit code 1", Some(11)),
-        ],
-    );
-}
-
-#[test]
-fn the_grace_period_of_a_start_ends_at_its_limit_and_a_slow_start_is_degraded() {
-    let mut watch = just_started();
-    assert!(!recovers_at(&mut watch, 19));
-    assert_eq!(watch.state(), MonitorState::Caution);
-    assert!(recovers_at(&mut watch, 20));
-}
-
-#[test]
-fn a_restart_that_does_not_help_gets_twice_the_time_that_the_last_start_needed() {
-    let mut watch = just_started();
-    assert!(!recovers_at(&mut watch, 0));
-    watch.on(Event::Tick, at(3));
-    watch.on(GOOD, at(3));
-    assert!(recovers_at(&mut watch, 100));
-    start_at(&mut watch, 100);
-    assert!(!recovers_at(&mut watch, 105) && recovers_at(&mut watch, 106));
-}
-
-#[test]
-fn r48_frozen_time_counts_for_neither_the_start_delay_nor_the_grace_period() {
-    let mut starting = just_started();
-    starting.on_resumed(Duration::from_secs(60), at(61));
-    assert!(!recovers_at(&mut starting, 79) && recovers_at(&mut starting, 80));
-
-    let mut delayed = new(&watch(script(), MonitorTiming::WhileActive, 0));
-    delayed.on(Event::TargetOnline(true), at(0));
-    assert_eq!(describe(&delayed.on(Event::Tick, at(30))), "look");
-    delayed.on_resumed(Duration::from_secs(60), at(61));
-    run_scenario(&mut delayed, &[(61, bad(), "", Some(90))]);
-}
-
-#[test]
-fn a_slow_start_after_a_failure_is_not_degraded_and_has_the_same_grace_period() {
-    let mut watch = just_started();
-    watch.set_in_outage(true);
-    assert!(!recovers_at(&mut watch, 19));
-    assert_eq!(watch.state(), MonitorState::Unknown);
-    assert!(watch.detail.ends_with("exit code 1"));
-    assert!(recovers_at(&mut watch, 20));
-}
-
-/// A monitor that always runs, and whose first probe has begun at 30 s.
-fn probing_always() -> Watch {
-    let mut watch = new(&watch(script(), MonitorTiming::Always, 0));
-    run_scenario(&mut watch, &[(30, Event::Tick, "Unknown, look", None)]);
-    watch
-}
-
-#[test]
-fn what_a_monitor_finds_while_its_service_is_stopped_does_not_count_after_the_start() {
-    let (mut watch, failed) = (probing_always(), "Error (exit code 1), found: exit code 1");
-    watch.set_service_online(false);
-    run_scenario(&mut watch, &[(31, bad(), failed, Some(36)), (36, Event::Tick, "look", None)]);
-    assert!(watch.set_service_online(true));
-    run_scenario(
-        &mut watch,
-        &[
-            (37, Event::Tick, "Unknown", None),
-            (38, bad(), "", Some(43)),
-            (43, Event::Tick, "look", None),
-            (44, bad(), failed, Some(49)),
-        ],
-    );
-}
-
-#[test]
-fn a_start_keeps_an_earlier_failure_and_a_pass() {
-    let mut watch = probing_always();
-    run_scenario(&mut watch, &[(31, bad(), "Error (exit code 1), found: exit code 1", Some(36))]);
-    watch.set_service_online(false);
-    run_scenario(&mut watch, &[(36, Event::Tick, "look", None), (37, bad(), "found: exit code 1", Some(42))]);
-    run_scenario(&mut watch, &[(42, Event::Tick, "look", None)]);
-    watch.set_service_online(true);
-    run_scenario(&mut watch, &[(43, Event::Tick, "", None), (44, GOOD, "Normal, mended", Some(49))]);
 }

@@ -30,6 +30,16 @@ pub struct GroupEntry {
     pub facts: Shared<BTreeMap<ResourceName, Item<Facts>>>,
 }
 
+impl GroupEntry {
+    /// The last report, if it comes from the present owner.
+    pub(crate) fn current_report(&self) -> Option<&Item<GroupReport>> {
+        let ownership = &self.ownership.value;
+        self.report
+            .as_deref()
+            .filter(|report| ownership.owner.is_some() && report.value.epoch == ownership.epoch)
+    }
+}
+
 /// The start and stop history of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {

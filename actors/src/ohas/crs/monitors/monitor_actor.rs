@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
-    internal::alerting::is_service_online,
+    internal::monitoring::{service_grace, service_state},
     monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     recovery::pace::{Attempts, Pace},
     registry::{
@@ -235,7 +235,7 @@ impl State {
         let notifications = request.and_then(|request| self.context.ports.prober.told(&request));
         self.os_notifications = notifications
             .map(|notifications| TaskGuard::changes(notifications, self.me.clone(), || WatchMsg::Told));
-        self.watch.set_service_online(is_service_online(registry, &self.config, self.context.me()));
+        self.track_service(registry);
         self.on_event(Event::Suspended(self.suspended));
         if self.operator_suspended {
             self.on_event(Event::SetAside(true));
@@ -260,7 +260,7 @@ impl State {
             self.suspended = suspended;
             self.on_event(Event::Suspended(suspended));
         }
-        if self.watch.set_service_online(is_service_online(&registry, &self.config, self.context.me())) {
+        if self.track_service(&registry) {
             self.on_event(Event::Tick);
         }
         self.apply_operator_requests(&registry);
@@ -270,6 +270,13 @@ impl State {
         }
         self.exchange_results(&registry);
         self.report_if_missing();
+    }
+
+    /// Returns whether the service that this monitor checks has just come online.
+    fn track_service(&mut self, registry: &Registry) -> bool {
+        let (me, now) = (self.context.me(), self.context.ports.clock.now());
+        let service = service_state(registry, &self.config, me);
+        self.watch.set_service(service, now, || service_grace(registry, &self.config, me))
     }
 
     /// Withdraws a reported failure from the current recovery targets.

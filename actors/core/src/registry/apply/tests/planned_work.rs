@@ -10,8 +10,11 @@ use super::{
 };
 use crate::{
     config::{FloatingIpConfig, NotifyFilter, Role, TypedConfig, mirror_monitors},
-    internal::alerting::{overdue_alerts, path_alert_delay},
-    membership::readiness::BLOCKED_PORTS,
+    internal::alerting::{PathAlert, overdue_alerts},
+    membership::{
+        readiness::BLOCKED_PORTS,
+        view::{GossipState, PathState, PathView, PeerView, View},
+    },
     registry::{
         alerts::{AlertCommand, Severity},
         drift::{Drift, DriftUpdate},
@@ -235,6 +238,25 @@ fn a_check_may_fail_during_a_move_but_not_after_it() {
 }
 
 #[test]
+fn a_check_that_passes_on_another_server_is_not_silenced_by_a_stop() {
+    for fails_before_stop in [true, false] {
+        let mut fixture = with_checked_service();
+        fixture.ok(check("answers", "lala", MonitorState::Normal));
+        if fails_before_stop {
+            fixture.ok_after(1, check("answers", "momo", MonitorState::Error));
+        }
+        fixture.ok(Command::StopGroup { group: web(), force: false });
+        fixture.ok(released(1, "kiki"));
+        if !fails_before_stop {
+            fixture.ok(check("answers", "momo", MonitorState::Error));
+            assert_eq!(fixture.overdue(0), NONE, "lala may not have noticed the stop yet");
+        }
+        fixture.raise_overdue(10);
+        assert_eq!(fixture.alerts(), ["monitor-error monitor/answers/momo"]);
+    }
+}
+
+#[test]
 fn a_ping_of_a_stopped_groups_own_address_raises_nothing() {
     let (mut fixture, address) = (Fixture::alert(), [10, 1, 0, 88].into());
     let ip = FloatingIpConfig {
@@ -259,6 +281,9 @@ fn a_ping_of_a_stopped_groups_own_address_raises_nothing() {
 #[test]
 fn the_crash_of_a_node_explains_nothing() {
     let mut fixture = Fixture::mirrored();
+    for mode in [ClusterMode::Suspended, ClusterMode::Running] {
+        fixture.ok(Command::SetMode { mode });
+    }
     fixture.start("lala", 2, "boot-1");
     fixture.ok(check("mdnw1", "kiki", MonitorState::Error));
     assert_eq!(fixture.alerts(), WITHOUT_LALA[..1]);
@@ -340,8 +365,25 @@ fn only_a_witness_may_be_unreachable_for_the_time_of_a_reboot() {
     assert_eq!(fixture.overdue(5), ["port-blocked server/kiki"]);
     fixture.ok(blocked("lala/29001/public/all momo/29007/public/all"));
     assert_eq!(fixture.alerts(), ["port-blocked server/kiki"]);
-    let delay = |peer: &str| path_alert_delay(&fixture.state, &peer.into(), Duration::from_secs(1)).as_secs();
-    assert_eq!([delay("lala"), delay("momo")], [3, 300]);
+}
+
+#[test]
+fn a_lost_path_waits_for_a_reboot_only_if_a_witness_is_silent_on_all_paths() {
+    let mut fixture = Fixture::alert();
+    fixture.state.servers.get_mut(&"momo".into()).unwrap().config.value.role = Role::Register { port: 29007 };
+    fixture.ok(stopped("kiki", 1));
+    let seconds = Duration::from_secs;
+    let decide = |peer: &str, other_path, held| {
+        let paths = [("public".into(), PathView { state: other_path, ..PathView::default() })].into();
+        let view = View { peers: [(peer.into(), PeerView { gossip: GossipState::Alive, paths })].into() };
+        PathAlert::decide(&fixture.state, &view, &peer.into(), seconds(1), seconds(held))
+    };
+    assert_eq!(decide("momo", PathState::Error, 0), PathAlert::HoldFor(seconds(3)));
+    assert_eq!(decide("momo", PathState::Error, 3), PathAlert::HoldFor(seconds(297)));
+    assert_eq!(decide("momo", PathState::Error, 300), PathAlert::Raise);
+    assert_eq!(decide("momo", PathState::Normal, 3), PathAlert::Raise);
+    assert_eq!(decide("lala", PathState::Error, 3), PathAlert::Raise);
+    assert_eq!(decide("kiki", PathState::Error, 3), PathAlert::Drop);
 }
 
 /// One thing that may happen to lala, or to a check. The registry may refuse it.
