@@ -5,6 +5,7 @@ mod archive;
 mod damage;
 mod forced;
 mod maintenance;
+mod mistakes;
 mod rehearsal;
 mod snapshot;
 mod stage;

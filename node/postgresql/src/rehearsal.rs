@@ -35,6 +35,8 @@ const HBA_MISTAKE: &str = "SELECT coalesce(to_jsonb(rules) ->> 'file_name', curr
 /// The classes of SQLSTATE that refuse a user or a database: authorization, no such database, privileges, and a database
 /// that allows no connections.
 const REFUSALS: [&str; 4] = ["28", "3D", "42", "55000"];
+const CORRECT_DISABLED_LINE: &str =
+    "correct that line, remove Tasuki's marks, and reload PostgreSQL (TSK-1962)";
 
 struct Finding {
     has_failed: bool,
@@ -87,6 +89,7 @@ pub(crate) fn run(parameters: &Parameters, runtime: &Runtime, environment: &Envi
         });
         let mut findings = logins.findings();
         let hba_file = hba_file(&postgres).map_err(|mistake| findings.extend(mistake)).ok();
+        findings.extend(postgres.disabled_line().map(|what| Finding::failed(what, CORRECT_DISABLED_LINE)));
         match session {
             Ok(mut session) => {
                 // An answer also shows that the server has run throughout the logins.

@@ -41,7 +41,7 @@ fn each_hidden_fault_is_reported_until_it_is_repaired() {
         await_repair(&stage);
     };
     spoil("postgresql.conf", "include_if_exists 'absent'\nwork_men = 1", "parameter \"work_men\"");
-    spoil("postgresql.auto.conf", "primary_conninfo = password hunter2", "syntax error");
+    spoil("postgresql.auto.conf", "ssl_passphrase_command = echo hunter2", "syntax error");
     spoil("pg_hba.conf", "host all all all ldap hunter2", "pg_hba.conf is invalid");
 
     // A switchover restarts the former primary.
@@ -55,7 +55,7 @@ fn each_hidden_fault_is_reported_until_it_is_repaired() {
     let function = "EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean)";
     for (sabotage, expected, repair) in [
         (
-            "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC",
+            "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC, tasuki_replication",
             "GRANT CONNECT",
             "GRANT CONNECT ON DATABASE postgres TO tasuki_replication",
         ),

@@ -11,6 +11,7 @@ pub mod first_start;
 pub(crate) mod json;
 pub mod monitoring;
 pub mod mount_table;
+pub mod postgresql_mistakes;
 pub mod reasons;
 pub mod rehearsal;
 pub mod removal;

@@ -57,10 +57,10 @@ impl Postgres<'_> {
 
     /// A restore looks for timelines only up to the first that has no history file. PostgreSQL's archiver is not given
     /// these unchecked, because the archive may have a real one of that name.
-    pub fn set_aside_skipped_timelines(&self, timelines: Range<u32>) -> Result<()> {
+    pub fn set_aside_skipped_timelines(&mut self, timelines: Range<u32>) -> Result<()> {
         let files = timelines.map(|timeline| self.history_file(timeline));
         let skipped: Vec<PathBuf> = files.filter(|file| is_placeholder(file)).collect();
-        if !skipped.is_empty() && self.parameters.configured_value("archive_mode")? != "off" {
+        if !skipped.is_empty() && self.configured_or_running_value("archive_mode")? != "off" {
             skipped.iter().try_for_each(|file| files::copy_into(file, &spool(self.parameters)))?;
         }
         Ok(())
@@ -91,7 +91,7 @@ impl Postgres<'_> {
             let Some(text) = peers::history_file(self.parameters, peer, timeline)? else { break };
             files::write(&self.history_file(timeline), &text)?;
             if text == SKIPPED {
-                self.set_aside_skipped_timelines(timeline..timeline + 1)?;
+                files::copy_into(&self.history_file(timeline), &spool(self.parameters))?;
             } else {
                 notify_archiver(self.parameters, &history_name(timeline))?;
             }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use postgres_protocol::{escape::escape_literal, password::scram_sha_256};
+use postgres_protocol::escape::escape_literal;
 use tasuki_core::{
     ids::ServerName,
     postgresql::{
@@ -17,6 +17,8 @@ use crate::{Error, Result, connection::first, files, peers::Peer, registry::Memb
 
 /// Holds the settings of the cluster's file.
 pub(super) const SETTINGS_FILE: &str = "tasuki.conf";
+pub(super) const MAIN_FILE: &str = "postgresql.conf";
+pub(super) const AUTO_FILE: &str = "postgresql.auto.conf";
 const CONNINFO: &str = "primary_conninfo";
 /// A restart changes nothing that is on the command line, unless the files raise a limit further.
 const PENDING_RESTART: &str = "SELECT name FROM pg_settings running WHERE pending_restart AND (source <> 'command line'
@@ -28,7 +30,7 @@ const HBA_MISTAKE: &str =
 
 impl Postgres<'_> {
     fn auto_conf(&self) -> Result<String> {
-        Ok(files::read(&self.parameters.data.join("postgresql.auto.conf"))?.unwrap_or_default())
+        Ok(files::read(&self.parameters.data.join(AUTO_FILE))?.unwrap_or_default())
     }
 
     /// Sets values in postgresql.auto.conf. A running server writes that file itself, so that no `ALTER SYSTEM` is lost.
@@ -41,14 +43,40 @@ impl Postgres<'_> {
             return Ok(());
         }
         if self.postmaster().is_none() {
-            files::write(&self.parameters.data.join("postgresql.auto.conf"), &with_values(&text, &changed))?;
+            files::write(&self.parameters.data.join(AUTO_FILE), &with_values(&text, &changed))?;
             return Ok(());
         }
+        self.unblock_reload()?;
         for (name, value) in changed {
             self.query(&format!("ALTER SYSTEM SET {name} = {}", escape_literal(value)))?;
         }
         self.reload();
         Ok(())
+    }
+
+    /// For a value that [`Postgres::configure`] has written, and that is not in effect yet.
+    pub fn reload_again(&mut self) -> Result<()> {
+        self.unblock_reload()?;
+        self.reload();
+        Ok(())
+    }
+
+    /// Repeats the reload of a standby that has missed the change of its primary.
+    pub fn load_conninfo(&mut self) -> Result<()> {
+        let in_effect = line(CONNINFO, &files::bytewise(&self.running_value(CONNINFO)?));
+        let is_missed = last_line(&self.auto_conf()?, CONNINFO).is_some_and(|it| it != in_effect.trim_end());
+        if is_missed { self.reload_again() } else { Ok(()) }
+    }
+
+    fn running_value(&mut self, name: &str) -> Result<String> {
+        Ok(first(&self.query(&format!("SELECT current_setting('{name}')"))?).to_owned())
+    }
+
+    /// The value in the configuration files, or the running server's if they have a mistake.
+    pub(super) fn configured_or_running_value(&mut self, name: &str) -> Result<String> {
+        self.parameters
+            .configured_value(name)
+            .or_else(|mistake| self.running_value(name).map_err(|_| mistake))
     }
 
     /// The address from which it is configured to stream in this term.
@@ -90,7 +118,7 @@ impl Postgres<'_> {
     /// Writes the settings of the cluster's file, and what applies if postgresql.auto.conf is emptied.
     pub fn apply_settings(&self) -> Result<()> {
         let (directory, settings) = (&self.parameters.config_directory, &self.parameters.settings);
-        let (file, main) = (directory.join(SETTINGS_FILE), directory.join("postgresql.conf"));
+        let (file, main) = (directory.join(SETTINGS_FILE), directory.join(MAIN_FILE));
         let fallback = line("synchronous_standby_names", NOBODY);
         let head = "# Written by Tasuki from `parameters` in the cluster's file.\n";
         let mut has_changed =
@@ -115,7 +143,7 @@ impl Postgres<'_> {
         (access.declared, access.clients) = (files::bytewise(&parameters.pg_hba), parameters.clients.clone());
         let file = match self.hba_file.take() {
             Some(file) => file,
-            None => parameters.configured_value("hba_file")?.into(),
+            None => self.configured_or_running_value("hba_file")?.into(),
         };
         let file = self.hba_file.insert(file);
         if files::write(file, &access.apply(&files::read(file)?.unwrap_or_default()))? {
@@ -138,7 +166,8 @@ impl Postgres<'_> {
         let pending = (!pending.is_empty()).then(|| format!("; pending restart: {pending}"));
         let mistake = self.query(HBA_MISTAKE)?.concat().pop();
         let mistake = mistake.map(|why| format!("; pg_hba.conf would prevent a start: {why}"));
-        Ok(pending.into_iter().chain(mistake).collect())
+        let disabled = self.disabled_line().map(|what| format!("; {what} (TSK-1962)"));
+        Ok(pending.into_iter().chain(mistake).chain(disabled).collect())
     }
 
     /// The password with which this server logs in at the others.
@@ -146,21 +175,6 @@ impl Postgres<'_> {
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
         files::write(&self.parameters.directory.join("pgpass"), &format!("*:*:*:{ROLE}:{password}\n"))?;
         Ok(())
-    }
-
-    /// The grants are those that `pg_rewind` and the peers' queries need.
-    pub fn create_role(&mut self, password: &str) -> Result<()> {
-        if !first(&self.query(&format!("SELECT 1 FROM pg_roles WHERE rolname = '{ROLE}'"))?).is_empty() {
-            return Ok(());
-        }
-        let verifier = scram_sha_256(password.as_bytes());
-        self.query(&format!(
-            "SET LOCAL synchronous_commit = local; SET LOCAL log_min_error_statement = panic; \
-             CREATE ROLE {ROLE} LOGIN REPLICATION PASSWORD '{verifier}'; \
-             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), \
-             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {ROLE}"
-        ))
-        .map(drop)
     }
 }
 

@@ -290,7 +290,8 @@ impl Postgres<'_> {
         if overridden.is_empty() {
             return Ok(false);
         }
-        let installation = self.installation()?;
+        // With a mistake in its files it would not start again, so it keeps its limits.
+        let Ok(installation) = self.installation() else { return Ok(false) };
         let is_raised = |row: &Vec<String>| matches!(&row[..], [name, value] if *value != installation.wanted(name).to_string());
         Ok(overridden.iter().any(is_raised))
     }

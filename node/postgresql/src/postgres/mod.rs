@@ -11,9 +11,11 @@
 mod archive;
 mod configuration;
 mod evidence;
+mod mistakes;
 mod permission;
 mod process;
 mod replace;
+mod role;
 mod slots;
 mod timeline_switch;
 

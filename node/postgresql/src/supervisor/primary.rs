@@ -97,6 +97,8 @@ pub(super) struct Primary {
     publish: Timer,
     creating_slots: Background<Result<()>>,
     slot_failure: Option<Error>,
+    /// Why the replication role has not got its rights. They are granted once, so an operator can still revoke them.
+    grant_failure: Option<Error>,
 }
 
 impl Primary {
@@ -104,6 +106,7 @@ impl Primary {
         instance.readable.set(false);
         instance.postgres.disconnect();
         instance.postgres.create_role(&instance.password)?;
+        let grant_failure = instance.postgres.grant_rights().err();
         let (system, timeline): (i64, u32) = instance.postgres.value(IDENTITY_QUERY)?;
         instance.hurry();
         Ok(Self {
@@ -119,6 +122,7 @@ impl Primary {
             publish: Timer::default(),
             creating_slots: Background::default(),
             slot_failure: None,
+            grant_failure,
         })
     }
 
@@ -207,13 +211,19 @@ impl Primary {
         health.flushed = sample.flushed;
         health.replayed =
             connected(&senders, self.term).into_iter().map(|(name, it)| (name, it.replayed)).collect();
-        let status = status(&record, &health);
+        let mut status = status(&record, &health);
         if self.publish.is_due() {
+            if self.grant_failure.is_some() {
+                self.grant_failure = instance.postgres.grant_rights().err();
+            }
             self.create_logical_slots(instance)?;
         }
         self.publish(instance, record, health)?;
         instance.review_settings(&activity.loaded)?;
         tidy(instance)?;
+        if let Some(why) = &self.grant_failure {
+            status += &format!("; the replication role has not got its rights: {why}");
+        }
         Ok(status
             + &self
                 .slot_failure
@@ -280,6 +290,13 @@ impl Primary {
         let others: BTreeSet<_> =
             instance.members.keys().filter(|server| **server != record.primary).cloned().collect();
         let change = instance.parameters.policy.reconcile(&record, sample, &others);
+        // Each process reads the files by itself. After a mistake that was saved during the reload, this session can show
+        // a setting that a WAL sender has ignored.
+        if !change.record.is_subset(&record.standbys) && instance.postgres.is_reload_blocked()? {
+            instance.postgres.reload_again()?;
+            instance.hurry();
+            return Ok(record);
+        }
         if change.record != record.standbys || self.is_in_doubt {
             record.sequence = instance.registry.next_sequence(Some(&record));
             record.standbys = change.record;
@@ -291,7 +308,7 @@ impl Primary {
         instance.postgres.configure(&[("synchronous_standby_names", &change.setting)])?;
         instance.postgres.hold_logical_slots_for(&record.standbys)?;
         if change.setting != sample.setting {
-            instance.postgres.reload();
+            instance.postgres.reload_again()?;
             instance.hurry();
         }
         Ok(record)

@@ -79,6 +79,8 @@ impl Follower {
             instance.postgres.configure(&[("synchronous_standby_names", NOBODY)])?;
             if followed.is_none() {
                 instance.postgres.detach()?;
+            } else if !standby.is_streaming {
+                instance.postgres.load_conninfo()?;
             }
         }
         let lag = seen.lag(record.position);

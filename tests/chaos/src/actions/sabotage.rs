@@ -71,9 +71,10 @@ fn database(step: &Context<'_>) {
         "typo" => on_idle_servers(step, &edit(POSTGRESQL_CONF, "$a log_min_duration_statment = 500")),
         "password" => on_idle_servers(step, &edit("/etc/tasuki/replication.password", "s/^/other/")),
         _ => {
-            let has_acted = step.here(&sql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC"));
+            let has_acted =
+                step.here(&sql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC, tasuki_replication"));
             await_notice(step, has_acted);
-            step.here(&sql("GRANT CONNECT ON DATABASE postgres TO PUBLIC"));
+            step.here(&sql("GRANT CONNECT ON DATABASE postgres TO PUBLIC, tasuki_replication"));
         }
     }
 }
