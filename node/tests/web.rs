@@ -188,6 +188,18 @@ async fn every_page_names_its_server_and_requires_a_login() {
 }
 
 #[tokio::test]
+async fn a_bidirectional_control_is_shown_as_an_escape_and_a_form_field_keeps_it() {
+    let server = Server::new();
+    let cookie = server.log_in("mei", Role::Viewer, None).await;
+    let root = Caller { name: "root".into(), role: Role::Admin };
+    server.app.group_stop(&root, "web".into(), false, "new \u{202e}disk".to_owned()).await.unwrap();
+    let (_, page) = server.get("/events", &cookie).await;
+    assert!(page.contains(r"new \u{202e}disk") && !page.contains('\u{202e}'), "{page}");
+    let (_, page) = server.get("/alerts?text=a%E2%80%AEb", &cookie).await;
+    assert!(page.contains("value=\"a\u{202e}b\""), "{page}");
+}
+
+#[tokio::test]
 async fn changes_up_to_a_given_time_are_shown() {
     let server = Server::new();
     let cookie = server.log_in("mei", Role::Viewer, None).await;

@@ -101,7 +101,11 @@ pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), A
             let shown = context.connect().await?.config_show().await?;
             let config: serde_json::Value = serde_json::from_str(&shown.config_json)
                 .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))?;
-            context.out.show(&config, |_| shown.text)
+            if context.out.json {
+                context.out.show(&config, |_| shown.text)
+            } else {
+                context.out.file(&shown.text)
+            }
         }
     }
 }

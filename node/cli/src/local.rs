@@ -92,7 +92,9 @@ pub(super) fn perform(context: &Context, verb: LocalVerb) -> Result<(), AppError
         LocalVerb::Dump => {
             let local = open()?;
             let text = serde_json::to_string_pretty(local.content()).unwrap_or_default();
-            context.out.show(local.content(), |_| text)
+            context
+                .out
+                .show(local.content(), |_| tasuki_core::internal::bidi::escaped_json(&text).into_owned())
         }
         LocalVerb::Add => Err(LocalError::ExactlyOne("added").into()),
         LocalVerb::Delete => Err(LocalError::ExactlyOne("deleted").into()),

@@ -9,8 +9,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tasuki_app::{AppError, error::Problem};
 use tasuki_config::MOST_SHOWN;
+use tasuki_core::internal::bidi::escaped_json;
 pub use tasuki_render::table::{Cell, Style, table};
-use tasuki_system::sanitise::harmless;
+use tasuki_system::sanitise::{harmless, without_terminal_controls};
 
 use super::args::{Color, Options};
 
@@ -77,7 +78,7 @@ impl Output {
         if self.json {
             let text = serde_json::to_string_pretty(value)
                 .map_err(|error| AppError::Failed(format!("cannot print JSON: {error}")))?;
-            exactly(&text)
+            exactly(&escaped_json(&text))
         } else {
             self.text(&human(value))
         }
@@ -91,7 +92,7 @@ impl Output {
         if self.json {
             let text = serde_json::to_string(value)
                 .map_err(|error| AppError::Failed(format!("cannot print JSON: {error}")))?;
-            exactly(&text)
+            exactly(&escaped_json(&text))
         } else {
             self.text(&human(value))
         }
@@ -106,6 +107,16 @@ impl Output {
         exactly(&harmless(text, self.color))
     }
 
+    /// Like [`Output::text`], for the content of a file. Redirected, it keeps its bidirectional controls, because it may be
+    /// pushed again.
+    pub(crate) fn file(&self, text: &str) -> Result<(), AppError> {
+        if io::stdout().is_terminal() {
+            self.text(text)
+        } else {
+            exactly(&without_terminal_controls(text, self.color))
+        }
+    }
+
     /// Prints a message to stderr, except with `--json`.
     pub fn say(&self, text: &str) {
         if !self.json {
@@ -117,7 +128,7 @@ impl Output {
     #[must_use]
     pub fn fail(&self, error: &AppError) -> ExitCode {
         if self.json {
-            eprintln!("{}", error_json(error));
+            eprintln!("{}", escaped_json(&error_json(error).to_string()));
         } else {
             eprintln!("{}", harmless(&error_text(error, self.color_errors), self.color_errors));
         }

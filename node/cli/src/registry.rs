@@ -126,7 +126,8 @@ fn hold_level(context: &Context, held: bool) -> Result<(), AppError> {
 }
 
 pub(super) fn render_item(item: &ItemView) -> String {
-    let value = serde_json::to_string_pretty(&item.value).unwrap_or_default();
+    let json = serde_json::to_string_pretty(&item.value).unwrap_or_default();
+    let value = tasuki_core::internal::bidi::escaped_json(&json);
     format!("{} (revision {}, {})\n{value}", item.key, item.modified, item.at)
 }
 

@@ -87,7 +87,7 @@ fn wrap(out: &mut String, first: &str, rest: &str, text: &str) {
 
 /// Control characters, line separators, and the marks that reorder text on a screen.
 fn is_unprintable(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || tasuki_core::internal::bidi::is_control(c)
 }
 
 /// The text on one line, with unprintable characters escaped.

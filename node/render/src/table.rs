@@ -1,5 +1,7 @@
 //! Aligned tables with styled cells.
 
+use tasuki_core::internal::bidi;
+
 /// The meaning of a piece of text, shown as a colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
@@ -43,7 +45,7 @@ pub struct Cell {
 
 impl From<String> for Cell {
     fn from(text: String) -> Self {
-        Self { text, style: Style::Plain }
+        Self::new(text, Style::Plain)
     }
 }
 
@@ -56,7 +58,8 @@ impl From<&str> for Cell {
 impl Cell {
     #[must_use]
     pub fn new(text: impl ToString, style: Style) -> Self {
-        Self { text: text.to_string(), style }
+        // Escaped here, so that the column is wide enough for the escapes.
+        Self { text: bidi::escaped(&text.to_string()).into_owned(), style }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use tasuki_core::secrets::SecretValues;
 
-use crate::sanitise::harmless;
+use crate::sanitise::without_terminal_controls;
 
 /// A bounded part of a program's output. It has no accessor and no `Debug`, so [`CapturedOutput::masked`] is the only
 /// way to its text.
@@ -52,7 +52,7 @@ impl CapturedOutput {
             });
             text = rests.min_by_key(|rest| rest.len()).unwrap_or(whole);
         }
-        harmless(text, false)
+        without_terminal_controls(text, false)
     }
 }
 

@@ -13,6 +13,7 @@ use nix::{
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::stat::fstat,
 };
+use tasuki_core::internal::bidi;
 use tracing::{Level, Metadata, callsite::Identifier};
 use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
 
@@ -42,7 +43,7 @@ pub fn without_waiting() {
 }
 
 /// Prefixes each line with its syslog priority if stderr is the journal, so that `journalctl -p warning`
-/// works.
+/// works. Escapes bidirectional controls wherever the log goes.
 pub struct JournalPriority<M> {
     inner: M,
     journal: bool,
@@ -89,11 +90,10 @@ pub struct JournalPriorityWriter<W> {
 
 impl<W: Write> Write for JournalPriorityWriter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.prefix.is_empty() {
-            return self.inner.write(line);
-        }
+        let text = std::str::from_utf8(line).map(bidi::escaped);
+        let shown = text.as_ref().map_or(line, |text| text.as_bytes());
         // One write, or other threads' lines could interleave.
-        self.inner.write_all(&[self.prefix.as_bytes(), line].concat())?;
+        self.inner.write_all(&[self.prefix.as_bytes(), shown].concat())?;
         Ok(line.len())
     }
 
@@ -221,13 +221,13 @@ mod tests {
             let log = log.with_writer(JournalPriority { inner: move || make.clone(), journal }).finish();
             tracing::subscriber::with_default(log, || {
                 tracing::warn!("lala owns web");
-                tracing::info!("all is well");
+                tracing::info!("all is \u{202e}well");
             });
             let logged = kept.0.lock().unwrap().clone();
             String::from_utf8(logged).unwrap()
         };
-        assert_eq!(logged(true), "<4> WARN lala owns web\n<6> INFO all is well\n");
-        assert_eq!(logged(false), " WARN lala owns web\n INFO all is well\n");
+        assert_eq!(logged(true), "<4> WARN lala owns web\n<6> INFO all is \\u{202e}well\n");
+        assert_eq!(logged(false), " WARN lala owns web\n INFO all is \\u{202e}well\n");
     }
 
     #[test]

@@ -1,9 +1,17 @@
 //! Sanitises program output and other untrusted text for terminals.
 
-/// Escapes control characters, except tabs and line ends. Colour sequences are removed, unless `with_colours`
-/// is set and they are legible.
+use tasuki_core::internal::bidi;
+
+/// Escapes bidirectional controls and control characters, except tabs and line ends. Colour sequences are removed, unless
+/// `with_colours` is set and they are legible.
 #[must_use]
 pub fn harmless(text: &str, with_colours: bool) -> String {
+    without_terminal_controls(&bidi::escaped(text), with_colours)
+}
+
+/// Like [`harmless`], for text that is stored: it keeps its bidirectional controls.
+#[must_use]
+pub fn without_terminal_controls(text: &str, with_colours: bool) -> String {
     let mut harmless = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((at, control)) = rest.char_indices().find(|(_, letter)| letter.is_control()) {

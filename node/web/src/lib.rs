@@ -20,6 +20,7 @@
 mod actions;
 mod alerts;
 mod banner;
+mod bidi;
 pub mod builder;
 mod charts;
 mod condition;
@@ -476,7 +477,7 @@ fn build_response(status: StatusCode, kind: &'static str, body: Body) -> Respons
 }
 
 fn html_response(status: StatusCode, markup: Markup) -> Response<Body> {
-    build_response(status, "text/html; charset=utf-8", Body::from(markup.into_string()))
+    build_response(status, "text/html; charset=utf-8", Body::from(bidi::to_html(markup)))
 }
 
 /// A static file, which may be cached: it changes only with the program.

@@ -129,9 +129,9 @@ impl PageStream {
         };
         let parts = page.parts.into_iter().chain([Part { id: "top", content: top(&seen) }]);
         for Part { id, content } in parts {
-            let content = content.into_string();
-            let version = version(&content);
+            let version = version(&content.0);
             if self.sent_versions.insert(id, version) != Some(version) {
+                let content = crate::bidi::to_html(content);
                 self.pending.push_back(sse_event("part", &format!("{id} {version:x}\n{content}")));
             }
         }

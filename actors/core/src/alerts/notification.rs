@@ -287,9 +287,9 @@ pub(super) fn web_url(state: &State) -> Option<String> {
     })
 }
 
-/// A program's output cannot add lines that look like Tasuki's.
+/// A program's output cannot add lines that look like Tasuki's, or reverse the words around it.
 fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
+    crate::internal::bidi::escaped(text).replace(char::is_control, " ")
 }
 
 fn lines(alerts: &[Arc<Alert>], events: &EventLog) -> String {

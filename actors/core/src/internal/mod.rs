@@ -5,6 +5,7 @@ pub mod added_commands;
 pub mod added_keys;
 pub mod added_state;
 pub mod alerting;
+pub mod bidi;
 pub mod call_context;
 pub mod delivery;
 pub mod first_start;
