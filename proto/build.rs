@@ -17,10 +17,30 @@ use tonic_prost_build::FileDescriptorSet;
 /// construct that struct, so it lacks the field, and `internal::v1` has the file's complete messages. No other file may
 /// use such a message. `node/rpc/src/wire.rs` selects the complete ones.
 const LATE_FIELDS: &[(&str, &str, &str)] = &[
+    ("tasuki/v1/alert.proto", "ListAlertsRequest", "page_size"),
+    ("tasuki/v1/alert.proto", "ListAlertsRequest", "page_token"),
+    ("tasuki/v1/alert.proto", "ListAlertsResponse", "next_page_token"),
+    ("tasuki/v1/decision.proto", "ListDecisionsRequest", "page_size"),
+    ("tasuki/v1/decision.proto", "ListDecisionsRequest", "page_token"),
+    ("tasuki/v1/decision.proto", "ListDecisionsResponse", "next_page_token"),
+    ("tasuki/v1/incident.proto", "ListIncidentsRequest", "page_size"),
+    ("tasuki/v1/incident.proto", "ListIncidentsRequest", "page_token"),
+    ("tasuki/v1/incident.proto", "ListIncidentsResponse", "next_page_token"),
+    ("tasuki/v1/registry.proto", "HistoryRequest", "page_size"),
+    ("tasuki/v1/registry.proto", "HistoryRequest", "page_token"),
+    ("tasuki/v1/registry.proto", "HistoryResponse", "next_page_token"),
+    ("tasuki/v1/registry.proto", "ListKeysRequest", "page_size"),
+    ("tasuki/v1/registry.proto", "ListKeysRequest", "page_token"),
+    ("tasuki/v1/registry.proto", "ListKeysResponse", "next_page_token"),
     ("tasuki/v1/mirror_io.proto", "MirrorReplicaIo", "repaired_blocks"),
     ("tasuki/v1/verdict.proto", "VerdictResponse", "rehearsals"),
     ("tasuki/v1/verdict.proto", "VerdictResponse", "file_systems"),
 ];
+
+/// The entries of lists whose request and response have late fields. The complete messages use the public structs of these,
+/// so that each has one conversion.
+const LIST_ENTRIES: &[&str] =
+    &["AlertFilter", "AlertRecord", "Change", "DecisionRound", "IncidentRecord", "RegistryItem"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from("proto");
@@ -68,6 +88,9 @@ fn generate_complete_messages(
         for name in messages.chain(file.enum_type.iter().map(|it| it.name())) {
             config.extern_path(format!(".tasuki.v1.{name}"), format!("crate::v1::{name}"));
         }
+    }
+    for name in LIST_ENTRIES {
+        config.extern_path(format!(".tasuki.v1.{name}"), format!("crate::v1::{name}"));
     }
     fs::create_dir_all(out)?;
     fs::write(out.join("calls.rs"), generate_call_impls(&methods_of(complete))?)?;

@@ -28,6 +28,7 @@ mod convert;
 mod convert_engine;
 mod event_watch;
 mod grpc_docs;
+mod grpc_requests;
 mod grpc_roles;
 mod incidents;
 mod joining;

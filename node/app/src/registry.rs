@@ -125,7 +125,7 @@ impl App {
 /// The changes after a revision that are still kept.
 fn changes_after(state: &Arc<State>, after: Revision) -> Vec<WatchedChange> {
     let mut gap =
-        state.history.front().is_some_and(|oldest| oldest.revision > after.next() && state.revision > after);
+        state.revision > after && state.history.front().is_some_and(|oldest| oldest.revision > after.next());
     state
         .history
         .iter()
@@ -134,7 +134,7 @@ fn changes_after(state: &Arc<State>, after: Revision) -> Vec<WatchedChange> {
         .collect()
 }
 
-fn touches(change: &Change, prefix: &str) -> bool {
+pub(crate) fn touches(change: &Change, prefix: &str) -> bool {
     prefix.is_empty() || change.keys.iter().any(|key| is_under(key, prefix))
 }
 

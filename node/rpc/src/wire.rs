@@ -9,3 +9,10 @@ pub(crate) use tasuki_proto::{
         ServiceStatus as PublicServiceStatus, VerdictResponse as PublicVerdictResponse, *,
     },
 };
+
+// `Client` asks for no pages, and so keeps the public messages of the lists.
+pub(crate) use tasuki_proto::internal::v1::{
+    self as paged, HistoryResponse as PagedHistoryResponse, ListAlertsResponse as PagedListAlertsResponse,
+    ListDecisionsResponse as PagedListDecisionsResponse, ListIncidentsResponse as PagedListIncidentsResponse,
+    ListKeysResponse as PagedListKeysResponse,
+};

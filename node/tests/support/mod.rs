@@ -295,6 +295,8 @@ pub struct FakeNode {
     obliging: bool,
     /// Another author's command, which is committed just before the next proposal.
     pub overtaking: Mutex<Option<(Author, Command)>>,
+    /// The other servers' registry, with which this one catches up at its next quorum read.
+    pub ahead: Mutex<Option<State>>,
     /// For each proposal, whether its request has asked for the check of hazards.
     pub checked: Mutex<Vec<bool>>,
 }
@@ -318,6 +320,7 @@ impl FakeNode {
             quorum,
             obliging,
             overtaking: Mutex::default(),
+            ahead: Mutex::default(),
             checked: Mutex::default(),
         })
     }
@@ -397,6 +400,9 @@ impl Node for FakeNode {
 
     async fn read(&self) -> Result<Arc<State>, RegistryError> {
         if self.quorum {
+            if let Some(ahead) = self.ahead.lock().unwrap().take() {
+                self.states.send_replace(Arc::new(ahead));
+            }
             Ok(self.states.borrow().clone())
         } else {
             Err(RegistryError::NoQuorum("1 of 3 voters answers".into()))

@@ -5,3 +5,4 @@ pub mod database;
 pub mod rehearsal;
 pub mod request;
 pub mod verdict;
+pub mod watches;

@@ -22,7 +22,10 @@ use futures::{
 use prost::Message as _;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    internal::request::{self, Options, Outcome},
+    internal::{
+        request::{self, Options, Outcome},
+        watches::Watched,
+    },
     wall_now,
     wording::Wording,
 };
@@ -119,6 +122,8 @@ type Answer = BoxFuture<'static, Result<Vec<u8>, Status>>;
 type Answers = BoxStream<'static, Result<Vec<u8>, Status>>;
 /// A response stream that lasts until the client disconnects or an error occurs.
 type ClaimStream<A> = BoxStream<'static, Result<A, AppError>>;
+/// What a watch is about, and its responses.
+type WatchStream<A> = (Watched, BoxStream<'static, A>);
 
 #[derive(Clone)]
 enum Method {
@@ -218,6 +223,30 @@ impl HandlerTable {
         self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
     }
 
+    /// Like [`HandlerTable::follow`], for a watch. Its stream opens at once, so that it misses nothing, and ends with an
+    /// error if its subject or its revision turns out not to exist.
+    pub(super) fn watch<Q, A>(
+        &mut self,
+        name: &'static str,
+        act: fn(&App, &Caller, Q) -> Result<WatchStream<A>, AppError>,
+    ) where
+        Q: Watch,
+        A: OnWire<Q::Answer> + 'static,
+    {
+        let many = move |app: App, (by, _, request): IncomingCall| -> Result<Answers, Status> {
+            let (watched, answers) = act(&app, &by?, decode_request(request)?)?;
+            let answers = answers.map(|answer| Ok(answer.into_wire().encode_to_vec())).boxed();
+            let refused = async move {
+                match watched.confirm(&app).await {
+                    Ok(()) => pending().await,
+                    Err(error) => Status::from(error),
+                }
+            };
+            Ok(forward_until_refused(answers, Box::pin(refused)))
+        };
+        self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
+    }
+
     /// Like [`HandlerTable::follow`], for a stream that holds a claim and may end with an error. The handler is
     /// told whether the caller is local.
     pub(super) fn hold<Q, A>(
@@ -282,12 +311,19 @@ pub(crate) fn wording_header(wording: Wording) -> Option<MetadataValue<Ascii>> {
     }
 }
 
+/// The values that switch a boolean header off, in any case. Every other value switches it on, as clients have always been
+/// allowed to send any.
+const OFF: [&str; 4] = ["0", "false", "no", "off"];
+
 fn options_of(headers: &MetadataMap) -> Options {
+    let is_off =
+        |value: &[u8]| OFF.iter().any(|word| value.trim_ascii().eq_ignore_ascii_case(word.as_bytes()));
+    let is_on = |name: &str| headers.get(name).is_some_and(|value| !is_off(value.as_bytes()));
     let is_asked = |wording: &Wording| wording_header(*wording).as_ref() == headers.get(WORDING);
     Options {
-        accepts_stale: headers.contains_key(TAKES_OLD),
-        idempotent: headers.contains_key(IDEMPOTENT),
-        checks_hazards: headers.contains_key(CHECK_IMPACT),
+        accepts_stale: is_on(TAKES_OLD),
+        idempotent: is_on(IDEMPOTENT),
+        checks_hazards: is_on(CHECK_IMPACT),
         wording: [Wording::English, Wording::Check].into_iter().find(is_asked).unwrap_or_default(),
     }
 }

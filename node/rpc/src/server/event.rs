@@ -2,7 +2,7 @@
 
 use futures::StreamExt as _;
 use tasuki_actors::handle::Event;
-use tasuki_app::AppError;
+use tasuki_app::{AppError, internal::watches::Watched};
 use tasuki_core::ids::Revision;
 use tasuki_proto::v1::WatchEventsRequest;
 
@@ -11,8 +11,9 @@ use crate::client::{Client, ResponseStream};
 
 /// Registers the handlers.
 pub(super) fn serve(served: &mut HandlerTable) {
-    served.follow("event_watch", |app, by, WatchEventsRequest { object, from_revision }| {
-        Ok(app.event_watch(&by, object, from_revision.map(Revision))?.boxed())
+    served.watch("event_watch", |app, by, WatchEventsRequest { object, from_revision }| {
+        let from = from_revision.map(Revision);
+        Ok((Watched::events(&object, from), app.event_watch(by, object, from)?.boxed()))
     });
 }
 

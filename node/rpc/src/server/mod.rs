@@ -37,6 +37,7 @@ mod membership;
 mod mirror_admin;
 mod mirror_replica;
 mod monitor;
+mod pages;
 mod plan;
 mod pool;
 mod postgresql;
@@ -66,6 +67,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     access::serve,
     agent::serve,
     alert::serve,
+    alert::serve_list,
     backup::serve,
     backup::serve_chunks,
     clock::serve,
@@ -74,11 +76,13 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     crew::serve,
     crew::serve_members,
     decision::serve,
+    decision::serve_list,
     drill::serve,
     event::serve,
     fence::serve,
     group::serve,
     incident::serve,
+    incident::serve_list,
     join::serve,
     keys::serve,
     lock::serve,
@@ -96,6 +100,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     profile::serve,
     readiness::serve,
     registry::serve,
+    registry::serve_lists,
     registry::serve_watch,
     resource::serve,
     servers::serve,

@@ -3,27 +3,42 @@
 use futures::StreamExt as _;
 use tasuki_app::{
     App, AppError, Caller,
+    internal::watches::Watched,
     registry::{HISTORY_SHOWN, ItemView, WatchedChange},
 };
 use tasuki_core::{ids::Revision, registry::Change};
 use tasuki_proto::v1::WatchRegistryRequest;
 
-use super::calls::HandlerTable;
-use crate::client::{Client, ResponseStream};
+use super::{calls::HandlerTable, convert::OnWire as _, pages::Paging};
+use crate::{
+    client::{Client, ResponseStream},
+    wire,
+};
 
 calls! {
     /// One object.
     fn registry_get(key: String) -> ItemView = GetKeyRequest, |app, by| app.registry_get(&by, &key).await;
-    /// The objects under a key prefix, and the revision they were read at.
-    fn registry_list(prefix: String) -> (Vec<ItemView>, Revision) = ListKeysRequest,
-        |app, by| app.registry_list(&by, &prefix).await;
-    /// The latest changes that concern a name, a key prefix, or both.
-    fn registry_history(prefix: String, limit: Option<usize>, name: Option<String>) -> Vec<Change> = HistoryRequest,
-        |app, by| match name {
-            Some(name) if prefix.is_empty() => app.history(&by, &name, limit),
-            Some(name) => history_under(&app, &by, &name, &prefix, limit),
-            None => app.registry_history(&by, &prefix, limit),
+}
+
+pub(super) fn serve_lists(served: &mut HandlerTable) {
+    served.answer("registry_list", |app, by, request| async move {
+        let wire::paged::ListKeysRequest { prefix, page_size, page_token } = request;
+        let paging = Paging::new("keys", page_size, &page_token)?;
+        let (items, revision) = app.registry_list(&by, &prefix).await?;
+        let (items, next) = paging.cut(items, |item| item.key.clone());
+        Ok((items, revision, next))
+    });
+    served.answer("registry_history", |app, by, request| async move {
+        let wire::paged::HistoryRequest { prefix, limit, name, page_size, page_token } = request;
+        let paging = Paging::new("history", page_size, &page_token)?;
+        let limit = paging.limit(limit)?;
+        let changes = match (name.is_empty(), prefix.is_empty()) {
+            (true, _) => app.registry_history(&by, &prefix, limit),
+            (false, true) => app.history(&by, &name, limit),
+            (false, false) => history_under(&app, &by, &name, &prefix, limit),
         };
+        Ok(paging.cut(changes?, |change| change.revision))
+    });
 }
 
 /// The latest changes that match both filters.
@@ -42,12 +57,35 @@ fn history_under(
 
 /// Serves the stream of changes.
 pub(super) fn serve_watch(served: &mut HandlerTable) {
-    served.follow("registry_watch", |app, by, WatchRegistryRequest { after, prefix }| {
-        Ok(app.registry_watch(&by, after.map(Revision), prefix)?.boxed())
+    served.watch("registry_watch", |app, by, WatchRegistryRequest { after, prefix }| {
+        let after = after.map(Revision);
+        Ok((Watched::keys(&prefix, after), app.registry_watch(by, after, prefix)?.boxed()))
     });
 }
 
 impl Client {
+    /// The objects under a key prefix, and the revision they were read at.
+    ///
+    /// # Errors
+    /// If the node returns an error or is unreachable.
+    pub async fn registry_list(&self, prefix: String) -> Result<(Vec<ItemView>, Revision), AppError> {
+        self.ask(wire::ListKeysRequest { prefix }).await
+    }
+
+    /// The latest changes that concern a name, a key prefix, or both.
+    ///
+    /// # Errors
+    /// If the node returns an error or is unreachable.
+    pub async fn registry_history(
+        &self,
+        prefix: String,
+        limit: Option<usize>,
+        name: Option<String>,
+    ) -> Result<Vec<Change>, AppError> {
+        self.ask(wire::HistoryRequest { prefix, limit: limit.into_wire(), name: name.unwrap_or_default() })
+            .await
+    }
+
     /// Streams the changes under a key prefix, after a revision or from now.
     ///
     /// # Errors
@@ -68,5 +106,7 @@ messages! {
 }
 wrapped! {
     (Vec<ItemView>, Revision) = ListKeysResponse { items, revision }
+    (Vec<ItemView>, Revision, String) = PagedListKeysResponse { items, revision, next_page_token }
     Vec<Change> = HistoryResponse { changes }
+    (Vec<Change>, String) = PagedHistoryResponse { changes, next_page_token }
 }
