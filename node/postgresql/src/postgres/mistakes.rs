@@ -17,7 +17,11 @@ use super::{
     Postgres,
     configuration::{AUTO_FILE, MAIN_FILE, SETTINGS_FILE},
 };
-use crate::{Result, fail, files};
+use crate::{
+    Result,
+    connection::{Connection, first, json},
+    fail, files,
+};
 
 /// Keeps the disabled lines of postgresql.auto.conf, whose comments `ALTER SYSTEM` drops. It is in the data directory too,
 /// because such a line may hold a password.
@@ -104,7 +108,7 @@ impl Postgres<'_> {
     fn settings_no_longer_found(&mut self, mistakes: &Mistakes) -> Result<Vec<(String, String)>> {
         let (file, lacks_include) =
             (escape_literal(&mistakes.file.to_string_lossy()), mistakes.lacks_include);
-        let running: Vec<(String, String)> = self.value(&format!(
+        let query = format!(
             "WITH entries AS (SELECT * FROM pg_file_settings WHERE name IS NOT NULL)
              SELECT coalesce(json_agg(json_build_array(name, setting) ORDER BY name), '[]') FROM pg_settings running
              WHERE source = 'configuration file'
@@ -112,7 +116,14 @@ impl Postgres<'_> {
                      WHERE sourcefile = running.sourcefile AND lower(name) = lower(running.name))
                  AND (sourcefile = {file} OR {lacks_include} AND sourcefile NOT LIKE '%/{AUTO_FILE}'
                      AND NOT EXISTS (SELECT FROM entries WHERE sourcefile = running.sourcefile))"
-        ))?;
+        );
+        // An idle session reads the files only at its next query, so it may have missed the last good reload. A new one has
+        // the postmaster's values.
+        let rows = match Connection::open(self.parameters, false) {
+            Ok(mut session) => session.query(&query)?,
+            Err(_) => self.query(&query)?,
+        };
+        let running: Vec<(String, String)> = json(first(&rows))?;
         Ok(running.into_iter().map(|(name, value)| (name, files::bytewise(&value))).collect())
     }
 
