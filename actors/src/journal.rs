@@ -14,6 +14,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{GroupName, ServerName},
+    internal::placement::Elapsed,
     placement::{
         plan::Decision,
         record::{RecordedDecision, RecordedInput},
@@ -51,6 +52,7 @@ struct Round {
     at: WallTime,
     input: Option<(Arc<State>, BTreeSet<ServerName>, Duration, OwnedSemaphorePermit)>,
     damped: BTreeSet<ServerName>,
+    elapsed: Elapsed,
     decisions: Vec<Decision>,
 }
 
@@ -109,37 +111,38 @@ impl Journal {
         since_start: Duration,
         decisions: Vec<Decision>,
     ) {
-        self.record_with_damped(at, state, fit, &BTreeSet::new(), since_start, decisions);
+        self.record_round(at, state, fit, (&BTreeSet::new(), Elapsed::default()), since_start, decisions);
     }
 
-    /// Also records the servers under flap damping, which a replay needs.
-    pub(crate) fn record_with_damped(
+    /// Also records the servers under flap damping and the timers that have run out, which a replay needs.
+    pub(crate) fn record_round(
         &self,
         at: WallTime,
         state: &Arc<State>,
         fit: &BTreeSet<ServerName>,
-        damped: &BTreeSet<ServerName>,
+        (damped, elapsed): (&BTreeSet<ServerName>, Elapsed),
         since_start: Duration,
         decisions: Vec<Decision>,
     ) {
         let permit = self.inputs.clone().try_acquire_owned().ok();
         let input = permit.map(|permit| (state.clone(), fit.clone(), since_start, permit));
         // The task ends only with the runtime.
-        let _ = self.rounds.send(Round { at, input, damped: damped.clone(), decisions });
+        let _ = self.rounds.send(Round { at, input, damped: damped.clone(), elapsed, decisions });
     }
 }
 
 fn append(journal: &mut Decisions, round: Round) -> Result<u64, StoreError> {
-    let Round { at, input, damped, decisions } = round;
+    let Round { at, input, damped, elapsed, decisions } = round;
     let decisions: Vec<RecordedDecision> = decisions.into_iter().map(RecordedDecision::from).collect();
     let outcome = decisions.to_json_value().map_err(|error| StoreError::Io {
         what: "write",
         path: "the decision journal".into(),
         source: error.into(),
     })?;
-    let input = input.map(|(state, fit, since_start, _permit)| RecordedInput {
-        damped,
-        ..RecordedInput::of(&state, &fit, since_start)
+    let input = input.map(|(state, fit, since_start, _permit)| {
+        let mut input = RecordedInput { damped, ..RecordedInput::of(&state, &fit, since_start) };
+        elapsed.record_in(&mut input.state);
+        input
     });
     let (kind, about) = (PLACEMENT_KIND.to_owned(), subject(&decisions));
     let decision = journal::Decision { id: 0, at, kind, about, input: serde_json::Value::Null, outcome };
@@ -241,11 +244,11 @@ mod tests {
         let journal = Journal::start(Some(dir.path().to_owned()));
         let state = Arc::new(State::default());
         let fit = BTreeSet::from(["kiki".into()]);
-        journal.record_with_damped(
+        journal.record_round(
             WallTime(7),
             &state,
             &fit,
-            &fit,
+            (&fit, Elapsed::default()),
             Duration::from_secs(3),
             vec![assign("web")],
         );

@@ -36,6 +36,7 @@ mod log_collect;
 mod names;
 mod names_link;
 mod postgresql;
+mod postponed;
 mod receivers;
 mod reflection;
 mod resource_golden;

@@ -8,7 +8,10 @@ use tasuki_core::{
     config::{Automatic, instances},
     events::Placement,
     ids::{GroupName, ResourceName, ServerName},
-    internal::rehearsal::{Part, Readiness, ServerFinding},
+    internal::{
+        placement::{Wait, WaitReason, waits_of},
+        rehearsal::{Part, Readiness, ServerFinding},
+    },
     membership::{
         fencing::is_guarded,
         lease::takeover::{pause_left, server_delay},
@@ -92,6 +95,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     // Ignore the temporary wait for servers after a cold start.
     let input = Input { state, fit: &fit, since_start: Duration::MAX };
     let report = report(&input, name);
+    let waits = waits_of(&input, name, wall_now());
     let candidates = report.iter().flat_map(|report| &report.servers);
     let others = candidates.filter(|(_, status)| *status != CandidateStatus::Owner);
     let missing = state.lacking.get(name).map(|missing| &missing.value);
@@ -111,6 +115,12 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
             && !readiness.is_ready(name, server)
         {
             other.because.remove(0);
+        }
+        // The group's own reasons say what the move waits for.
+        if let CandidateStatus::Stays { by } = status
+            && waits.iter().any(|wait| wait.server == *server)
+        {
+            other.because[0] = say!("it would be better: {by}", by = worded(by));
         }
         other.because.extend(rehearsed(server));
         let fails_back = entry.config.as_ref().is_some_and(|config| config.value.failback == Automatic::Auto);
@@ -136,7 +146,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         .map(|change| Change::clone(change))
         .collect();
     let group = status::group_in(state, name, entry);
-    let mut because = placement_reasons(state, name, entry, report.as_ref());
+    let mut because = placement_reasons(state, name, entry, report.as_ref(), &waits);
     because.extend(super::rules::on_owner(state, name, entry));
     because.extend(postgresql::records(state, name));
     if let Some(owner) = &entry.ownership.value.owner {
@@ -169,6 +179,7 @@ fn placement_reasons(
     name: &GroupName,
     entry: &GroupEntry,
     report: Option<&Report>,
+    waits: &[Wait],
 ) -> Vec<String> {
     let ownership = &entry.ownership.value;
     let mut reasons = Vec::new();
@@ -188,7 +199,11 @@ fn placement_reasons(
             None => reasons.push(say!("it has never had an owner")),
         },
     }
+    reasons.extend(waits.iter().map(worded));
+    let is_queued = waits.iter().any(|wait| matches!(wait.reason, WaitReason::StartSlot { .. }));
     match report.map(|report| &report.place) {
+        // The wait says the same, more exactly.
+        Some(UnitLocation::Nowhere { .. }) if is_queued => {}
         Some(UnitLocation::Leaves { because, .. }) if ownership.release.is_none() => {
             reasons.push(say!("it is about to leave: {reason}", reason = worded(because)));
         }

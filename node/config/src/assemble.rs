@@ -9,7 +9,7 @@ use tasuki_core::{
         StartDependency, StopDependency, TieBreak, Votes, mirror_monitors,
     },
     ids::{FenceName, GroupName, NetworkName, ResourceName, ServerName},
-    internal::added_keys::AddedKeys as _,
+    internal::added_keys::{AddedKeys as _, ClusterKeys},
     types::of_promoted,
 };
 use toml::Spanned;
@@ -80,6 +80,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     };
     let mut groups = BTreeMap::new();
     let mut types = types::configs(&draft.types);
+    cluster.parts.added.store(&mut types, ClusterKeys::NAME);
     for group in draft.groups {
         let name: GroupName = name_of(&group)?;
         group.parts.added.store(&mut types, name.as_str());

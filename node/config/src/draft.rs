@@ -10,13 +10,13 @@ use tasuki_core::{
         PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
         TypeConfig, TypedConfig, Value, Votes,
     },
-    internal::added_keys::ResourceKeys,
+    internal::added_keys::{ClusterKeys, GroupKeys, ResourceKeys},
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, NETWORK, Rank, ResourceType},
 };
 use toml::Spanned;
 
-use crate::{net::Subnet, section::group::GroupKeys, source::Span};
+use crate::{net::Subnet, source::Span};
 
 pub(crate) type Name = Spanned<String>;
 
@@ -178,6 +178,7 @@ pub(crate) type WitnessDraft = SectionDraft<ServerConfig, WitnessParts>;
 
 #[derive(Default)]
 pub(crate) struct ClusterParts {
+    pub(crate) added: ClusterKeys,
     /// Unless it is automatic.
     pub(crate) detect: Option<Duration>,
     pub(crate) timing: Option<Timing>,

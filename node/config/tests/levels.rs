@@ -33,7 +33,8 @@ fn a_new_key_of_a_type_or_probe_needs_a_level_above_28() {
 /// Sets each key of a table to every value that it accepts, out of a few of each kind.
 #[test]
 fn the_level_in_a_table_is_the_level_that_the_registry_requires() {
-    let values = r#"true;false;512;"1s";"/opt/a";"1 GiB";"defined a";["router"];{ a = "b" }"#;
+    let values =
+        r#"true;false;512;"1s";"/opt/a";"1 GiB";"defined a";"02:00-04:00 UTC";["router"];{ a = "b" }"#;
     let file = include_str!("base.toml")
         .replace("detect = \"1s\"", "")
         .replace("[[group]]", "[[group]]\non_quorum_loss = \"stop\"")

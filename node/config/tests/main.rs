@@ -21,6 +21,7 @@ mod reference;
 mod rewrite;
 mod rules;
 mod shadowing;
+mod start_policies;
 mod telemetry;
 mod typed;
 mod witness;

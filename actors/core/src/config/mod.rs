@@ -12,6 +12,7 @@ use crate::ids::{
 
 mod agent_metadata;
 mod command_line;
+pub(crate) mod daily_window;
 mod definition;
 mod dependency;
 pub mod dependency_syntax;

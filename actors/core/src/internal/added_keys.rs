@@ -6,11 +6,12 @@
 //! and backed up with the configuration, also by a program that does not know them. Code that lists the user's types
 //! must take them from [`user_types`].
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::json::{RESERVED_PREFIX, to_json};
+pub use crate::config::daily_window::{DailyWindow, WindowError};
 use crate::{
     config::{ClusterConfig, TypeConfig, hide_passwords},
     ids::{ResourceName, TypeName},
@@ -59,11 +60,22 @@ macro_rules! added_keys {
 }
 
 added_keys! {
+    /// The added keys of `[cluster]`. Their rows are `ADDED_KEYS` in `node/config/src/section/cluster.rs`.
+    ClusterKeys = "cluster" {
+        /// How many groups and instances may start on one server at once; zero means any number.
+        max_concurrent_starts: u32 => Level::POLICIES,
+    }
     /// The added keys of a `[[group]]`. Their rows are `ADDED_KEYS` in `node/config/src/section/group.rs`.
     GroupKeys = "group" {
         /// Lets this crate's tests use the mechanism.
         #[cfg(test)]
         example: u32 => Level::QUORUM_SHUTDOWN,
+        /// Higher starts first.
+        priority: u32 => Level::POLICIES,
+        /// How long a server must have been ready for the group before the group fails back to it.
+        failback_delay: Duration => Level::POLICIES,
+        /// When a failback may begin; `None` means at any time.
+        failback_window: Option<DailyWindow> => Level::POLICIES,
     }
     /// The added keys of a resource, in a group or standalone. Their rows are `ADDED_KEYS` in
     /// `node/config/src/section/resource.rs`.
@@ -71,6 +83,11 @@ added_keys! {
         /// The command that says whether a server is ready to start the resource.
         ready: Option<Vec<String>> => Level::REHEARSALS,
     }
+}
+
+impl ClusterKeys {
+    /// The section's name in the store. It is not the cluster's name, which can change.
+    pub const NAME: &str = "settings";
 }
 
 impl ResourceKeys {

@@ -13,6 +13,7 @@ pub(crate) mod json;
 pub mod monitoring;
 pub mod mount_table;
 pub mod postgresql_mistakes;
+pub mod placement;
 pub mod reasons;
 pub mod rehearsal;
 pub mod removal;

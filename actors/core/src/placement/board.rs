@@ -6,10 +6,16 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use super::snapshot::{Member, MemberState, ServerId, Snapshot, TargetId, UnitId};
+use super::{
+    failback_timing::DelayedFailback,
+    snapshot::{Member, MemberState, ServerId, Snapshot, TargetId, UnitId},
+    start_limit::Slots,
+    timers::Elapsed,
+    wait::Wait,
+};
 use crate::{
     config::{Exclusive, StartKind},
-    ids::{ResourceName, Revision, ServerName},
+    ids::{GroupName, ResourceName, Revision, ServerName},
     internal::rehearsal::Readiness,
     reason::Reason,
     registry::{
@@ -51,6 +57,16 @@ pub(super) struct Board<'a> {
     pub(super) search_budget: Cell<u32>,
     /// How many units that avoid a target were placed on a server in this round.
     pub(super) avoiders: BTreeMap<(TargetId, ServerId), u32>,
+    pub(super) elapsed: Elapsed,
+    /// `None` without a limit on concurrent starts.
+    pub(super) slots: Option<Slots>,
+    /// The servers that admit no optional move in this round, with the units that start there instead.
+    pub(super) needed_slots: BTreeMap<ServerId, Vec<GroupName>>,
+    /// The destinations of this round's optional moves.
+    pub(super) admitted_moves: BTreeSet<ServerId>,
+    /// The failbacks with a delay whose destinations are ready.
+    pub(super) delayed_failbacks: BTreeSet<DelayedFailback>,
+    pub(super) waits: Vec<Wait>,
 }
 
 impl<'a> Board<'a> {
@@ -76,6 +92,12 @@ impl<'a> Board<'a> {
             exclusive_units: Vec::new(),
             search_budget: Cell::new(SEARCH_STEPS_PER_ROUND),
             avoiders: BTreeMap::new(),
+            elapsed: Elapsed::default(),
+            slots: None,
+            needed_slots: BTreeMap::new(),
+            admitted_moves: BTreeSet::new(),
+            delayed_failbacks: BTreeSet::new(),
+            waits: Vec::new(),
             former: OnceCell::new(),
             readiness: OnceCell::new(),
             snapshot,

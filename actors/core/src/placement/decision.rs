@@ -1,5 +1,10 @@
 //! The output of placement.
 
+use std::collections::BTreeSet;
+
+use super::{
+    failback_timing::DelayedFailback, final_action::WithheldFinalAction, timers::Elapsed, wait::Wait,
+};
 use crate::{
     ids::Revision,
     reason::Reason,
@@ -13,6 +18,17 @@ pub struct Decision {
     pub reason: Reason,
     /// The registry objects that the decision read, with their revisions (R12).
     pub read: Vec<(Key, Revision)>,
+}
+
+/// The whole result of a round.
+#[derive(Debug)]
+pub struct Plan {
+    pub decisions: Vec<Decision>,
+    pub withheld: Vec<WithheldFinalAction>,
+    pub waits: Vec<Wait>,
+    /// What the round knew about time, which a replay needs.
+    pub elapsed: Elapsed,
+    pub(super) delayed_failbacks: BTreeSet<DelayedFailback>,
 }
 
 /// The current revision of each key, without duplicates.

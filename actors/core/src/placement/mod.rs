@@ -8,9 +8,10 @@ pub mod candidate;
 mod colocated;
 mod constraint;
 mod damping;
-mod decision;
+pub(crate) mod decision;
 pub mod dependency;
 mod drain;
+mod failback_timing;
 pub mod final_action;
 pub mod forecast;
 mod health;
@@ -18,6 +19,7 @@ pub mod matrix;
 mod order;
 pub mod plan;
 pub mod pools;
+mod priority;
 pub mod record;
 mod related;
 mod release;
@@ -26,9 +28,12 @@ pub mod rules;
 mod snapshot;
 pub mod standby;
 mod start;
+pub(crate) mod start_limit;
 pub mod survivors;
 pub mod suspension;
 pub mod takers;
+pub(crate) mod timers;
+pub(crate) mod wait;
 
 // Former names.
 #[doc(hidden)]

@@ -5,12 +5,22 @@
 //! preference other than health. Every decision lists the objects that it read (R12), and is refused if one of them has
 //! changed. The function is deterministic, and yields nothing once its decisions have been applied.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 pub use super::decision::Decision;
 use super::{
-    board::Board, decision::read_set, dependency::Reach, final_action::WithheldFinalAction, pools,
-    release::Releases, start::Starts,
+    board::Board,
+    decision::{Plan, read_set},
+    dependency::Reach,
+    final_action::WithheldFinalAction,
+    pools,
+    release::Releases,
+    snapshot::ServerId,
+    start::Starts,
+    timers::Elapsed,
 };
 use crate::{
     ids::{GroupName, PoolName, ServerName},
@@ -30,7 +40,7 @@ pub struct Input<'a> {
     pub since_start: Duration,
 }
 
-/// Decides for all units.
+/// Decides for all units. No time passes here, so a failback with a delay or a window is never due.
 #[must_use]
 pub fn decide(input: &Input<'_>) -> Vec<Decision> {
     decide_with_withheld(input).0
@@ -49,12 +59,22 @@ pub fn decide_damped(
     input: &Input<'_>,
     damped: &BTreeSet<ServerName>,
 ) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
-    let Round { mut board, mut decisions, mode, pools_settled, withheld } = Round::begin(input, damped);
-    if mode == ClusterMode::Running {
-        let reach = Reach::new(&board);
-        decisions.extend(Starts::new(&mut board, &reach, input.since_start, pools_settled).decide());
-    }
+    let Plan { decisions, withheld, .. } = plan(input, damped, Elapsed::default());
     (decisions, withheld)
+}
+
+pub(super) fn plan(input: &Input<'_>, damped: &BTreeSet<ServerName>, elapsed: Elapsed) -> Plan {
+    let run = |needed_slots| Round::begin(input, damped, elapsed.clone(), needed_slots).with_starts(input);
+    let mut round = run(BTreeMap::new());
+    // Releases are decided before starts, so an optional move may have taken the slot of a unit that is down.
+    let destinations = round.board.admitted_moves.iter();
+    let needed_slots: BTreeMap<_, _> =
+        destinations.filter_map(|to| Some((*to, round.board.starts_if_overbooked(*to)?))).collect();
+    if !needed_slots.is_empty() {
+        round = run(needed_slots);
+    }
+    let Round { board: Board { waits, delayed_failbacks, .. }, decisions, withheld, .. } = round;
+    Plan { decisions, withheld, waits, elapsed, delayed_failbacks }
 }
 
 /// A round in which everything but the starts has been decided.
@@ -68,16 +88,32 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn begin(input: &Input<'a>, damped: &BTreeSet<ServerName>) -> Self {
+    pub(super) fn begin(
+        input: &Input<'a>,
+        damped: &BTreeSet<ServerName>,
+        elapsed: Elapsed,
+        needed_slots: BTreeMap<ServerId, Vec<GroupName>>,
+    ) -> Self {
         let mode = input.state.placement_mode();
         let mut board = Board::new(input.state, Some(input.fit));
         board.damped = board.snapshot.servers.iter().map(|server| damped.contains(server.name)).collect();
+        (board.elapsed, board.needed_slots) = (elapsed, needed_slots);
+        board.count_slots();
         let filled = if mode == ClusterMode::Running { fill_pools(input.state) } else { None };
         let pools_settled = filled.is_none();
         let mut decisions = Vec::from_iter(filled);
         let (releases, withheld) = Releases::new(&mut board, mode, pools_settled).decide();
         decisions.extend(releases);
         Self { board, decisions, mode, pools_settled, withheld }
+    }
+
+    fn with_starts(mut self, input: &Input<'_>) -> Self {
+        if self.mode == ClusterMode::Running {
+            let reach = Reach::new(&self.board);
+            self.decisions
+                .extend(Starts::new(&mut self.board, &reach, input.since_start, self.pools_settled).decide());
+        }
+        self
     }
 }
 

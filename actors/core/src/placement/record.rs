@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::plan::{Decision, Input, decide_damped};
+use super::{
+    plan::{Decision, Input, plan},
+    timers::Elapsed,
+};
 use crate::{
     ids::{Revision, ServerName},
     reason::Reason,
@@ -59,8 +62,12 @@ impl RecordedInput {
     #[must_use]
     pub fn decide(&self) -> Vec<RecordedDecision> {
         let Self { state, fit, since_start, damped } = self;
-        let (decisions, _) = decide_damped(&Input { state, fit, since_start: *since_start }, damped);
-        decisions.into_iter().map(RecordedDecision::from).collect()
+        let input = Input { state, fit, since_start: *since_start };
+        plan(&input, damped, Elapsed::recorded_in(state))
+            .decisions
+            .into_iter()
+            .map(RecordedDecision::from)
+            .collect()
     }
 }
 

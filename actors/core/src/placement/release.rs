@@ -82,7 +82,9 @@ impl<'b, 'a> Releases<'b, 'a> {
         self.deepen_dependents();
         self.release_lost_dependents(owned.clone());
         if !is_suspended {
-            for unit in owned {
+            let mut by_priority = owned;
+            by_priority.sort_by_cached_key(|unit| std::cmp::Reverse(self.board.group_keys(*unit).priority));
+            for unit in by_priority {
                 if !self.board.is_leaving(unit) && !self.board.in_maintenance(unit) {
                     self.consider_release(unit);
                 }
@@ -277,10 +279,19 @@ impl<'b, 'a> Releases<'b, 'a> {
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
             let is_harmless =
                 || !self.board.stops_unit_in_maintenance(unit) && !self.has_differing_replicas(config);
-            if let Some(release) = better.filter(|_| is_harmless()) {
+            if let Some(release) = better.filter(|_| is_harmless())
+                && self.admit_optional_move(unit, &release)
+            {
                 self.release(unit, 0, release);
             }
         }
+    }
+
+    /// Whether a failback or a dispersion may begin now. Until then, the unit keeps running where it is.
+    fn admit_optional_move(&mut self, unit: UnitId, release: &Release) -> bool {
+        let Some(to) = release.to.as_ref().and_then(|to| self.board.snapshot.server(to)) else { return true };
+        let is_failback = matches!(release.reason, Reason::HomeIsBack { .. });
+        (!is_failback || self.board.admit_failback(unit, to)) && self.board.admit_move(unit, to)
     }
 
     /// Whether a verification has found that the unit would read different data on another server.

@@ -16,6 +16,7 @@ use super::{
     plan::{Input, Round},
     snapshot::{ServerId, UnitId},
     start::{Starts, Verdict},
+    timers::Elapsed,
 };
 pub use super::{candidate::Rule, constraint::Rejection, final_action::WithheldFinalAction};
 use crate::{
@@ -136,7 +137,8 @@ pub enum CandidateStatus {
 /// Reports on one unit; `None` when there is no such unit.
 #[must_use]
 pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
-    let Round { mut board, mode, pools_settled, withheld, .. } = Round::begin(input, &Default::default());
+    let Round { mut board, mode, pools_settled, withheld, .. } =
+        Round::begin(input, &BTreeSet::new(), Elapsed::default(), BTreeMap::new());
     let id = board.snapshot.unit(unit)?;
     let reach = Reach::new(&board);
     let ownership = &board.snapshot.units[id].entry.ownership.value;
@@ -186,6 +188,7 @@ fn unowned_location(
             Verdict::Wakes { needed } => UnplacedReason::OthersFirst {
                 groups: needed.iter().map(|needed| name(&needed.unit)).collect(),
             },
+            Verdict::Queued { behind, .. } => UnplacedReason::OthersFirst { groups: behind },
             Verdict::Pulled { by, .. } => UnplacedReason::PulledUp { by: name(&by) },
             Verdict::NoServer => board.wait_reason(unit).unwrap_or(UnplacedReason::NoServer),
             Verdict::Needs(named) => UnplacedReason::Needs { named },

@@ -1,6 +1,6 @@
 //! Places the unowned units that should be online, and starts their dependencies first.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use super::{
     board::Board,
@@ -10,10 +10,12 @@ use super::{
     dependency::{DependencyStart, Reach, StartBlocker},
     related::RelatedUnits,
     snapshot::{ServerId, UnitId},
+    start_limit::SlotUse,
+    wait::WaitReason,
 };
 use crate::{
     config::{DependencyTarget, GroupConfig, Placement},
-    ids::ServerName,
+    ids::{GroupName, ServerName},
     leaving::quorum,
     reason::Reason,
     registry::{
@@ -31,6 +33,9 @@ pub(super) struct Starts<'b, 'a> {
     pools_settled: bool,
     /// Units whose start was requested in this round.
     start_requested: Vec<bool>,
+    priorities: Vec<u32>,
+    /// Units that need no start slot.
+    exempt: Vec<bool>,
     decided: Vec<Decision>,
 }
 
@@ -39,6 +44,8 @@ pub(super) struct Starts<'b, 'a> {
 pub(super) enum Verdict {
     /// It starts there.
     Goes { server: ServerId, pulled_by: Option<UnitId> },
+    /// It starts there after these units, which fill the server's slots.
+    Queued { server: ServerId, behind: Vec<GroupName> },
     /// Its dependencies are started first.
     Wakes { needed: Vec<DependencyStart> },
     /// It does not start automatically.
@@ -65,10 +72,20 @@ impl<'b, 'a> Starts<'b, 'a> {
         pools_settled: bool,
     ) -> Self {
         let woken = vec![false; board.snapshot.units.len()];
-        Self { board, reach, since_start, pools_settled, start_requested: woken, decided: Vec::new() }
+        let (priorities, exempt) = (board.start_priorities(), board.exempt_from_limit());
+        Self {
+            board,
+            reach,
+            since_start,
+            pools_settled,
+            start_requested: woken,
+            priorities,
+            exempt,
+            decided: Vec::new(),
+        }
     }
 
-    /// Decides for every unowned unit, dependencies first.
+    /// Decides for every unowned unit: by priority, and dependencies first.
     pub(super) fn decide(mut self) -> Vec<Decision> {
         self.decide_before(None);
         self.decided
@@ -79,12 +96,25 @@ impl<'b, 'a> Starts<'b, 'a> {
     pub(super) fn verdict(mut self, unit: UnitId) -> Option<Verdict> {
         self.decide_before(Some(unit));
         let config = self.board.snapshot.units[unit].config.filter(|config| self.is_due(unit, config))?;
-        Some(verdict(self.board, self.reach, self.since_start, unit, config))
+        Some(self.verdict_within_limit(unit, config))
+    }
+
+    fn verdict_within_limit(&self, unit: UnitId, config: &GroupConfig) -> Verdict {
+        let unlimited = verdict(self.board, self.reach, self.since_start, unit, config);
+        if let Verdict::Goes { server, .. } = unlimited
+            && !self.exempt[unit]
+            && let Some(behind) = self.board.starts_ahead(unit, server, &self.priorities)
+        {
+            return Verdict::Queued { server, behind };
+        }
+        unlimited
     }
 
     fn decide_before(&mut self, last: Option<UnitId>) {
-        let reach = self.reach;
-        for unit in reach.order.iter().take_while(|unit| Some(**unit) != last) {
+        let mut order = self.reach.order.clone();
+        // The sort is stable, and a dependency has at least the priority of the units that wait for it.
+        order.sort_by_key(|unit| Reverse(self.priorities[*unit]));
+        for unit in order.iter().take_while(|unit| Some(**unit) != last) {
             let Some(config) = self.board.snapshot.units[*unit].config else { continue };
             if self.is_due(*unit, config) {
                 self.apply_verdict(*unit, config);
@@ -98,8 +128,13 @@ impl<'b, 'a> Starts<'b, 'a> {
     }
 
     fn apply_verdict(&mut self, unit: UnitId, config: &GroupConfig) {
-        match verdict(self.board, self.reach, self.since_start, unit, config) {
+        match self.verdict_within_limit(unit, config) {
             Verdict::Goes { server, pulled_by } => self.assign(unit, server, pulled_by),
+            Verdict::Queued { server, behind } => {
+                // Later units choose their servers as if this one had started.
+                self.board.place(unit, server);
+                self.board.record_wait(unit, server, WaitReason::StartSlot { behind });
+            }
             Verdict::Wakes { needed } => {
                 for DependencyStart { unit: needed, on } in needed {
                     let name = self.board.snapshot.units[unit].name.clone();
@@ -164,6 +199,7 @@ impl<'b, 'a> Starts<'b, 'a> {
         let decision = self.board.decision(unit, command, reason, keys);
         self.decided.push(decision);
         self.board.place(unit, server);
+        self.board.take_slot(unit, server, SlotUse::Start);
     }
 }
 

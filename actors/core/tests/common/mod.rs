@@ -223,6 +223,11 @@ impl Plain {
 
     /// The owners carry out the registry's assignments. Returns whether anything changed.
     pub fn obey(&mut self) -> bool {
+        self.obey_except(&BTreeSet::new())
+    }
+
+    /// Like [`Self::obey`], but the starts of these units never end.
+    pub fn obey_except(&mut self, hanging: &BTreeSet<GroupName>) -> bool {
         let units: Vec<GroupName> = self.state.groups.keys().cloned().collect();
         let mut busy = false;
         for unit in units {
@@ -237,7 +242,7 @@ impl Plain {
                 continue;
             }
             let known = entry.report.as_ref().is_some_and(|r| r.value.epoch == ownership.epoch);
-            if !known {
+            if !known && !hanging.contains(&unit) {
                 busy = true;
                 self.report(&unit, &server, GroupState::Online, ResourceState::Online);
             }

@@ -16,7 +16,8 @@
 //! For both: `off`, `balanced`, `load=`, `startup=always|restore|never`, `failover=manual`,
 //! `failback=auto`, `pools=`, dependencies in Oracle Clusterware's syntax.
 //! Later lines add `attribute SERVER NAME VALUE`, `require NAME CONDITIONS` and `prefer NAME CONDITIONS`;
-//! also `monitor NAME [of RESOURCE]` and `healthy GROUP MONITOR…`.
+//! also `monitor NAME [of RESOURCE]` and `healthy GROUP MONITOR…`; `limit STARTS`, `priority GROUP N`,
+//! `delay GROUP MINUTES` and `window GROUP TIMES ZONE`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,6 +27,7 @@ use tasuki_core::{
         graph, *,
     },
     ids::*,
+    internal::added_keys::{AddedKeys as _, ClusterKeys, GroupKeys},
     types::{self, ResourceType, SCAN_VIP, VIP, find},
 };
 
@@ -74,6 +76,20 @@ pub fn read(head: &str) -> ClusterConfig {
             ["healthy", name, ref monitors @ ..] => {
                 let rules = &mut config.groups.get_mut(&name.into()).unwrap().rules;
                 rules.healthy = monitors.iter().map(|name| MonitorName::from(*name)).collect();
+            }
+            ["limit", starts] => {
+                let keys = ClusterKeys { max_concurrent_starts: starts.parse().unwrap() };
+                keys.store(&mut config.types, ClusterKeys::NAME);
+            }
+            [key @ ("priority" | "delay" | "window"), name, ref value @ ..] => {
+                let mut keys = GroupKeys::of(&config, name);
+                let number = || value[0].trim_end_matches("min").parse::<u32>().unwrap();
+                match key {
+                    "priority" => keys.priority = number(),
+                    "delay" => keys.failback_delay = Duration::from_secs(60) * number(),
+                    _ => keys.failback_window = Some(value.join(" ").parse().unwrap()),
+                }
+                keys.store(&mut config.types, name);
             }
             ["type", name, base] => {
                 let of =

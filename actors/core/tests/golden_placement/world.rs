@@ -8,10 +8,12 @@ use std::{
 use tasuki_core::{
     config::ClusterConfig,
     ids::*,
+    internal::placement::{Plan, Timers, waits_of},
     leaving::quorum::set_quorum_ends_with,
     placement::{
         dependency::waits_for,
-        plan::{Decision, Input, decide_damped},
+        forecast::{Change, ClusterSnapshot, StepKind, forecast},
+        plan::{Decision, Input},
         record::{RecordedDecision, RecordedInput},
         report::report,
         rules, standby, suspension,
@@ -26,12 +28,16 @@ use tasuki_core::{
             MonitorState, Ownership, ResourceReport, ResourceState, ServerMode,
         },
     },
-    time::WallTime,
+    time::{Timestamp, WallTime},
+    wording::{Worded as _, Wording},
 };
 
 pub struct World {
     state: State,
     now: u64,
+    /// How far the wall clocks have been set ahead of the time that has really passed, in milliseconds.
+    stepped: u64,
+    timers: Timers,
     incarnations: BTreeMap<ServerName, u64>,
     /// Units whose start takes until the scenario says `online`, and whose stop until `stopped`.
     slow: BTreeSet<GroupName>,
@@ -50,6 +56,8 @@ impl World {
         let mut world = Self {
             state: State::default(),
             now: 1_000_000,
+            stepped: 0,
+            timers: Timers::default(),
             incarnations: BTreeMap::new(),
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),
@@ -126,6 +134,13 @@ impl World {
             ["resume", "cluster"] => self.operator(Command::SetMode { mode: ClusterMode::Running }),
             ["resume", server] => self.operator(Command::ServerResume { server: server.into() }),
             ["wait", minutes] => self.now += minutes.trim_end_matches("min").parse::<u64>().unwrap() * 60_000,
+            ["clock", "jumps", hours] => {
+                let step = hours.trim_end_matches('h').parse::<u64>().unwrap() * 3_600_000;
+                (self.now, self.stepped) = (self.now + step, self.stepped + step);
+            }
+            ["new", "leader"] => self.timers = Timers::default(),
+            ["plan", "gone", server] => self.plan(Change::ServerDown { server: server.into() }),
+            ["plan", "up", server] => self.plan(Change::ServerUp { server: server.into() }),
             ["stop", "cluster"] => {
                 self.operator(Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) });
             }
@@ -268,6 +283,24 @@ impl World {
         let explanation = report(&input, unit).unwrap();
         self.log.push(format!("explain {unit}: {}", explanation.place));
         self.log.extend(explanation.servers.iter().map(|(server, how)| format!("explain {server}: {how}")));
+        let waits = waits_of(&input, unit, WallTime(self.now));
+        self.log.extend(waits.iter().map(|wait| format!("explain: {}", wait.worded(Wording::Stable))));
+    }
+
+    /// Prints the assignments, releases and waits of a forecast.
+    fn plan(&mut self, change: Change) {
+        let up = |name: &&ServerName| self.state.presence(name).is_some_and(|presence| presence.up);
+        let fit = self.state.servers.keys().filter(up).cloned().collect();
+        let snapshot =
+            ClusterSnapshot { state: self.state.clone(), fit, at: WallTime(self.now), ..Default::default() };
+        for step in forecast(&snapshot, &[change], "root").unwrap().steps {
+            if matches!(
+                step.what,
+                StepKind::Assign { .. } | StepKind::Release { .. } | StepKind::Asked { .. }
+            ) {
+                self.log.push(format!("plan: {}", step.what));
+            }
+        }
     }
 
     /// Raises the cluster to the newest feature level.
@@ -322,10 +355,14 @@ impl World {
     fn decide(&mut self) -> bool {
         let up = |name: &&ServerName| self.state.presence(name).is_some_and(|presence| presence.up);
         let fit: BTreeSet<ServerName> = self.state.servers.keys().filter(up).cloned().collect();
-        let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(3600) };
-        let (mut decisions, _) = decide_damped(&input, &self.damped);
+        let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(1 << 30) };
+        let now = Timestamp((self.now - self.stepped) * 1_000_000);
+        let Plan { mut decisions, elapsed, .. } =
+            self.timers.plan(&input, &self.damped, now, WallTime(self.now));
         let damped = self.damped.clone();
-        let recorded = RecordedInput { damped, ..RecordedInput::of(&self.state, &fit, input.since_start) };
+        let mut recorded =
+            RecordedInput { damped, ..RecordedInput::of(&self.state, &fit, input.since_start) };
+        elapsed.record_in(&mut recorded.state);
         let decided: Vec<RecordedDecision> = decisions.iter().cloned().map(RecordedDecision::from).collect();
         assert_eq!(recorded.decide(), decided, "a replay gives the same decisions");
         decisions.extend(standby::over(&self.state, WallTime(self.now)));

@@ -1,7 +1,7 @@
 //! Runs placement and proposes its decisions. Acts only on the Raft leader, once its term is confirmed (R3).
 //!
-//! Started by `crs`; tracks the groups with a proposal in flight. A restart loses nothing: proposals are in
-//! the log, and a duplicate decision is refused.
+//! Started by `crs`; tracks the groups with a proposal in flight. A restart only starts the failback delays
+//! and slot timeouts again: proposals are in the log, and a duplicate decision is refused.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,9 +12,10 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::Revision,
+    internal::placement::{Plan, Timers},
     placement::{
         final_action::WithheldFinalAction,
-        plan::{Decision, Input, decide_damped},
+        plan::{Decision, Input},
         rules, standby, suspension,
     },
     registry::{Author, Command},
@@ -54,6 +55,7 @@ pub struct State {
     last_input: Option<LastInput>,
     /// The withheld final actions already reported.
     withheld: Vec<WithheldFinalAction>,
+    timers: Timers,
     _follow: [TaskGuard; 3],
 }
 
@@ -78,6 +80,7 @@ impl Actor for PlacementActor {
             superseded: BTreeSet::new(),
             last_input: None,
             withheld: Vec::new(),
+            timers: Timers::default(),
             _follow: follow,
         })
     }
@@ -109,21 +112,20 @@ impl Actor for PlacementActor {
         state.last_input = Some(LastInput { revision: registry.revision, leading: leading.clone(), until });
         let since_start = now.since(leading.since);
         let Leadership { fit, resting, .. } = &leading;
-        let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
+        let (input, wall) = (Input { state: &registry, fit, since_start }, state.context.ports.clock.wall());
+        let Plan { decisions, withheld, elapsed, .. } = state.timers.plan(&input, resting, now, wall);
         state.report_withheld(withheld);
         // A decision in flight recurs until it is applied; journal it only once.
         if decisions.iter().any(|decision| !state.in_flight.contains_key(&subject(&decision.command))) {
-            let at = state.context.ports.clock.wall();
-            state.context.journal.record_with_damped(
-                at,
+            state.context.journal.record_round(
+                wall,
                 &registry,
                 fit,
-                resting,
+                (resting, elapsed),
                 since_start,
                 decisions.clone(),
             );
         }
-        let wall = state.context.ports.clock.wall();
         let over = standby::over(&registry, wall)
             .into_iter()
             .chain(rules::confirmations(&registry, wall))
@@ -196,10 +198,12 @@ fn subject(command: &Command) -> String {
 #[cfg(test)]
 mod tests {
     use tasuki_core::{
+        config::Automatic,
         ids::Incarnation,
+        internal::added_keys::{AddedKeys as _, GroupKeys},
         registry::{
             level::{KNOWN, SupportedVersion},
-            state::Ownership,
+            state::{GroupReport, GroupState, Ownership},
         },
         time::WallTime,
     };
@@ -273,6 +277,33 @@ mod tests {
             .await
             .expect("it stopped");
         assert_eq!(owner().await, Some("kiki".into()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failback_waits_for_its_delay_which_begins_again_with_each_term() {
+        let mut config = mock::with_a_group();
+        config.groups.values_mut().for_each(|group| group.failback = Automatic::Auto);
+        let keys = GroupKeys { failback_delay: Duration::from_secs(100), ..GroupKeys::default() };
+        keys.store(&mut config.types, "web");
+        let context = mock::node(config, &Machine::new());
+        mock::found(&context).await;
+        mock::up(&context, "kiki").await;
+        mock::up(&context, "lala").await;
+        mock::start(PlacementActor, context.clone()).await;
+        let after = async |seconds| -> Ownership {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            context.state().groups[&"web".into()].ownership.value.clone()
+        };
+        mock::lead(&context, &["lala"]);
+        let (epoch, server, state) = (after(20).await.epoch, "lala".into(), GroupState::Online);
+        let report = GroupReport { epoch, server, state, resources: BTreeMap::new(), failed: None };
+        let online = Command::Report { group: "web".into(), report };
+        propose(&context, Author::Server("lala".into()), online, None, Vec::new()).await.expect("it runs");
+        for _ in 0..2 {
+            mock::lead(&context, &["kiki", "lala"]);
+            assert_eq!(after(90).await.release, None);
+        }
+        assert_eq!(after(20).await.release.and_then(|release| release.to), Some("kiki".into()));
     }
 
     #[tokio::test(start_paused = true)]

@@ -311,8 +311,9 @@ fn field(key: &str, input: Input, about: &str) -> Field {
 pub fn cluster_fields() -> Vec<Field> {
     let defaults = ClusterSettings::new("");
     let own = cluster::KEYS.iter().map(|key| key_field("", key, Some(&defaults)));
+    let added = key_fields("", &cluster::ADDED_KEYS, Some(&Default::default()));
     let timing = |key| key_field("timing.", key, Some(&defaults.timing)).in_group(FieldGroup::Times);
-    own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
+    own.chain(added).chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
 }
 
 /// The fields that a program has beyond those of every resource.

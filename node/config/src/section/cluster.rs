@@ -16,7 +16,8 @@
 use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::{ClusterSettings, OnHang},
+    config::{ClusterConfig, ClusterSettings, OnHang},
+    internal::added_keys::{AddedKeys as _, ClusterKeys},
     membership::adaptive_detect,
     registry::Level,
     timing::{Timing, TimingError},
@@ -24,7 +25,7 @@ use tasuki_core::{
 use toml::Spanned;
 
 use super::{
-    table::{self, Codec, Key, PATH, PORT, POSITIVE_TIME, TEXT, TIME, choice, key},
+    table::{self, Codec, Key, PATH, PORT, POSITIVE_TIME, TEXT, TIME, choice, key, number},
     user_space::{UserSpace, cluster_or_monitor},
 };
 use crate::{
@@ -62,6 +63,13 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
     key!(ClusterSettings.heartbeat_port, PORT, "The UDP port for heartbeats."),
 ]);
 
+/// The keys that [`ClusterSettings`] has no field for. They follow the others.
+#[rustfmt::skip]
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<ClusterKeys>>> = LazyLock::new(|| vec![
+    key!(ClusterKeys.max_concurrent_starts, number::<0, 1000>(), "How many groups and standalone resources [start at once](services/placement.md#priorities-and-concurrent-starts) on each server; `0` means any number.")
+        .since(Level::POLICIES),
+]);
+
 /// The keys of `[cluster.timing]`.
 #[rustfmt::skip]
 pub(crate) static TIMING_KEYS: LazyLock<Vec<Key<Timing>>> = LazyLock::new(|| vec![
@@ -92,6 +100,7 @@ fn detect(settings: &ClusterSettings) -> Option<Item> {
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
     let mut draft = table::read(&section, KEYS.iter(), ClusterSettings::new(""));
+    draft.parts.added = table::read(&section, ADDED_KEYS.iter(), ClusterKeys::default()).config;
     let timing = read_timing(&section, draft.parts.detect, user_space.watchdog);
     let own = draft.has("on_hang").then_some(draft.config.on_hang);
     let settings = &mut draft.config;
@@ -105,9 +114,12 @@ pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDr
 }
 
 /// `[cluster]`, and `[cluster.timing]` if any time differs from what `detect` gives.
-pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
+pub(crate) fn write(config: &ClusterConfig) -> Vec<TomlSection> {
+    let settings = &config.settings;
     let mut cluster = TomlSection::named("[cluster]", &settings.name);
     table::write(&mut cluster, KEYS.iter(), settings, Some(&ClusterSettings::new("")));
+    let added = ClusterKeys::of(config, ClusterKeys::NAME);
+    table::write(&mut cluster, ADDED_KEYS.iter(), &added, Some(&ClusterKeys::default()));
     let timing = &settings.timing;
     let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
     let mut overrides = TomlSection::new("[cluster.timing]");

@@ -5,14 +5,10 @@ use std::{sync::LazyLock, time::Duration};
 use tasuki_core::{
     config::{Automatic, Exclusive, GroupConfig, Placement, QuorumLoss, Startup},
     ids::ServerName,
+    internal::added_keys::{DailyWindow, GroupKeys},
     membership::lease::takeover::MAX_DELAY,
     registry::Level,
 };
-
-#[cfg(test)]
-pub(crate) use self::tests::GroupKeys;
-#[cfg(not(test))]
-pub(crate) use tasuki_core::internal::added_keys::GroupKeys;
 
 use super::table::{
     self, Codec, EXPECTED_SERVERS, FLAG, Key, POOLS, TEXT, TIME, choice, key, number, string_items, text,
@@ -50,6 +46,7 @@ pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 4] = [
 ];
 
 pub(crate) const MAX_LOAD: u32 = 1_000_000;
+const MAX_PRIORITY: u32 = 1_000_000;
 
 type Row = Key<GroupConfig, GroupParts>;
 
@@ -88,14 +85,20 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
 
 /// The keys that [`GroupConfig`] has no field for. They follow the others.
 #[rustfmt::skip]
-pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(|| Vec::from([
-    #[cfg(test)]
-    key!(GroupKeys.example, number::<0, 9>(), "Lets this crate's tests use the mechanism."),
-]));
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<GroupKeys>>> = LazyLock::new(|| vec![
+    key!(GroupKeys.priority, number::<0, MAX_PRIORITY>(), "Groups with a higher [priority](services/placement.md#priorities-and-concurrent-starts) are placed and started first. It never stops a running group.")
+        .since(Level::POLICIES),
+    key!(GroupKeys.failback_delay, TIME, "With `failback = \"auto\"`: how long a server must have been ready for the group before the group [fails back](services/placement.md#delay-a-failback) to it.")
+        .since(Level::POLICIES),
+    key!(GroupKeys.failback_window, WINDOW, "With `failback = \"auto\"`: the time of day during which a failback may begin, in `UTC` or with an offset, such as `22:00-04:00 +09:00`.")
+        .since(Level::POLICIES).default("any time"),
+]);
 
 const SERVERS: Codec<Vec<ServerName>> =
     Codec { input: Input::Names(Vec::new()), read: servers, write: |servers| string_items(servers) };
 const DELAY: Codec<Duration> = Codec { input: Input::Time, read: failover_delay, write: TIME.write };
+const WINDOW: Codec<DailyWindow> =
+    Codec { input: Input::Text, read: failback_window, write: |window| (TEXT.write)(&window.to_string()) };
 
 pub(crate) fn defaults() -> GroupConfig {
     GroupConfig { on_quorum_loss: QuorumLoss::Isolate, ..GroupConfig::default() }
@@ -131,6 +134,18 @@ fn failover_delay(section: &Section<'_>, key: &str) -> Option<Duration> {
     None
 }
 
+fn failback_window(section: &Section<'_>, key: &str) -> Option<DailyWindow> {
+    let text = section.string(key)?.into_inner();
+    let window = text.parse::<DailyWindow>().map_err(|error| {
+        section
+            .report_value(Code::BadValue, key, "is not a daily window")
+            .found(format!("{text:?}"))
+            .expected("two times and a time zone, such as \"02:00-04:00 UTC\" or \"22:00-04:00 +09:00\"")
+            .remedy(error.to_string());
+    });
+    window.ok()
+}
+
 fn servers(section: &Section<'_>, key: &str) -> Option<Vec<ServerName>> {
     let servers = section.list(key, EXPECTED_SERVERS)?;
     if servers.is_empty() {
@@ -148,25 +163,12 @@ fn servers(section: &Section<'_>, key: &str) -> Option<Vec<ServerName>> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use serde::{Deserialize, Serialize};
-    use tasuki_core::{config::ClusterConfig, internal::added_keys::AddedKeys, registry::Level};
+    use tasuki_core::{
+        config::ClusterConfig,
+        internal::added_keys::{AddedKeys as _, GroupKeys},
+    };
 
     use crate::{form::FormDocument, parse, to_toml};
-
-    /// Takes the place of core's struct in this crate's unit tests, because that has no key yet. With the first real key,
-    /// test that one and remove this.
-    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-    pub(crate) struct GroupKeys {
-        pub(super) example: u32,
-    }
-
-    impl AddedKeys for GroupKeys {
-        const SECTION: &str = "group";
-
-        fn level(&self) -> Level {
-            Level::BASE
-        }
-    }
 
     fn file(line: &str) -> String {
         include_str!("../../tests/base.toml").replace("[[group]]", &format!("[[group]]\n{line}"))
@@ -178,32 +180,32 @@ mod tests {
 
     #[test]
     fn an_added_key_is_read_and_written_back_in_its_group() {
-        let read = config(&file("example = 7"));
-        assert_eq!(GroupKeys::of(&read, "web"), GroupKeys { example: 7 });
+        let read = config(&file("priority = 7"));
+        assert_eq!(GroupKeys::of(&read, "web"), GroupKeys { priority: 7, ..GroupKeys::default() });
         let written = to_toml(&read);
-        assert!(written.contains("\nexample = 7\n") && !written.contains("[[type]]"), "{written}");
+        assert!(written.contains("\npriority = 7\n") && !written.contains("[[type]]"), "{written}");
         assert_eq!(config(&written), read);
     }
 
     #[test]
     fn an_added_key_at_its_default_is_neither_stored_nor_written() {
-        let read = config(&file("example = 0"));
+        let read = config(&file("priority = 0"));
         assert_eq!(read, config(&file("")));
-        assert!(!to_toml(&read).contains("example"));
+        assert!(!to_toml(&read).contains("priority"));
     }
 
     #[test]
     fn an_added_key_is_validated() {
-        let errors = parse(&file("example = 10"), "file").unwrap_err().to_string();
-        assert!(errors.contains("`example` of [[group]] web is out of range"), "{errors}");
+        let errors = parse(&file("priority = 1000001"), "file").unwrap_err().to_string();
+        assert!(errors.contains("`priority` of [[group]] web is out of range"), "{errors}");
     }
 
     /// `tasuki group rename` renames the group in the operator's text, and in the configuration as it is done here.
     #[test]
     fn an_added_key_survives_a_rename_of_its_group() {
-        let text = file("example = 7");
+        let text = file("priority = 7");
         let renamed = config(&FormDocument::read(&text).unwrap().with_group_renamed("web", "site").unwrap());
-        assert_eq!(["web", "site"].map(|name| GroupKeys::of(&renamed, name).example), [0, 7]);
+        assert_eq!(["web", "site"].map(|name| GroupKeys::of(&renamed, name).priority), [0, 7]);
 
         let mut stored = config(&text);
         let group = stored.groups.remove(&"web".into()).unwrap();

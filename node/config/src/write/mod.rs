@@ -14,14 +14,13 @@ use tasuki_core::{
         type_tree::TypeTree,
     },
     ids::{MonitorName, ResourceName},
-    internal::added_keys::{AddedKeys as _, user_types},
+    internal::added_keys::{AddedKeys as _, GroupKeys, user_types},
 };
 
 pub(crate) use toml_section::{Item, TomlSection};
 
 use crate::section::{
-    group::{self, GroupKeys},
-    metrics, monitor, notify, pool, resource_type,
+    group, metrics, monitor, notify, pool, resource_type,
     table::{self, Key},
     traces,
 };

@@ -10,7 +10,7 @@ use crate::{
 
 pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let settings = &config.settings;
-    let mut sections = cluster::write(settings);
+    let mut sections = cluster::write(config);
     for (name, network) in &settings.networks {
         let mut section = TomlSection::named("[[network]]", name.as_str());
         table::write(&mut section, network::KEYS.iter(), network, None);

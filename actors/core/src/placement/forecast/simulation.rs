@@ -14,10 +14,7 @@ use crate::{
     group::lifecycle::{CheckedState, Event, Lifecycle},
     ids::{Epoch, GroupName, NetworkName, ResourceName, Revision, ServerName},
     internal::rehearsal::supposed_round,
-    placement::{
-        plan::{Decision, Input, decide},
-        survivors::IsolatedGroups,
-    },
+    placement::{plan::Decision, survivors::IsolatedGroups, timers::Timers, wait::Wait},
     reason::Reason,
     registry::{
         Author, Command, Key, Proposal, Refusal, Reply, State, apply,
@@ -31,6 +28,7 @@ mod failover_delay;
 mod hypothetical;
 mod link_failure;
 mod owners;
+mod waits;
 
 /// The limit of placement rounds in one forecast.
 const MAX_ROUNDS: u32 = 3000;
@@ -104,6 +102,11 @@ pub(super) struct Simulation<'a> {
     held: BTreeSet<GroupName>,
     /// Whether any unit has a stop dependency. If none has, stops need no ordering.
     has_stop_dependencies: bool,
+    timers: Timers,
+    /// The waits of the last round.
+    waits: Vec<Wait>,
+    /// The groups whose wait for a slot has a step.
+    queued: BTreeSet<GroupName>,
     steps: Vec<Step>,
     outages: BTreeMap<GroupName, Outage>,
 }
@@ -133,6 +136,9 @@ impl<'a> Simulation<'a> {
             owners: BTreeMap::new(),
             touched: state.groups.keys().cloned().collect(),
             held: BTreeSet::new(),
+            timers: Timers::default(),
+            waits: Vec::new(),
+            queued: BTreeSet::new(),
             steps: Vec::new(),
             has_stop_dependencies: false,
             outages,
@@ -237,7 +243,7 @@ impl<'a> Simulation<'a> {
                 }
                 continue;
             }
-            if self.advance_clock() {
+            if self.advance_to_slot_timeout() || self.advance_clock() {
                 continue;
             }
             return match refusal {
@@ -251,9 +257,7 @@ impl<'a> Simulation<'a> {
 
     /// Runs one placement round. Returns whether any decision was accepted, and the last refusal.
     fn decide(&mut self) -> (bool, Option<Refusal>) {
-        // Skip the cold-start wait for home servers: a forecast is about a running cluster.
-        let since_start = Duration::MAX;
-        let decisions = decide(&Input { state: &self.state, fit: &self.lease_renewed, since_start });
+        let decisions = self.plan_round();
         let Some(leader) = self.lease_renewed.iter().next().cloned() else { return (false, None) };
         let (mut any, mut refused) = (false, None);
         for Decision { command, reason, read } in decisions {
@@ -276,6 +280,7 @@ impl<'a> Simulation<'a> {
                 Err(refusal) => refused = Some(refusal),
             }
         }
+        self.record_slot_waits();
         (any, refused)
     }
 
@@ -438,6 +443,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn finish(mut self, ended: ForecastOutcome) -> SimulationEnd {
+        self.record_postponed_failbacks();
         for step in blocked_starts(&self.state, &self.silent) {
             self.record_step(step, None);
         }
