@@ -15,7 +15,7 @@ const CONVERTED: [(&str, &str); 5] = [
         "vrrp_instance",
         "state interface priority preempt nopreempt dont_track_primary unicast_src_ip mcast_src_ip unicast_peer \
          virtual_ipaddress virtual_ipaddress_excluded virtual_routes track_interface track_process track_script \
-         notify notify_master notify_backup notify_fault notify_stop smtp_alert",
+         notify notify_master notify_backup notify_fault notify_stop smtp_alert preempt_delay",
     ),
     (
         "vrrp_sync_group",
@@ -104,7 +104,6 @@ fn leave_out(statement: &Statement, model: &mut Model) {
         "use_vmac" | "use_vmac_addr" | "use_ipvlan" | "vmac_xmit_base" => {
             "addresses use the interface's own MAC address, which is announced after each move"
         }
-        "preempt_delay" => "a group returns to its home server as soon as that is ready and healthy",
         "no_accept" | "vrrp_strict" | "strict_mode" => "the owner always accepts packets for its addresses",
         "track_file" | "vrrp_track_file" => "test the file with an `exec` monitor in `prefer_healthy`",
         "track_bfd" | "bfd_instance" => "test the peer with an `ip` monitor in `prefer_healthy`",

@@ -15,7 +15,7 @@ use std::{
 };
 
 use self::{tracking::Trackers, tree::Statement};
-use crate::{ImportError, Kind, Location, Model, Remark, Section, Source};
+use crate::{ImportError, Kind, Location, Model, Remark, Section, Source, duration};
 
 /// A virtual router id has eight bits, but each interface has its own.
 const MAX_INSTANCES: usize = 2000;
@@ -192,6 +192,12 @@ impl<'a> Converter<'a> {
                 .with("servers", servers);
             if group.preempts() {
                 section.set("failback", "auto");
+                // A sync group becomes master only when all its instances may.
+                let delays =
+                    group.instances.iter().filter_map(|one| tracking::seconds(self, one, "preempt_delay"));
+                if let Some(delay) = delays.max() {
+                    section.set("failback_delay", duration(delay));
+                }
             }
             let monitors = trackers.monitors_of(self, group);
             if !monitors.is_empty() {

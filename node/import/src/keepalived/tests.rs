@@ -47,6 +47,18 @@ fn a_group_fails_back_unless_nopreempt_works() {
 }
 
 #[test]
+fn preempt_delay_delays_the_failback_of_a_group_that_has_one() {
+    let text = instance("a", 1, "preempt_delay 300")
+        + &instance("b", 2, "preempt_delay 2.5")
+        + &instance("c", 3, "preempt_delay 0")
+        + &instance("d", 4, "preempt_delay 300\nnopreempt");
+    let (imported, file) = complete(&text);
+    let delay = |index: usize| file["group"][index].get("failback_delay").and_then(Value::as_str);
+    assert_eq!([0, 1, 2, 3].map(delay), [Some("300s"), Some("2500ms"), None, None]);
+    assert!(imported.unsupported.is_empty(), "{:?}", imported.unsupported);
+}
+
+#[test]
 fn the_server_of_the_file_is_home_only_where_it_is_master() {
     let unicast = "state MASTER\nunicast_src_ip 10.1.0.86\nunicast_peer {\n10.1.0.85\n}";
     let (_, file) = complete(&(instance("a", 1, unicast) + &instance("b", 2, "state BACKUP")));

@@ -191,7 +191,7 @@ fn check(kind: &str, interval: Duration) -> Section {
     Section::new("").with("type", kind).with("interval", duration(interval))
 }
 
-fn seconds(converter: &mut Converter<'_>, block: &Statement, keyword: &str) -> Option<Duration> {
+pub(super) fn seconds(converter: &mut Converter<'_>, block: &Statement, keyword: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(converter.number(block, keyword)?).ok().filter(|span| !span.is_zero())
 }
 

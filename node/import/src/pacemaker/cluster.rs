@@ -19,6 +19,7 @@ const OLD_DEFAULTS: [(&str, &str); 3] = [
     ("default-migration-threshold", "migration-threshold"),
     ("is-managed-default", "is-managed"),
 ];
+const MAX_CONCURRENT_STARTS: i64 = 1000;
 const SECTIONS: [&str; 8] = [
     "crm_config",
     "nodes",
@@ -154,6 +155,7 @@ pub(super) fn options<'a>(cib: &Cib<'a>, model: &mut Model) -> Result<Options<'a
     for (name, pair) in operations {
         model.unsupported(cib.at(pair.element), format!("the default `{name}` of operations is left out"));
     }
+    limit_starts(cib, &mut properties, model);
     report_properties(cib, properties, model);
     for section in cib.configuration.children().filter(|section| section.first_element_child().is_some()) {
         let instead = match section.tag_name().name() {
@@ -165,6 +167,26 @@ pub(super) fn options<'a>(cib: &Cib<'a>, model: &mut Model) -> Result<Options<'a
         model.unsupported(cib.at(section), format!("<{}> are left out{instead}", section.tag_name().name()));
     }
     Ok(options)
+}
+
+/// Both limits bound the actions on one node, so the lower one counts. Zero and less leave the limit to Pacemaker.
+fn limit_starts(cib: &Cib<'_>, properties: &mut Pairs<'_>, model: &mut Model) {
+    let mut limits = Vec::new();
+    for name in ["node-action-limit", "batch-limit"] {
+        let Some(limit) = properties.get(name).and_then(|pair| pair.value.parse::<i64>().ok()) else {
+            continue;
+        };
+        if let Some(pair) = properties.remove(name).filter(|_| limit > 0) {
+            let text = format!(
+                "`{name}` becomes `max_concurrent_starts`, which limits only the starts of groups, on each server"
+            );
+            model.note(cib.at(pair.element), text);
+            limits.push(limit.min(MAX_CONCURRENT_STARTS));
+        }
+    }
+    if let Some(limit) = limits.into_iter().min() {
+        model.cluster.set("max_concurrent_starts", limit);
+    }
 }
 
 fn report_properties(cib: &Cib<'_>, properties: Pairs<'_>, model: &mut Model) {

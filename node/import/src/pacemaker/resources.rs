@@ -27,12 +27,11 @@ const NEED_PACEMAKER: [&str; 10] = [
 ];
 const OTHER_UNITS: [&str; 8] = ["automount", "device", "mount", "path", "socket", "swap", "target", "timer"];
 /// Meta-attributes with the value that describes what Tasuki does anyway.
-const USUAL_META: [(&str, &str); 9] = [
+const USUAL_META: [(&str, &str); 8] = [
     ("clone-node-max", "1"),
     ("master-node-max", "1"),
     ("promoted-node-max", "1"),
     ("clone-min", "0"),
-    ("priority", "0"),
     ("multiple-active", "stop_start"),
     ("requires", "quorum"),
     ("requires", "fencing"),
@@ -103,6 +102,7 @@ pub(super) struct Primitive<'a> {
     pub(super) default_timeout: Option<Duration>,
     pub(super) target_role: Role,
     pub(super) stickiness: i32,
+    pub(super) priority: i32,
     pub(super) migration_threshold: Option<i32>,
     pub(super) failure_timeout: Option<Duration>,
     pub(super) clone_max: Option<i32>,
@@ -307,6 +307,7 @@ fn primitive<'a>(
         default_timeout: options.timeout,
         target_role: Role::Started,
         stickiness: 0,
+        priority: 0,
         migration_threshold: None,
         failure_timeout: None,
         clone_max: None,
@@ -411,6 +412,7 @@ fn read_meta<'a>(
         return Ok(());
     }
     primitive.stickiness = cib.take_score(&mut meta, &["resource-stickiness"])?.unwrap_or(0);
+    primitive.priority = cib.take_score(&mut meta, &["priority"])?.unwrap_or(0);
     primitive.migration_threshold = cib.take_score(&mut meta, &["migration-threshold"])?;
     primitive.failure_timeout = cib.take_time(&mut meta, &["failure-timeout"])?;
     primitive.clone_max = cib.take_score(&mut meta, &["clone-max"])?;
@@ -436,7 +438,6 @@ fn read_meta<'a>(
             "allow-migrate" => {
                 "`allow-migrate`: a move is a stop and a start, never a live migration".to_owned()
             }
-            "priority" => "`priority`: groups have no priorities; see server pools".to_owned(),
             "remote-node" => "`remote-node`: there are no guest nodes".to_owned(),
             _ => format!("the meta-attribute `{name}` is left out"),
         };

@@ -21,6 +21,8 @@ use crate::{Kind, Location, Model, Section};
 /// These agents route an address to their server, outside its subnets.
 const ROUTE_ADDRESSES: [&str; 2] = ["aws-vpc-move-ip", "gcp-vpc-move-route"];
 
+const MAX_PRIORITY: i32 = 1_000_000;
+
 pub(super) struct Plan<'p, 'a> {
     pub(super) cib: &'p Cib<'a>,
     pub(super) resources: &'p Resources<'a>,
@@ -126,6 +128,10 @@ impl Plan<'_, '_> {
             }
             _ => {}
         }
+        let priority = self.priority(unit);
+        if priority > 0 {
+            group.set("priority", priority);
+        }
         if self.dependencies.exclusive.contains(&key) {
             group.set("exclusive", "complete");
         }
@@ -186,6 +192,14 @@ impl Plan<'_, '_> {
         mounts
     }
 
+    /// The highest priority of a group's members. Tasuki has no negative ones, so all groups are raised until the lowest has 0.
+    fn priority(&self, unit: &Unit) -> i32 {
+        let highest =
+            |unit: &Unit| unit.items.iter().map(|item| self.resources.get(*item).priority).max().unwrap_or(0);
+        let lowest = self.layout.units.values().filter(|unit| unit.is_group).map(highest).fold(0, i32::min);
+        (highest(unit) - lowest).min(MAX_PRIORITY)
+    }
+
     /// Sets the servers of a group, and returns them. The result is never empty.
     fn servers(
         &self,
@@ -243,6 +257,11 @@ impl Plan<'_, '_> {
         let mut section = self.resource("[[resource]]", key, false, names, model);
         let (name, servers) = (&names[&key][0], self.locations[&key].servers());
         section.set("cardinality", "uniform");
+        if !key.is_role() && self.resources.get(key).priority != 0 {
+            let text =
+                format!("`priority` of {name}: a clone has the priority of the groups that wait for it");
+            model.unsupported(self.at(key), text);
+        }
         if key.is_role() {
             model.note(self.at(key), format!("`promoted-max` is above 1, so {name} promotes every instance"));
         } else if matches!(self.resources.get(key).form, Form::Promotable { .. }) {

@@ -220,7 +220,7 @@ fn whatever_has_no_equivalent_is_listed_with_its_line() {
             "vm",
             "VirtualDomain",
             "",
-            &(meta("allow-migrate=true priority=5 novelty=1") + &set("utilization", "cpu=2")),
+            &(meta("allow-migrate=true novelty=1") + &set("utilization", "cpu=2")),
         ),
         primitive("timer", "systemd:backup.timer", ""),
         "<bundle id='box'/>\n".to_owned(),
@@ -232,7 +232,6 @@ fn whatever_has_no_equivalent_is_listed_with_its_line() {
         (1, "no-quorum-policy=ignore"),
         (1, "<alerts>"),
         (2, "live migration"),
-        (2, "`priority`"),
         (2, "`novelty`"),
         (2, "utilization"),
         (3, "timer is left out"),
@@ -244,6 +243,26 @@ fn whatever_has_no_equivalent_is_listed_with_its_line() {
         assert!(imported.unsupported.iter().any(is_it), "{part}: {:#?}", imported.unsupported);
     }
     expect_remarks(&imported.notes, &["`batch-limit`"]);
+}
+
+#[test]
+fn priorities_keep_their_order_and_the_lower_action_limit_counts() {
+    let resource = |id: &str, pairs| primitive_with(id, &format!("systemd:{id}"), "", &meta(pairs));
+    let keys = |last, limits| {
+        let resources = [resource("a", "priority=10"), resource("b", ""), resource("c", last)];
+        let file: toml::Table =
+            import(&[&resources.concat()], &[], &properties(limits)).text.parse().unwrap();
+        let number = |section: &toml::Value, key| section.get(key).and_then(toml::Value::as_integer);
+        (
+            [0, 1, 2].map(|index| number(&file["group"][index], "priority")),
+            number(&file["cluster"], "max_concurrent_starts"),
+        )
+    };
+    assert_eq!(keys("priority=0", "node-action-limit=0"), ([Some(10), None, None], None));
+    assert_eq!(
+        keys("priority=-5", "node-action-limit=2 batch-limit=30"),
+        ([Some(15), Some(5), None], Some(2))
+    );
 }
 
 #[test]
