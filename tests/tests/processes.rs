@@ -22,6 +22,7 @@ mod proc_locks;
 mod proc_logs;
 mod proc_membership;
 mod proc_metrics;
+mod proc_non_critical;
 mod proc_probes;
 mod proc_rehearsal;
 mod proc_requests;

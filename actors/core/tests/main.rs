@@ -14,6 +14,7 @@ mod prop_dependencies;
 mod prop_drain;
 mod prop_explain;
 mod prop_failback;
+mod prop_non_critical;
 mod prop_placement;
 mod prop_recovery;
 mod prop_registry;

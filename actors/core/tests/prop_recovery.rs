@@ -112,6 +112,8 @@ struct World {
     may_stop: BTreeSet<ResourceName>,
     /// Pending stops, which are retried regardless of later monitor results.
     to_stop: BTreeSet<ResourceName>,
+    /// The resources that have run, and that a local restart is bringing back.
+    recovering: BTreeSet<ResourceName>,
     releasing: bool,
     released: bool,
 }
@@ -148,6 +150,7 @@ impl World {
             concerned: BTreeMap::new(),
             may_stop: BTreeSet::new(),
             to_stop: BTreeSet::new(),
+            recovering: BTreeSet::new(),
             releasing: false,
             released: false,
         };
@@ -233,6 +236,7 @@ impl World {
         match (start, well) {
             (true, true) => {
                 self.running.insert(name.clone(), self.now);
+                self.recovering.remove(name);
                 self.event(Event::Started(name.clone()));
             }
             (true, false) => {
@@ -262,13 +266,35 @@ impl World {
             failures.retain(|at| self.now.since(*at) < Duration::from_secs(rules.interval));
         }
         let too_often = rules.threshold > 0 && rules.interval > 0 && failures.len() as u32 >= rules.threshold;
+        // Beside another member's failure, one that has run keeps its retries if everything that it needs is running.
+        let mut needs = self
+            .rules
+            .keys()
+            .filter(|need| *need != name && self.with_dependents(std::slice::from_ref(*need)).contains(name));
+        let has_needs = needs.all(|need| {
+            self.running.contains_key(need)
+                && !self.to_stop.contains(need)
+                && before.as_ref().is_none_or(|failed| failed.resource != *need)
+        });
+        let has_run = kind == FailureKind::Ended || self.recovering.contains(name);
+        let recovers = has_run
+            && has_needs
+            && before
+                .as_ref()
+                .is_some_and(|failed| failed.kind != FailureKind::Stop && failed.resource != *name);
         self.event(event);
         if ignored {
             return;
         }
         let stuck = before.as_ref().is_some_and(|failed| failed.kind != FailureKind::Found);
         let retried = self.retries.get(name).copied().unwrap_or_default() == used + 1;
-        assert_eq!(retried, !stuck && !too_often && used < rules.retries, "{name}: {used} of {rules:?}");
+        let may_retry = (!stuck || recovers) && !too_often && used < rules.retries;
+        assert_eq!(retried, may_retry, "{name}: {used} of {rules:?}");
+        if retried && has_run {
+            self.recovering.insert(name.clone());
+        } else {
+            self.recovering.remove(name);
+        }
         let failed = self.life.failed();
         if stuck {
             assert_eq!(failed, before.as_ref(), "the first failure stands");
@@ -308,7 +334,9 @@ impl World {
                 assert_eq!(user, None, "it needs {name}, which is stopped after {after}");
                 let allowed = self.releasing || self.may_stop.contains(&name) || self.to_stop.contains(&name);
                 assert!(allowed, "{name} is stopped after {after}");
-                self.to_stop.insert(name.clone());
+                if self.to_stop.insert(name.clone()) && self.running.contains_key(&name) {
+                    self.recovering.insert(name.clone());
+                }
                 assert_ne!(self.operations.insert(name.clone(), false), Some(false), "{name}, after {after}");
             }
             Action::CountRetry(_, FailureKind::Stop) | Action::Report => {}

@@ -5,6 +5,10 @@ use tasuki_core::{
     config::{ClusterConfig, GroupConfig, ResourceKind, instances::units},
     group::changes::{ResourceChange, changes, reloadable},
     ids::{GroupName, ResourceName, ServerName},
+    internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        non_critical::{MemberPolicy, member_policies},
+    },
     registry::State,
 };
 
@@ -39,7 +43,7 @@ pub async fn consequences(
     new: &ClusterConfig,
     agents: Option<&dyn ResourceCheck>,
 ) -> Vec<Consequence> {
-    let new = units(new);
+    let (pushed, new) = (new, units(new));
     let mut all = Vec::new();
     for (group, entry) in &state.groups {
         // A group without a configuration is already being removed.
@@ -52,7 +56,19 @@ pub async fn consequences(
             continue;
         };
         let asked = reloadable(&runs.value, new, owner);
-        for (resource, change) in changes(&runs.value, new, owner) {
+        let mut changes = changes(&runs.value, new, owner);
+        for (resource, policy) in member_policies(state, &runs.value) {
+            let before = ResourceKeys::in_registry(&state.types, resource.as_str());
+            let after = ResourceKeys::of(pushed, resource.as_str());
+            let is_kept = new.resources.contains_key(&resource);
+            if is_kept && policy == MemberPolicy::Stopped && !after.non_critical {
+                changes.insert(resource, ResourceChange::Starts);
+            } else if (before.non_critical, before.check_retries) != (after.non_critical, after.check_retries)
+            {
+                changes.entry(resource).or_insert(ResourceChange::Reloads);
+            }
+        }
+        for (resource, change) in changes {
             let taken = match (asked.get(&resource), new.resources.get(&resource), agents) {
                 (Some(parameters), Some(config), Some(agents)) => {
                     agents.takes(&config.kind.clone().into_agent().type_name().into(), parameters).await

@@ -9,6 +9,8 @@ use tasuki_core::{
     events::Placement,
     ids::{GroupName, ResourceName, ServerName},
     internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        non_critical::{MemberPolicy, policies_of},
         placement::{Wait, WaitReason, waits_of},
         rehearsal::{Part, Readiness, ServerFinding},
     },
@@ -148,6 +150,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let group = status::group_in(state, name, entry);
     let mut because = placement_reasons(state, name, entry, report.as_ref(), &waits);
     because.extend(super::rules::on_owner(state, name, entry));
+    because.extend(member_rules(state, name));
     because.extend(postgresql::records(state, name));
     if let Some(owner) = &entry.ownership.value.owner {
         because.extend(rehearsed(owner));
@@ -161,6 +164,34 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         failures: failures(state, entry),
         history: touched[touched.len().saturating_sub(HISTORY_SHOWN)..].to_vec(),
     })
+}
+
+/// The members whose failures are handled differently from the default.
+fn member_rules(state: &State, group: &GroupName) -> Vec<String> {
+    let mut rules = Vec::new();
+    for (resource, policy) in policies_of(state, group) {
+        if policy != MemberPolicy::Critical {
+            rules.push(say!(
+                "{resource} is not critical: it recovers alone, and never moves the group",
+                resource = &resource
+            ));
+        }
+        if policy == MemberPolicy::Stopped {
+            rules.push(say!(
+                "{resource} stays stopped until `tasuki resource start {resource}`",
+                resource = &resource
+            ));
+        }
+        let count = ResourceKeys::in_registry(&state.types, resource.as_str()).check_retries;
+        if count > 0 {
+            rules.push(say!(
+                "{resource} is recovered after {count} failed checks in a row, or when it exits",
+                resource,
+                count = count + 1
+            ));
+        }
+    }
+    rules
 }
 
 fn is_about(key: &Key, group: &GroupName) -> bool {

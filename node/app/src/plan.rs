@@ -10,7 +10,11 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::ClusterConfig,
     ids::{GroupName, NetworkName, ServerName},
-    internal::rehearsal::Readiness,
+    internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        non_critical::{MemberPolicy, policies_of},
+        rehearsal::Readiness,
+    },
     placement::{
         forecast::{
             self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption, StepKind,
@@ -187,6 +191,7 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
         vec![ending],
         describe_leftovers(snapshot, &ended, &[]),
         describe_differences(&snapshot.state, &interruptions),
+        describe_non_critical(&snapshot.state, scenario, &interruptions),
         redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions),
         describe_unready(
             &Readiness::of(&snapshot.state),
@@ -285,6 +290,33 @@ fn describe_unready(
     // A semicolon would begin another clause.
     let clause = |found| format!("{} (TSK-1990)", worded(&found).replace("; ", ": "));
     fencing.chain(starts).take(MAX_UNREADY_CLAUSES).map(clause).collect()
+}
+
+/// Names the members that a starting group does not wait for.
+fn describe_non_critical(
+    state: &State,
+    scenario: &PlanScenario,
+    interruptions: &[Interruption],
+) -> Vec<String> {
+    let mut clauses = Vec::new();
+    for group in interruptions.iter().filter(|one| one.to.is_some()).map(|one| &one.group) {
+        for (resource, policy) in policies_of(state, group) {
+            let pushed = scenario.config.as_ref().map(|config| ResourceKeys::of(config, resource.as_str()));
+            clauses.extend(match policy {
+                _ if pushed.is_some_and(|keys| !keys.non_critical) => None,
+                MemberPolicy::Critical => None,
+                MemberPolicy::NonCritical => Some(say!(
+                    "{group} does not wait for its non-critical member {resource}",
+                    group,
+                    resource
+                )),
+                MemberPolicy::Stopped => {
+                    Some(say!("{resource} stays stopped until `tasuki resource start {resource}`", resource))
+                }
+            });
+        }
+    }
+    clauses
 }
 
 /// Names the disks with known differences whose group changes to the other replica.

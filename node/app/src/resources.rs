@@ -4,6 +4,7 @@
 pub mod choice;
 pub mod error;
 pub mod log;
+mod non_critical;
 mod restart;
 mod satisfied;
 pub mod view;
@@ -17,6 +18,7 @@ use tasuki_core::{
 pub use self::error::ResourceError;
 use self::{
     choice::{ChosenInstance, Unit},
+    non_critical::NonCritical,
     view::ResourceView,
 };
 use super::{App, AppError, Caller, Role, wall_now};
@@ -53,7 +55,7 @@ impl App {
         }
     }
 
-    /// Starts every stopped instance, or only the one on a server.
+    /// Starts every stopped instance, or only the one on a server, or a non-critical member of a group.
     ///
     /// # Errors
     /// Not allowed, no such resource, nothing to start, refused, no quorum.
@@ -65,6 +67,10 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
+        if let Some(member) = NonCritical::find(&state, name) {
+            let (chosen, command) = (member.chosen(on)?, member.start()?);
+            return self.submit_for_instances(by, &state, name, vec![chosen], |_| command.clone()).await;
+        }
         let units = units(&state, name)?;
         if let Some(instances) = satisfied::start(&state, &units, on) {
             return Ok(instances);
@@ -77,7 +83,7 @@ impl App {
         self.submit_for_instances(by, &state, name, chosen, start).await
     }
 
-    /// Stops every running instance, or only the one on a server.
+    /// Stops every running instance, or only the one on a server, or a non-critical member of a group.
     ///
     /// # Errors
     /// Not allowed, no such resource, nothing to stop, refused, no quorum.
@@ -90,6 +96,10 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
+        if let Some(member) = NonCritical::find(&state, name) {
+            let (chosen, command) = (member.chosen(on)?, member.stop(force)?);
+            return self.submit_for_instances(by, &state, name, vec![chosen], |_| command.clone()).await;
+        }
         let units = units(&state, name)?;
         if let Some(instances) = satisfied::stop(&state, &units, on) {
             return Ok(instances);

@@ -71,15 +71,19 @@ pub(super) async fn ensure_reached(
     }
     for (group, goal) in goals {
         if !goal.is_reached(&client.group_status(group.clone()).await?) {
-            return Err(AppError::Coded {
-                code: "TSK-1984".to_owned(),
-                message: format!("{group} is still on its way to the requested state"),
-                remedy: "repeat the command without --no-wait to wait for the outcome".to_owned(),
-                exit: Exit::Refused,
-            });
+            return Err(still_underway(group.as_str()));
         }
     }
     Ok(())
+}
+
+pub(super) fn still_underway(name: &str) -> AppError {
+    AppError::Coded {
+        code: "TSK-1984".to_owned(),
+        message: format!("{name} is still on its way to the requested state"),
+        remedy: "repeat the command without --no-wait to wait for the outcome".to_owned(),
+        exit: Exit::Refused,
+    }
 }
 
 /// Runs `tasuki --idempotent mirror …`.

@@ -35,6 +35,7 @@ pub mod lab;
 mod local;
 mod lock;
 mod manual;
+mod member_wait;
 pub mod mirror;
 mod monitor;
 mod names;

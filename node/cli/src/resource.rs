@@ -28,7 +28,7 @@ use super::{
     args::{Attributes, EditOptions, RequiredAttributes, WaitOptions},
     config::show_push,
     history::Since,
-    idempotent,
+    member_wait,
     output::Style,
     wait,
 };
@@ -86,7 +86,7 @@ pub enum ResourceVerb {
         #[command(flatten)]
         edit: EditOptions,
     },
-    /// Start all stopped instances of a resource
+    /// Start all stopped instances of a resource, or a non-critical member of a group
     Start {
         /// The resource
         name: String,
@@ -100,7 +100,7 @@ pub enum ResourceVerb {
         #[command(flatten)]
         wait: WaitOptions,
     },
-    /// Stop all running instances of a resource
+    /// Stop all running instances of a resource, or a non-critical member of a group
     Stop {
         /// The resource
         name: String,
@@ -307,7 +307,7 @@ async fn wait_and_show(
 ) -> Result<ExitCode, AppError> {
     let goals: Vec<(GroupName, Goal)> = acted.iter().map(|acted| (acted.unit.clone(), goal(acted))).collect();
     if waiting.no_wait {
-        idempotent::ensure_reached(context, client, &goals).await?;
+        member_wait::ensure_reached(context, client, &name, &goals).await?;
         context.show_outcome(&acted, |acted| {
             let line =
                 |acted: &AffectedInstance| format!("{}: accepted (revision {})", acted.unit, acted.revision);
@@ -316,7 +316,7 @@ async fn wait_and_show(
         return Ok(ExitCode::SUCCESS);
     }
     let hint = format!("`tasuki resource status {name}` shows it");
-    if wait::wait_for_groups(context, &goals, waiting.timeout, &hint).await?.is_none() {
+    if !member_wait::wait_for_resource(context, client, &name, &goals, waiting.timeout, &hint).await? {
         return Ok(wait::interrupted());
     }
     context.show_outcome(&client.resource_status(Some(name)).await?, |views| resources::table(views))?;

@@ -296,6 +296,8 @@ pub(crate) struct ResourceParts {
     pub(crate) added: ResourceKeys,
     /// The span of the key `ready`.
     pub(crate) ready_span: Option<Span>,
+    pub(crate) critical_span: Option<Span>,
+    pub(crate) check_retries_span: Option<Span>,
 }
 
 impl ResourceDraft {

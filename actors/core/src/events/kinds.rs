@@ -190,6 +190,8 @@ kinds! { CHANGES:
     network_missing(group, server, detail) = "{group} lacks something on {server}: {detail}"
         => "{group} has no network on {server}: {detail}";
     network_present(group, server) = "{group} lacks nothing on {server}" => "{group} has its network on {server}";
+    member_stop_requested(member) = "stop the non-critical member {member}";
+    member_start_requested(member) = "start the non-critical member {member}";
     resource_retried(resource, server) = "{resource} retried on {server}";
     resource_stable(resource) = "{resource} is steady" => "{resource} is stable: its failure counters are reset";
     final_action_taken(resource, action) = "final action of {resource}: {action}";

@@ -20,11 +20,12 @@ pub struct AppliedConfig {
     pub at: Option<Timestamp>,
 }
 
-/// Whether a resource is starting or stopping. A wait for a missing link does not count, since it may never end.
+/// Whether a critical resource is starting or stopping. A wait for a missing link does not count, since it may never end.
 #[must_use]
 pub fn is_in_transition(lifecycle: &Lifecycle) -> bool {
     let is_pending = |state| matches!(state, ResourceState::OnlinePending | ResourceState::OfflinePending);
-    lifecycle.lack().is_none() && lifecycle.resources().any(|(_, state, _)| is_pending(state))
+    lifecycle.lack().is_none()
+        && lifecycle.resources().any(|(name, state, _)| is_pending(state) && !lifecycle.is_non_critical(name))
 }
 
 /// Whether a group of `server` that the monitor watches or recovers has been applying a change at any time since

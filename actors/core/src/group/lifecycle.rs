@@ -17,7 +17,9 @@
 //! in the same way, because their open files never recover (R34).
 //!
 //! A failure that may be transient is retried indefinitely, with back-off. If no running program would be
-//! interrupted, the other servers are tried again too.
+//! interrupted, the other servers are tried again too. Meanwhile the members that still run keep their local restarts.
+//!
+//! The diagram is about the critical members. A non-critical member has a back-off of its own (`non_critical`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,6 +31,7 @@ use super::order::GroupOrder;
 use crate::{
     config::GroupConfig,
     ids::{MonitorName, ResourceName, ServerName},
+    internal::non_critical::MemberPolicies,
     registry::state::{FailedResource, FailureKind, Failures, GroupState, ResourceState},
     time::{Timestamp, WallTime},
 };
@@ -37,6 +40,7 @@ mod configured;
 mod event;
 mod failure;
 mod health_ports;
+mod non_critical;
 mod resource;
 mod steps;
 
@@ -81,6 +85,8 @@ pub struct Lifecycle {
     order: GroupOrder,
     phase: Phase,
     resources: BTreeMap<ResourceName, Resource>,
+    /// A member without an entry is critical. A removed member keeps its entry until it has stopped.
+    policies: MemberPolicies,
     monitors: BTreeMap<MonitorName, MonitorRecovery>,
     /// The resources being stopped for a monitor, a lost disk or a configuration change. Cleared once all
     /// have stopped.
@@ -120,6 +126,7 @@ impl Lifecycle {
             config,
             phase: Phase::Waiting,
             resources,
+            policies: MemberPolicies::new(),
             monitors,
             restart: BTreeSet::new(),
             failed: None,
@@ -151,7 +158,7 @@ impl Lifecycle {
 
     #[must_use]
     pub fn state(&self) -> GroupState {
-        let online = || self.resources.values().all(Resource::is_up);
+        let online = || self.resources.iter().all(|(name, r)| r.is_up() || self.is_non_critical(name));
         match self.phase {
             _ if self.failed.is_some() => GroupState::Error,
             Phase::Waiting => GroupState::Unknown,
@@ -229,7 +236,7 @@ impl Lifecycle {
         match event {
             Event::Begin { running } if self.phase == Phase::Waiting => {
                 let up: Vec<_> = running.iter().map(|name| (name, self.running_state(name))).collect();
-                for resource in self.resources.values_mut() {
+                for resource in self.resources.values_mut().filter(|r| r.state == ResourceState::Unknown) {
                     (resource.state, resource.since) = (ResourceState::Offline, now);
                 }
                 for (name, (state, detail)) in up {
@@ -269,6 +276,7 @@ impl Lifecycle {
                 // that failed during a monitor's restart is retried.
                 let waiting = self.phase == Phase::Waiting;
                 for resource in self.resources.values_mut() {
+                    resource.pause = None;
                     if waiting || resource.state == ResourceState::OfflineFailure {
                         resource.state = ResourceState::Unknown;
                     }
@@ -341,18 +349,22 @@ impl Lifecycle {
             }
             Event::Restart(name) if self.phase == Phase::Up && self.resources.contains_key(&name) => {
                 // A failure would block the start.
-                if self.failed.is_some() {
+                if self.is_non_critical(&name) {
+                    self.end_pause(&name, &mut actions);
+                } else if self.failed.is_some() {
                     self.retry_failed(now);
                 }
                 self.restart.extend(self.order.with_dependents(&[name]));
             }
             Event::Reset => {
                 self.reset_counters();
-                // An operator's reset retries a failed group at once.
-                if self.failed.is_none() {
+                // An operator's reset retries whatever has failed at once.
+                let has_ended_pause = self.end_pauses(|_| true, &mut actions);
+                if self.failed.is_some() {
+                    self.retry_failed(now);
+                } else if !has_ended_pause {
                     return Vec::new();
                 }
-                self.retry_failed(now);
             }
             Event::StopFailed(name, why) if self.is_in_state(&name, ResourceState::OfflinePending) => {
                 self.on_stop_failed(&name, why, now, &mut actions);
@@ -365,12 +377,19 @@ impl Lifecycle {
             }
             _ => return Vec::new(), // a stale result
         }
+        self.advance(actions, now)
+    }
+
+    /// Adds the starts and stops that the new state allows, and the report.
+    fn advance(&mut self, mut actions: Vec<Action>, now: Timestamp) -> Vec<Action> {
         match self.phase {
             Phase::Up => {
                 self.handle_deferred_failures(now, &mut actions);
                 self.queue_stops_before_retries();
+                self.queue_requested_stops();
                 self.restart_next(now, &mut actions);
                 self.prune_removed();
+                self.describe_requested_stops();
                 self.start_next(now, &mut actions);
             }
             Phase::Down => self.stop_next(now, &mut actions),

@@ -8,6 +8,7 @@ use super::{
 use crate::{
     config::MonitorTiming,
     ids::{GroupName, MonitorName, ServerName},
+    internal::non_critical::checks_non_critical,
     monitor::MULTI,
     monitor::checked_service::tests_service,
     registry::state::{MonitorEntry, MonitorState, ResourceState},
@@ -57,6 +58,7 @@ impl<'a> Tracker<'a> {
                 && config.timing == MonitorTiming::WhileActive
                 && config.start_delay.is_zero()
                 && tests_service(config)
+                && !checks_non_critical(state, config)
                 && config.kind.type_name() != MULTI
                 && !has_answered(entry, &report.server)
                 && state.runs_monitor(entry, &report.server)

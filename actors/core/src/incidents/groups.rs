@@ -9,6 +9,7 @@ use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailu
 use crate::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, ServerName},
+    internal::non_critical::{checks_non_critical, is_non_critical, recovers_non_critical},
     monitor::checked_service::Watched,
     reason::Reason,
     registry::state::{
@@ -203,6 +204,9 @@ impl Tracker<'_> {
         if kind == FailureKind::Stop {
             return; // only a stop that fails for good is a fault
         }
+        if is_non_critical(self.state, resource) {
+            return; // its failure is no outage
+        }
         let said = reason.map(ToString::to_string).unwrap_or_default();
         let detail = shorten(said.strip_prefix(&format!("{resource}: ")).unwrap_or(&said));
         let (resource, server) = (resource.clone(), server.clone());
@@ -215,6 +219,14 @@ impl Tracker<'_> {
 
     /// The owner restarts resources after a failed health check.
     pub(super) fn on_restart(&mut self, group: &GroupName, monitor: &MonitorName, server: &ServerName) {
+        if self
+            .state
+            .monitors
+            .get(monitor)
+            .is_some_and(|it| recovers_non_critical(self.state, &it.config.value))
+        {
+            return;
+        }
         let (cause, since) = self.check_failure(group, monitor, server);
         self.on_counted(group, cause, since);
     }
@@ -289,7 +301,7 @@ impl Tracker<'_> {
                 group.is_some_and(|group| group.value.resources.contains_key(resource))
             }
             Watched::Group(group) => group == name,
-        })
+        }) && !checks_non_critical(self.state, monitor)
     }
 
     /// Notes the first good check of a group that has come back.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{added_state::Entry, json::to_json};
 pub use crate::incidents::draft::IncidentUpdate;
 use crate::{
-    ids::ServerName,
+    ids::{GroupName, ResourceName, ServerName},
     registry::{Command, Level},
 };
 
@@ -30,6 +30,10 @@ pub enum AddedCommand {
     SetQuorumEndsWith { member: Option<ServerName> },
     /// The leader commits its draft of the incidents and alerts.
     CommitIncidents { update: Box<IncidentUpdate> },
+    /// An operator stops a non-critical member. `force` allows dependent groups to stop too.
+    StopMember { group: GroupName, member: ResourceName, force: bool },
+    /// An operator lets such a member run again.
+    StartMember { group: GroupName, member: ResourceName },
 }
 
 impl AddedCommand {
@@ -49,6 +53,7 @@ impl AddedCommand {
         match self {
             Self::SetQuorumEndsWith { .. } => Level::QUORUM_SHUTDOWN,
             Self::CommitIncidents { .. } => Level::COMMITTED_INCIDENTS,
+            Self::StopMember { .. } | Self::StartMember { .. } => Level::POLICIES,
         }
     }
 

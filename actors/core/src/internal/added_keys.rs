@@ -82,6 +82,10 @@ added_keys! {
     ResourceKeys = "resource" {
         /// The command that says whether a server is ready to start the resource.
         ready: Option<Vec<String>> => Level::REHEARSALS,
+        /// `critical = false`: the member fails and recovers without its group.
+        non_critical: bool => Level::POLICIES,
+        /// The consecutive failures of its own health check that are tolerated.
+        check_retries: u32 => Level::POLICIES,
     }
 }
 
@@ -104,7 +108,7 @@ impl ResourceKeys {
 
 /// Masks the passwords in the stored form of added keys, which is the `comment` of their entry. Other text is unchanged.
 pub fn hide_secrets(comment: &mut String) {
-    if let Ok(mut keys @ ResourceKeys { ready: Some(_) }) = serde_json::from_str(comment) {
+    if let Ok(mut keys @ ResourceKeys { ready: Some(_), .. }) = serde_json::from_str(comment) {
         keys.ready.iter_mut().for_each(hide_passwords);
         *comment = to_json(&keys);
     }

@@ -10,7 +10,7 @@ use crate::{
     ids::{GroupName, ResourceName, Revision, ServerName, TypeName},
     registry::{
         State,
-        state::{Fall, GroupEntry, Presence, ResourceState, Standby},
+        state::{Fall, GroupEntry, GroupState, Presence, ResourceState, Standby},
     },
     types,
 };
@@ -305,6 +305,12 @@ fn member_state(entry: &GroupEntry, resource: &ResourceName) -> MemberState {
         Some(ResourceState::Online) => MemberState::Online,
         Some(ResourceState::Intermediate) => MemberState::Intermediate,
         _ if report.failed.is_some() => MemberState::Failed,
+        // Only a non-critical member is down in a group that is online.
+        Some(ResourceState::OnlineFailure | ResourceState::OfflineFailure | ResourceState::Offline)
+            if report.state == GroupState::Online =>
+        {
+            MemberState::Failed
+        }
         _ => MemberState::Pending,
     }
 }

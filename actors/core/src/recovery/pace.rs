@@ -7,6 +7,7 @@
 use crate::{
     config::MonitorConfig,
     ids::{MonitorName, ServerName},
+    internal::non_critical::recovers_non_critical,
     monitor::concerns,
     recovery::backoff,
     registry::{State, state::FailureCount},
@@ -35,8 +36,9 @@ impl Attempts {
             let total = &mut attempts.total;
             total.retries = total.retries.max(counts().map(|count| count.retries).sum());
             total.failovers = total.failovers.max(counts().map(|count| count.failovers).sum());
-            attempts.restart_is_next |=
-                failures.of_monitor(monitor, server).retries < config.recovery.restarts;
+            attempts.restart_is_next |= failures.of_monitor(monitor, server).retries
+                < config.recovery.restarts
+                || recovers_non_critical(state, config);
         }
         attempts
     }

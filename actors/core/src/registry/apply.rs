@@ -44,6 +44,7 @@ mod levels;
 mod maintenance;
 mod mirror;
 mod monitors;
+mod non_critical;
 mod operators;
 mod ownership;
 mod passwords;
@@ -101,6 +102,12 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         Some(AddedCommand::CommitIncidents { update }) => update.apply(state).map(|()| stored),
         Some(AddedCommand::SetQuorumEndsWith { member }) => {
             make_change(state, proposal, &|change| change.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref()))
+        }
+        Some(AddedCommand::StopMember { group, member, force }) => {
+            make_change(state, proposal, &|change| change.stop_member(&group, &member, force))
+        }
+        Some(AddedCommand::StartMember { group, member }) => {
+            make_change(state, proposal, &|change| change.start_member(&group, &member))
         }
         None => make_change(state, proposal, &|change| change.perform(proposal)),
     }

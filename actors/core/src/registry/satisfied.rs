@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     ids::{GroupName, ServerName},
+    internal::{added_commands::AddedCommand, non_critical::stopped_members},
     reason::Reason,
     time::WallTime,
 };
@@ -39,6 +40,11 @@ impl State {
             Command::EndMaintenance { group } => {
                 self.groups.contains_key(group) && !self.in_maintenance(group)
             }
+            Command::Note { .. } => match AddedCommand::of(command) {
+                Some(AddedCommand::StopMember { member, .. }) => stopped_members(self).contains(&member),
+                Some(AddedCommand::StartMember { member, .. }) => !stopped_members(self).contains(&member),
+                _ => false,
+            },
             Command::SetMode { mode } => self.cluster_mode() == *mode,
             Command::ServerStandby { server, until: None, force } => {
                 self.standby(server) == Some(&Standby { until: None, force: *force })

@@ -15,7 +15,7 @@ use crate::{
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     Serving,
-    /// It serves, with less redundancy or with a warning from its health check.
+    /// It serves, with less redundancy, without a non-critical member, or with a warning from its health check.
     Degraded,
     #[default]
     Unknown,
@@ -79,6 +79,8 @@ pub enum EvidenceKind {
     /// Its database does not commit.
     CommitsWait,
     Stopped,
+    /// A non-critical member is not running.
+    MemberDown,
     /// A kind of a later version.
     #[default]
     #[serde(other)]
@@ -90,9 +92,11 @@ impl EvidenceKind {
     pub fn verdict(self) -> Verdict {
         match self {
             Self::CheckPasses | Self::Running => Verdict::Serving,
-            Self::CheckWarns | Self::InstancesMissing | Self::Stranded | Self::NoSpareVote => {
-                Verdict::Degraded
-            }
+            Self::CheckWarns
+            | Self::MemberDown
+            | Self::InstancesMissing
+            | Self::Stranded
+            | Self::NoSpareVote => Verdict::Degraded,
             Self::AwaitsCheck
             | Self::Maintenance
             | Self::ServerPaused
@@ -234,6 +238,14 @@ impl Worded for Evidence {
                 sentence!(wording, "{subject} does not commit on {server}", subject, server) + &quoted
             }
             EvidenceKind::Stopped => sentence!(wording, "{group} is stopped on purpose", group),
+            EvidenceKind::MemberDown => {
+                sentence!(
+                    wording,
+                    "the non-critical member {resource} is not running on {server}",
+                    resource = subject,
+                    server
+                ) + &quoted
+            }
             EvidenceKind::Other => String::new(),
         }
     }

@@ -6,12 +6,13 @@ use super::{Evidence, EvidenceKind, Observer};
 use crate::{
     config::GroupConfig,
     ids::{GroupName, MonitorName, ServerName},
+    internal::non_critical::{checks_non_critical, is_non_critical},
     membership::lease::takeover::{has_lost_lease, pause_left},
     monitor::checked_service::{Watched, tests_service},
     registry::{
         State,
         former::current_report,
-        state::{ClusterMode, GroupEntry, GroupState, MonitorEntry, MonitorState, Target},
+        state::{ClusterMode, GroupEntry, GroupState, MonitorEntry, MonitorState, ResourceState, Target},
     },
     time::WallTime,
 };
@@ -127,8 +128,8 @@ impl<'a> Assessor<'a> {
         let started = starts.map(|resource| resource.since).max().unwrap_or(entry.ownership.at);
         let watched = config.resources.keys().map(Watched::Resource).chain([Watched::Group(name)]);
         let checks = watched.filter_map(|watched| self.checks.get(&watched)).flatten();
-        let results =
-            checks.filter(|(_, check)| self.state.runs_monitor(check, owner)).map(|(monitor, check)| {
+        let results = checks.filter(|(_, check)| self.state.runs_monitor(check, owner)).filter_map(
+            |(monitor, check)| {
                 let report = check.reports.get(owner);
                 let detail = report.map_or("", |report| report.value.detail.as_str());
                 let kind = match report.map(|report| report.value.state) {
@@ -143,11 +144,27 @@ impl<'a> Assessor<'a> {
                     }
                     Some(MonitorState::Unused | MonitorState::Unknown) | None => EvidenceKind::AwaitsCheck,
                 };
-
-                found(kind, report.map_or(started, |report| report.at)).about(monitor, detail)
-            });
+                // The check of a non-critical member can only degrade the service.
+                let kind = match kind {
+                    _ if !checks_non_critical(self.state, &check.config.value) => kind,
+                    EvidenceKind::CheckFails | EvidenceKind::CheckWarns => EvidenceKind::CheckWarns,
+                    _ => return None,
+                };
+                Some(found(kind, report.map_or(started, |report| report.at)).about(monitor, detail))
+            },
+        );
         let checked =
             results.reduce(Evidence::worse).unwrap_or_else(|| found(EvidenceKind::Running, started));
+        let mut members = current_report(entry).into_iter().flat_map(|report| &report.value.resources);
+        let is_up = |state| {
+            matches!(state, ResourceState::Online | ResourceState::Intermediate | ResourceState::Unknown)
+        };
+        let checked = match members.find(|(name, it)| !is_up(it.state) && is_non_critical(self.state, name)) {
+            Some((name, it)) => {
+                found(EvidenceKind::MemberDown, it.since).about(name, &it.detail).worse(checked)
+            }
+            None => checked,
+        };
         // A restart alone does not show that the service works again.
         began.into_iter().map(|since| found(EvidenceKind::Recovering, since)).fold(checked, Evidence::worse)
     }

@@ -5,6 +5,7 @@
 //! group web on A B, failover manual
 //!   ip address
 //!   db program, start 5/1/none, stop 0/stop, uptime 60, threshold 3/60
+//!   report program, after db, critical no
 //! monitor oracle-watch mends db 1/1/none
 //! ```
 //!
@@ -13,7 +14,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tasuki_core::config::*;
+use tasuki_core::{
+    config::*,
+    internal::added_keys::{AddedKeys as _, ResourceKeys},
+};
 
 /// Reads the head.
 pub fn read(head: &str) -> ClusterConfig {
@@ -54,6 +58,8 @@ pub fn read(head: &str) -> ClusterConfig {
             [name, kind, ref rules @ ..] if line.starts_with("  ") => {
                 let group = config.groups.get_mut(&group.expect("a group first").into()).unwrap();
                 group.resources.insert(name.into(), read_resource(kind, rules));
+                let non_critical = rules.chunks(2).any(|rule| rule == ["critical", "no"]);
+                ResourceKeys { non_critical, ..ResourceKeys::default() }.store(&mut config.types, name);
             }
             _ => panic!("what is {line:?}?"),
         }
@@ -102,6 +108,7 @@ fn read_resource(kind: &str, rules: &[&str]) -> ResourceConfig {
                 resource.on_stop_failure =
                     StopFailurePolicy { retries: retries.parse().unwrap(), last: read_action(last) };
             }
+            ("critical", ["no"]) => {} // an added key, which the caller stores
             ("uptime", [threshold]) => resource.uptime_threshold = seconds(threshold),
             ("threshold", [failures, interval]) => {
                 resource.failure_threshold = failures.parse().unwrap();

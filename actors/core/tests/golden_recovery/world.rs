@@ -9,6 +9,7 @@ use tasuki_core::{
     config::{ClusterConfig, FinalAction},
     group::lifecycle::{Action, CheckedState, Event, Lifecycle},
     ids::*,
+    internal::{added_commands::AddedCommand, non_critical::policies_of},
     monitor::concerns,
     placement::plan::{Decision, Input, decide_with_withheld},
     reason::Reason,
@@ -119,6 +120,16 @@ impl World {
             [resource, "is", "configured", "well"] => drop(self.misconfigured.remove(&resource.into())),
             [resource, "can", "start", "on", server] => {
                 self.no_start.remove(&spot(resource, server));
+            }
+            [resource, "can", "stop", "on", server] => {
+                self.no_stop.remove(&spot(resource, server));
+            }
+            ["the", "operator", verb @ ("stops" | "starts"), member, "of", group] => {
+                let (group, member) = (group.into(), member.into());
+                self.operator(match verb {
+                    "stops" => AddedCommand::StopMember { group, member, force: false }.into(),
+                    _ => AddedCommand::StartMember { group, member }.into(),
+                });
             }
             [resource, "ends", "on", server] => self.end(&resource.into(), &server.into()),
             [resource, "is", "checked", "intermediate", "on", server] => {
@@ -384,11 +395,17 @@ impl World {
                 let config = entry.config.as_ref().unwrap().value.clone();
                 let failures = &entry.failures.value;
                 let life = Lifecycle::new(config, &server, failures, self.now);
-                let life = life.remembering(failures, &server, wall(self.now), self.now);
+                let mut life = life.remembering(failures, &server, wall(self.now), self.now);
+                life.on_policies(policies_of(&self.state, &group), self.now);
                 self.lives.insert(key.clone(), Life { epoch, life, releasing: false });
                 let here = self.running.iter().filter(|(on, g, _)| *on == server && *g == group);
                 let running = here.map(|(.., resource)| resource.clone()).collect();
                 self.event(&server, &group, Event::Begin { running });
+            }
+            let policies = policies_of(&self.state, &group);
+            for action in self.lives.get_mut(&key).unwrap().life.on_policies(policies, self.now) {
+                changed = true;
+                self.perform(&server, &group, epoch, action);
             }
             let release = self.state.groups[&group].ownership.value.release.is_some();
             if release && !self.lives[&key].releasing {

@@ -120,7 +120,7 @@ impl ResourceError {
             Self::NoSuchType { .. } => "`tasuki type list` shows the types",
             Self::NoSuchPool { .. } => "`tasuki pool status` shows the server pools",
             Self::MemberOf { .. } => {
-                "act on the group with `tasuki group`; `tasuki resource restart` and `modify` also work on a member"
+                "act on the group with `tasuki group`; `tasuki resource restart` and `modify` also work on a member, and `start` and `stop` on one with `critical = false`"
             }
             Self::NothingToStart(_) => "nothing to do; `tasuki resource status` shows where it runs",
             Self::NothingToStop(_) => "nothing to do; `tasuki resource status` shows its instances",

@@ -8,6 +8,7 @@ use tasuki_core::{
 use super::{
     AffectedInstance, ResourceError,
     choice::{self, ChosenInstance},
+    non_critical::NonCritical,
     units,
 };
 use crate::{App, AppError, Caller, Role};
@@ -27,6 +28,9 @@ impl App {
     ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
+        if let Some(member) = NonCritical::find(&state, name) {
+            member.check_restart()?;
+        }
         let (mut chosen, member) = match units(&state, name) {
             Err(ResourceError::MemberOf { group, .. }) => {
                 let from = state.groups.get(&group).and_then(|entry| entry.ownership.value.owner.clone());

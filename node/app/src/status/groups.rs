@@ -189,8 +189,14 @@ pub(crate) fn group_state(entry: &GroupEntry) -> (GroupState, WallTime) {
     };
     let reported_at = entry.report.as_ref().map_or(ownership.at, |item| item.at);
     let since = match report.state {
-        // The group has been online since its last resource started, regardless of later reports.
-        GroupState::Online => report.resources.values().map(|r| r.since).max().unwrap_or(reported_at),
+        // The group has been online since its last resource started, regardless of later reports, and of
+        // non-critical members that are down.
+        GroupState::Online => {
+            let is_up = |state| {
+                matches!(state, ResourceState::Online | ResourceState::Intermediate | ResourceState::Unknown)
+            };
+            report.resources.values().filter(|r| is_up(r.state)).map(|r| r.since).max().unwrap_or(reported_at)
+        }
         _ => reported_at,
     };
     (report.state, since)

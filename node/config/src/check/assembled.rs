@@ -11,7 +11,7 @@ use tasuki_core::config::{
     },
 };
 
-use super::{monitors, typed, witnesses};
+use super::{monitors, recovery_keys, typed, witnesses};
 use crate::{
     draft::{Draft, Name, WithSpan},
     problem::{Code, Problem},
@@ -27,6 +27,7 @@ pub(crate) struct ConfigSpans {
     /// The span of `monitors` in each `multi` monitor.
     multi_monitors: BTreeMap<String, Span>,
     voting_witness: Option<(String, Span)>,
+    recovery_keys: recovery_keys::KeySpans,
 }
 
 impl ConfigSpans {
@@ -61,6 +62,7 @@ impl ConfigSpans {
             typed,
             multi_monitors: counted,
             voting_witness: witnesses::first_voter(draft),
+            recovery_keys: recovery_keys::KeySpans::of(draft),
         }
     }
 }
@@ -78,6 +80,7 @@ pub(crate) fn check(
 ) -> Vec<Problem> {
     typed::check(reading, &spans.typed, config, stored);
     monitors::check_multi(reading, &spans.multi_monitors, config);
+    recovery_keys::check(reading, &spans.recovery_keys, config);
     for problem in pool_problems(config) {
         report_pool(reading, spans, &problem);
     }

@@ -11,6 +11,7 @@ mod heartbeats;
 pub(crate) mod mirrors;
 mod monitors;
 mod names;
+mod recovery_keys;
 mod references;
 mod rules;
 pub(crate) mod typed;

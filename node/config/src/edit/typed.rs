@@ -9,7 +9,7 @@ use tasuki_core::{
 use super::Kind;
 use crate::{
     form::Input,
-    section::{monitor, pool, table::Key},
+    section::{monitor, pool, resource, table::Key},
     write::text::{inline, quoted, quoted_key, string_list},
 };
 
@@ -86,7 +86,10 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
         (Kind::Resource, _, "") => {
             let type_name = TypeName::from(type_name);
             let own = tree.attribute(&type_name, key).map(|attribute| attribute.kind);
-            own.or_else(|| Some(types::attribute(key)?.1.kind)).map_or(Shape::Text, shape_of_kind)
+            own.or_else(|| Some(types::attribute(key)?.1.kind))
+                .map(shape_of_kind)
+                .or_else(|| shape_in(&resource::ADDED_KEYS, key))
+                .unwrap_or(Shape::Text)
         }
         (Kind::Pool, _, "") => shape_in(&pool::KEYS, key).unwrap_or(Shape::Text),
         (Kind::Monitor, _, "") => {

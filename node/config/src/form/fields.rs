@@ -7,7 +7,7 @@ use tasuki_core::{
     },
     ids::TypeName,
     registry::Level,
-    types::{self, AttributeKind, MIRROR_DISK, ROOT, ResourceType, VIP},
+    types::{self, AttributeKind, MIRROR_DISK, ROOT, Rank, ResourceType, VIP},
 };
 use tasuki_probes::probe_type;
 
@@ -211,7 +211,13 @@ impl FormDocument<'_> {
             let keys = definition::keys(local, at_home).filter(|key| key.name != "type");
             from_tables.extend(self.table_fields(keys, Some(&definition::defaults(local, at_home))));
         }
-        from_tables.extend(self.table_fields(resource::ADDED_KEYS.iter(), None));
+        let added = resource::ADDED_KEYS.iter().filter(|key| match key.name {
+            _ if self.has(section_ref, key.name) => true,
+            "critical" => member && root.facts.rank == Rank::Program,
+            "check_retries" => attributes.iter().any(|one| one.name == "check_interval"),
+            _ => true,
+        });
+        from_tables.extend(self.table_fields(added, Some(&Default::default())));
         // `restart_attempts` is equivalent.
         let is_shown =
             |field: &Field| field.key != "on_start_failure.retries" || self.has(section_ref, &field.key);

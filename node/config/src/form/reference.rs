@@ -46,10 +46,11 @@ pub fn reference_fields(module: &str) -> Vec<Field> {
         "notify/receiver" => rows(&receiver::KEYS, None),
         "policies" => policy_fields(),
         "pool" => rows(&pool::KEYS, Some(pool::defaults())),
-        "resource" => {
-            [rows(&resource::KEYS, Some(policies::defaults(false))), rows(&resource::ADDED_KEYS, None)]
-                .concat()
-        }
+        "resource" => [
+            rows(&resource::KEYS, Some(policies::defaults(false))),
+            rows(&resource::ADDED_KEYS, Some(Default::default())),
+        ]
+        .concat(),
         "resource_type" => [
             rows(&resource_type::KEYS, Some(resource_type::empty_type())),
             key_fields("attributes.NAME.", &ATTRIBUTE_KEYS, Some(&ATTRIBUTE_DEFAULTS)),

@@ -19,7 +19,7 @@ use crate::{
     section::{
         definition, exec, floating_ip, mirror_disk, policies,
         resource_type::value,
-        table::{self, Codec, Key, TEXT, key, string_items},
+        table::{self, Codec, FLAG, Key, TEXT, key, number, string_items},
         typed,
         types::{AddedAttribute, ResolvedType, Types},
     },
@@ -42,6 +42,9 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
 #[rustfmt::skip]
 pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<ResourceKeys>>> = LazyLock::new(|| vec![
     key!(ResourceKeys.ready, exec::COMMAND, "A command that says whether a server could start the resource. It runs about once a minute on every server that may run the resource, in `/`, and as the resource's `user` if it has one. It must change nothing. Exit code 0 means ready; any other means not ready, and the first line of output is the reason. After 10 s the result is unknown.").since(Level::REHEARSALS),
+    Key::<ResourceKeys>::stored("critical", Input::Flag, "`false` lets a member of a group fail, retry and be stopped alone. It then never moves its group, and the service is degraded while it is down. Only for programs that no critical member depends on.", FLAG.read, |to, critical| to.config.non_critical = !critical)
+        .with_writer(|keys| Some(table::plain(&!keys.non_critical))).since(Level::POLICIES),
+    key!(ResourceKeys.check_retries, number::<0, { policies::MAX_RETRIES }>(), "The number of consecutive failures of the resource's own check that are tolerated, like `retries` of a monitor. A resource that is known to have exited is recovered at once.").since(Level::POLICIES),
 ]);
 
 const MEMBERS: Codec<Vec<ResourceName>> = Codec {
@@ -162,6 +165,8 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
     let added = table::read(section, ADDED_KEYS.iter(), ResourceKeys::default());
     draft.parts = ResourceParts {
         ready_span: added.key_span("ready"),
+        critical_span: added.key_span("critical"),
+        check_retries_span: added.key_span("check_retries"),
         added: added.config,
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),

@@ -118,7 +118,8 @@ fn kind(section: &mut TomlSection, resource: &ResourceConfig, settings: &Cluster
 }
 
 fn added_keys(section: &mut TomlSection, name: &ResourceName, config: &ClusterConfig) {
-    table::write(section, resource::ADDED_KEYS.iter(), &ResourceKeys::of(config, name.as_str()), None);
+    let keys = ResourceKeys::of(config, name.as_str());
+    table::write(section, resource::ADDED_KEYS.iter(), &keys, Some(&ResourceKeys::default()));
 }
 
 /// Writes the attributes that user types add, from their environment values.

@@ -26,6 +26,7 @@ mod fencing;
 mod graph;
 mod layout;
 mod locations;
+mod non_critical;
 mod relations;
 mod resources;
 mod rules;

@@ -27,7 +27,7 @@ const NEED_PACEMAKER: [&str; 10] = [
 ];
 const OTHER_UNITS: [&str; 8] = ["automount", "device", "mount", "path", "socket", "swap", "target", "timer"];
 /// Meta-attributes with the value that describes what Tasuki does anyway.
-const USUAL_META: [(&str, &str); 8] = [
+const USUAL_META: [(&str, &str); 7] = [
     ("clone-node-max", "1"),
     ("master-node-max", "1"),
     ("promoted-node-max", "1"),
@@ -35,7 +35,6 @@ const USUAL_META: [(&str, &str); 8] = [
     ("multiple-active", "stop_start"),
     ("requires", "quorum"),
     ("requires", "fencing"),
-    ("critical", "true"),
 ];
 
 /// What a primitive becomes.
@@ -106,6 +105,7 @@ pub(super) struct Primitive<'a> {
     pub(super) migration_threshold: Option<i32>,
     pub(super) failure_timeout: Option<Duration>,
     pub(super) clone_max: Option<i32>,
+    pub(super) critical: bool,
     /// A fencing device that cuts I/O instead of power.
     pub(super) unfences: bool,
 }
@@ -311,6 +311,7 @@ fn primitive<'a>(
         migration_threshold: None,
         failure_timeout: None,
         clone_max: None,
+        critical: true,
         unfences: false,
     };
     if element.has_tag_name("bundle") {
@@ -416,6 +417,7 @@ fn read_meta<'a>(
     primitive.migration_threshold = cib.take_score(&mut meta, &["migration-threshold"])?;
     primitive.failure_timeout = cib.take_time(&mut meta, &["failure-timeout"])?;
     primitive.clone_max = cib.take_score(&mut meta, &["clone-max"])?;
+    primitive.critical = take_flag(&mut meta, "critical").unwrap_or(true);
     let unmanaged = meta.remove("is-managed").filter(|pair| !is_true(pair.value));
     if let Some(pair) = unmanaged.or(meta.remove("maintenance").filter(|pair| is_true(pair.value))) {
         let text =

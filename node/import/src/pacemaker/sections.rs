@@ -151,6 +151,7 @@ impl Plan<'_, '_> {
             (self.resources.get(*item).is_health_port(), self.layout.order.depth(*item))
         });
         let routed = members.iter().any(|item| self.resources.get(*item).is_ocf(&ROUTE_ADDRESSES));
+        let non_critical = super::non_critical::members(self.cib, self.resources, self.layout, unit, model);
         let mut mounts = Vec::new();
         for item in members {
             let primitive = self.resources.get(item);
@@ -181,6 +182,19 @@ impl Plan<'_, '_> {
             for mut section in sections {
                 if unit.items.len() > 1 && !primitive.is_health_port() {
                     section.set("depends_on", earlier.clone());
+                } else if primitive.is_health_port() && !non_critical.is_empty() {
+                    // By default, it would depend on the non-critical members too.
+                    let is_needed =
+                        |it: &Item| !non_critical.contains(it) && !self.resources.get(*it).is_health_port();
+                    let needed = unit
+                        .items
+                        .iter()
+                        .copied()
+                        .filter(|it| is_needed(it) && !self.disks.mounts.contains_key(it));
+                    section.set("depends_on", named(needed, names));
+                }
+                if non_critical.contains(&item) {
+                    section.set("critical", false);
                 }
                 // One volume of a DRBD resource may be mounted inside another.
                 earlier =

@@ -50,10 +50,11 @@ impl Lifecycle {
         }
         (self.config, self.wanted) = (config, new);
         self.order = GroupOrder::of(&self.config);
+        self.policies.retain(|name, _| self.config.resources.contains_key(name));
         for (name, change) in &changes {
             if *change == ResourceChange::Starts {
                 let mut resource = Resource::new(FailureCount::default(), 0, now);
-                resource.state = ResourceState::Offline;
+                (resource.state, resource.is_new) = (ResourceState::Offline, true);
                 self.resources.insert(name.clone(), resource);
             }
         }
@@ -72,6 +73,12 @@ impl Lifecycle {
         let to_reload = reloadable.into_keys().chain(learning.into_keys());
         actions.extend(to_reload.filter(runs_on).map(Action::Reload));
         // The change may fix the failure, so retry.
+        for name in changes.keys() {
+            if let Some(resource) = self.resources.get_mut(name).filter(|it| it.pause.is_some()) {
+                resource.retries = 0;
+                self.end_pause(name, actions);
+            }
+        }
         let failed = self.failed.as_ref().map(|failed| &failed.resource);
         if failed.is_some_and(|name| changes.contains_key(name) || !self.resources.contains_key(name)) {
             self.resources.values_mut().for_each(|resource| resource.retries = 0);
@@ -151,6 +158,7 @@ impl Lifecycle {
         for name in &gone {
             self.resources.remove(name);
             self.config.resources.remove(name);
+            self.policies.remove(name);
             self.restart.remove(name);
         }
         self.order = GroupOrder::of(&self.config);

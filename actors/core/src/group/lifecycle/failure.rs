@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Action, Lifecycle, Phase};
+use super::{Action, Lifecycle, Phase, Resource, resource::Pause};
 use crate::{
     config::ResourceConfig,
     ids::{MonitorName, ResourceName},
@@ -27,7 +27,8 @@ impl Lifecycle {
         if self.phase != Phase::Up {
             return;
         }
-        let stuck = self.is_stuck();
+        let has_run = kind == FailureKind::Ended || self.resources.get(name).is_some_and(|r| r.is_recovering);
+        let stuck = self.is_stuck() && !(has_run && self.may_recover_beside_failure(name));
         let Some(config) = self.config.resources.get(name) else { return };
         let Some(resource) = self.resources.get_mut(name) else { return };
         let too_often = resource.fails_too_often(config, now);
@@ -35,10 +36,16 @@ impl Lifecycle {
         let retry = local_step(config.on_start_failure.retries, resource.retries) == LocalStep::Retry;
         // Retrying a misconfigured resource is useless.
         let misconfigured = kind == FailureKind::Misconfigured;
-        if misconfigured || too_often || !retry || stuck {
+        let gives_up = misconfigured || too_often || !retry || stuck;
+        resource.is_recovering = has_run && !gives_up;
+        if gives_up {
             self.set_state(name, ResourceState::OnlineFailure, why, now);
             let kind = if too_often && !misconfigured { FailureKind::TooOften } else { kind };
-            self.give_up(FailedResource { resource: name.clone(), kind, monitor: None }, now);
+            if self.is_non_critical(name) {
+                self.pause_after(name, kind, now);
+            } else {
+                self.give_up(FailedResource { resource: name.clone(), kind, monitor: None }, now);
+            }
         } else {
             resource.retries += 1;
             resource.counted = true;
@@ -60,7 +67,8 @@ impl Lifecycle {
 
     /// Starts a pending resource again, after a stop if it needs one. Its dependants keep running.
     fn retry_start(&mut self, name: &ResourceName, actions: &mut Vec<Action>) {
-        if !self.needs_stop_before_start(name) {
+        let is_to_stop = self.is_non_critical(name) && self.restart.contains(name);
+        if !is_to_stop && !self.needs_stop_before_start(name) {
             actions.push(Action::Start(name.clone()));
         } else if let Some(resource) = self.resources.get_mut(name) {
             resource.state = ResourceState::OnlineFailure;
@@ -93,6 +101,9 @@ impl Lifecycle {
             actions.push(Action::Stop(name.clone()));
         } else {
             self.set_state(name, ResourceState::OfflineFailure, why, now);
+            if self.may_stay_unstopped(name) {
+                return self.pause_after(name, FailureKind::Stop, now);
+            }
             self.restart.clear();
             self.failed =
                 Some(FailedResource { resource: name.clone(), kind: FailureKind::Stop, monitor: None });
@@ -105,6 +116,7 @@ impl Lifecycle {
         let is_over = |at: Option<Timestamp>| at.is_some_and(|at| at <= now);
         let mut changed = false;
         if self.phase == Phase::Up {
+            changed = self.end_pauses(|pause| matches!(pause, Pause::Until(at) if at <= now), actions);
             let names: Vec<ResourceName> = self.resources.keys().cloned().collect();
             for name in names {
                 let Some(resource) = self.resources.get_mut(&name) else { continue };
@@ -132,12 +144,12 @@ impl Lifecycle {
         true
     }
 
-    /// Whether the other servers should be tried again too. Not while a program of the group is running: each
+    /// Whether the other servers should be tried again too. Not while a critical program is running: each
     /// failover would interrupt it for a failure that occurs everywhere.
     fn should_retry_elsewhere(&self, failed: &FailedResource) -> bool {
         let is_program = |name: &ResourceName| {
             let config = self.config.resources.get(name);
-            config.is_some_and(|config| config.kind.program_user().is_some())
+            config.is_some_and(|config| config.kind.program_user().is_some()) && !self.is_non_critical(name)
         };
         self.phase == Phase::Up
             && matches!(failed.kind, FailureKind::Start | FailureKind::Ended)
@@ -150,7 +162,7 @@ impl Lifecycle {
         (self.failed, self.retry_at) = (None, None);
         let is_group_up = self.phase == Phase::Up;
         let mut to_stop = Vec::new();
-        for (name, resource) in &mut self.resources {
+        for (name, resource) in self.resources.iter_mut().filter(|(_, resource)| resource.pause.is_none()) {
             let config = self.config.resources.get(name);
             let is_disk = config.is_some_and(|config| config.kind.is_storage());
             match resource.state {
@@ -188,21 +200,24 @@ impl Lifecycle {
     ) -> bool {
         let known = |name: &&ResourceName| self.resources.contains_key(*name);
         let targets: Vec<ResourceName> = resources.iter().filter(known).cloned().collect();
-        let Some(first) = targets.first().cloned() else { return false };
-        let all = self.order.with_dependents(&targets);
-        let moving = all.iter().any(|name| !self.resources.get(name).is_some_and(super::Resource::is_up));
+        let critical = targets.iter().find(|name| !self.is_non_critical(name));
+        let Some(first) = critical.or(targets.first()).cloned() else { return false };
+        // A non-critical member has no failover and no final action, so its restarts never run out.
+        let restarts = if critical.is_some() { restarts } else { u32::MAX };
+        let (to_restart, is_stuck) = (self.restartable(&targets), self.is_stuck());
         let counter = self.monitors.entry(monitor.clone()).or_default();
         (counter.failing, counter.targets, counter.last_change) = (true, targets, now);
-        if moving || self.failed.is_some() || !self.restart.is_empty() {
+        let step = local_step(restarts, counter.restarts);
+        let Some(to_restart) = to_restart.filter(|_| step == LocalStep::Retry || !is_stuck) else {
             return false;
-        }
+        };
         counter.deferred = None;
         let why = format!("monitor {monitor}: {why}");
-        if local_step(restarts, counter.restarts) == LocalStep::Retry {
+        if step == LocalStep::Retry {
             counter.restarts += 1;
             counter.has_counters = true;
             actions.push(Action::CountRestart { monitor: monitor.clone(), resource: first.clone() });
-            self.restart = all;
+            self.restart.extend(to_restart);
         } else {
             let (resource, monitor) = (first.clone(), Some(monitor.clone()));
             self.give_up(FailedResource { resource, kind: FailureKind::Found, monitor }, now);
@@ -211,6 +226,45 @@ impl Lifecycle {
             resource.detail = why;
         }
         true
+    }
+
+    /// The resources that a monitor's restart of `targets` stops. `None` while the monitor's failure may be the effect
+    /// of another operation or failure.
+    fn restartable(&self, targets: &[ResourceName]) -> Option<BTreeSet<ResourceName>> {
+        let is_up = |name: &ResourceName| self.resources.get(name).is_some_and(Resource::is_up);
+        let is_critical = |name: &ResourceName| !self.is_non_critical(name);
+        let mut all = self.order.with_dependents(targets);
+        if self.failed.is_some() {
+            let may_recover = |name: &ResourceName| is_up(name) && self.may_recover_beside_failure(name);
+            if !targets.iter().all(may_recover) {
+                return None;
+            }
+            // The failed members keep waiting for their own retry.
+            let waits = [ResourceState::OnlineFailure, ResourceState::Offline];
+            all.retain(|name| !waits.iter().any(|state| self.is_in_state(name, *state)));
+            // Whatever is stopped must be able to start again.
+            if all.iter().any(|name| is_critical(name) && !may_recover(name)) {
+                return None;
+            }
+        }
+        let is_at_rest = match targets.iter().any(is_critical) {
+            true => all.iter().all(|name| is_up(name) || !is_critical(name)),
+            false => targets.iter().all(|name| is_up(name) && !self.restart.contains(name)),
+        };
+        (is_at_rest && !self.restart.iter().any(is_critical)).then_some(all)
+    }
+
+    /// Whether a member may be restarted while another one waits for its retry. It may not while a stop has failed. Nor
+    /// may a disk, because its failed dependants may still have files open (R34).
+    pub(super) fn may_recover_beside_failure(&self, name: &ResourceName) -> bool {
+        let is_of_another = |failed: &FailedResource| {
+            failed.resource != *name
+                && !matches!(failed.kind, FailureKind::Stop | FailureKind::Found)
+                && !self.order.all_needs(name).contains(&failed.resource)
+        };
+        self.failed.as_ref().is_some_and(is_of_another)
+            && self.config.resources.get(name).is_some_and(|config| !config.kind.is_storage())
+            && self.are_needs_up(name)
     }
 
     /// Handles the monitor failures that were deferred during another operation.
@@ -266,6 +320,8 @@ impl Lifecycle {
         if self.phase != Phase::Up {
             return Vec::new(); // not probed yet, or stopping
         }
+        let non_critical: BTreeSet<ResourceName> =
+            self.resources.keys().filter(|name| self.is_non_critical(name)).cloned().collect();
         let config = &self.config.resources;
         let mut steady = BTreeMap::<ResourceName, Vec<MonitorName>>::new();
         for (name, resource) in &mut self.resources {
@@ -277,11 +333,14 @@ impl Lifecycle {
             }
         }
         for (monitor, counter) in self.monitors.iter_mut().filter(|(_, c)| c.has_counters && !c.failing) {
-            let all: BTreeSet<&ResourceName> = if counter.targets.is_empty() {
+            let mut all: BTreeSet<&ResourceName> = if counter.targets.is_empty() {
                 self.resources.keys().collect()
             } else {
                 counter.targets.iter().collect()
             };
+            if all.iter().any(|name| !non_critical.contains(*name)) {
+                all.retain(|name| !non_critical.contains(*name));
+            }
             let long_enough = all.iter().all(|name| {
                 let threshold = threshold(config.get(*name));
                 let resource = self.resources.get(*name);

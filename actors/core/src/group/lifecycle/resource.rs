@@ -36,6 +36,20 @@ pub(super) struct Resource {
     /// since. So it may be active even after a failure. A probe also finds the remains of an interrupted start, so
     /// this does not prove that the settings work.
     pub was_active: bool,
+    /// It was up, and a local restart is bringing it back. The failure of another member does not hold that up.
+    pub is_recovering: bool,
+    /// A push has added it, and it has not been started yet.
+    pub is_new: bool,
+    /// Set while a non-critical member waits after a failure.
+    pub pause: Option<Pause>,
+}
+
+/// How long a non-critical member waits before its failed start or stop is tried again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pause {
+    Until(Timestamp),
+    /// Until an operator or a push ends it.
+    Indefinite,
 }
 
 impl Resource {
@@ -54,6 +68,9 @@ impl Resource {
             missing: None,
             awaits_needs: false,
             was_active: false,
+            is_recovering: false,
+            is_new: false,
+            pause: None,
         }
     }
 
@@ -79,7 +96,9 @@ impl Resource {
             self.since = now;
         }
         (self.state, self.detail) = (state, detail.into());
-        (self.due, self.patience, self.awaits_needs) = (None, None, false);
+        (self.due, self.patience, self.awaits_needs, self.pause) = (None, None, false, None);
+        self.is_recovering &= !is_up_state(state);
+        self.is_new &= state == ResourceState::Offline;
         if !is_up_state(state) {
             self.missing = None; // reported again at its next start
         }

@@ -45,11 +45,11 @@ impl Lifecycle {
         true
     }
 
-    /// The first resource with a missing prerequisite, and its description.
+    /// The first critical resource with a missing prerequisite, and its description.
     #[must_use]
     pub fn lack(&self) -> Option<(&ResourceName, &String)> {
         let mut missing = self.resources.iter().filter_map(|(name, r)| Some((name, r.missing.as_ref()?)));
-        missing.next().filter(|_| self.phase == Phase::Up)
+        missing.find(|(name, _)| !self.is_non_critical(name)).filter(|_| self.phase == Phase::Up)
     }
 
     /// Reports the missing prerequisite if it has changed since the last report.
@@ -171,26 +171,35 @@ impl Lifecycle {
     /// Stops the restarting and removed resources in reverse order. Once all are offline, those still
     /// configured start again in the normal way.
     pub(super) fn restart_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+        self.settle_unstoppable_members();
         let ready: Vec<ResourceName> = self
             .restart
             .iter()
             .filter(|name| {
                 let resource = self.resources.get(*name);
                 let starts = |r: &Resource| {
-                    r.awaits_needs || r.state == ResourceState::OnlinePending && self.is_removed(name)
+                    let is_abandoned = self.is_removed(name) || self.is_non_critical(name);
+                    r.awaits_needs || r.state == ResourceState::OnlinePending && is_abandoned
                 };
                 resource.is_some_and(|r| r.is_up() || r.state == ResourceState::OnlineFailure || starts(r))
                     // Do not wait for dependants that stay up: an address changes under its programs.
-                    && self.order.needed_by(name).all(|user| {
+                    && self.stopped_before(name).all(|user| {
                         !self.restart.contains(user) || self.is_in_state(user, ResourceState::Offline)
                     })
             })
             .cloned()
             .collect();
         for name in ready {
-            let why = self.resources.get(&name).map(|r| r.detail.clone()).unwrap_or_default();
-            self.set_state(&name, ResourceState::OfflinePending, why, now);
+            let Some(resource) = self.resources.get_mut(&name) else { continue };
+            resource.is_recovering |= resource.is_up();
+            resource.set(ResourceState::OfflinePending, resource.detail.clone(), now);
             actions.push(Action::Stop(name));
+        }
+        // The critical members wait only for the non-critical ones that depend on them, and those have stopped first.
+        let critical = self.restart.iter().filter(|name| !self.is_non_critical(name));
+        let critical: BTreeSet<ResourceName> = critical.cloned().collect();
+        if critical.iter().all(|name| self.is_in_state(name, ResourceState::Offline)) {
+            self.restart.retain(|name| !critical.contains(name));
         }
         if self.restart.iter().all(|name| self.is_in_state(name, ResourceState::Offline)) {
             self.restart.clear();
@@ -200,17 +209,28 @@ impl Lifecycle {
     /// Starts every resource whose dependencies are online, unless a failure blocks it. If none does, a resource that
     /// is still failed is waiting for its retry.
     pub(super) fn start_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
-        // An added resource may be a removed one under a new name, so wait for removals first.
-        if self.is_stuck() || self.resources.keys().any(|name| self.is_removed(name)) {
+        // An added resource may be a removed one under a new name, so wait for removals first. Only the added
+        // resources wait for that of a non-critical member.
+        let removed: Vec<_> = self.resources.keys().filter(|name| self.is_removed(name)).collect();
+        if removed.iter().any(|name| !self.is_non_critical(name)) {
             return;
         }
+        let is_held = |name: &ResourceName, r: &Resource| {
+            self.is_stuck() && !(r.is_recovering && self.may_recover_beside_failure(name))
+                || r.is_new && !removed.is_empty()
+                || r.pause.is_some()
+                || removed.contains(&name)
+                || self.is_stopped_by_operator(name)
+        };
         let ready: Vec<ResourceName> = self
             .resources
             .iter()
             .filter(|(name, r)| {
                 let is_down = matches!(r.state, ResourceState::Offline | ResourceState::OnlineFailure);
                 let starts = is_down && self.has_its_needs(name);
-                (starts || r.awaits_needs && self.are_needs_up(name)) && !self.restart.contains(*name)
+                (starts || r.awaits_needs && self.are_needs_up(name))
+                    && !self.restart.contains(*name)
+                    && !is_held(name, r)
             })
             .map(|(name, _)| name.clone())
             .collect();
@@ -229,7 +249,7 @@ impl Lifecycle {
             .filter(|(name, r)| {
                 let may_run = matches!(r.state, ResourceState::OnlinePending | ResourceState::OnlineFailure);
                 (r.is_up() || may_run)
-                    && self.order.needed_by(name).all(|user| self.is_in_state(user, ResourceState::Offline))
+                    && self.stopped_before(name).all(|user| self.is_in_state(user, ResourceState::Offline))
             })
             .map(|(name, _)| name.clone())
             .collect();

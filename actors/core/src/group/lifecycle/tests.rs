@@ -507,6 +507,7 @@ fn exit_or_timeout_before_the_first_success_is_a_failed_start() {
 mod configured;
 mod health_ports;
 mod monitor_failures;
+mod non_critical;
 mod restart;
 mod resumed;
 mod thresholds;

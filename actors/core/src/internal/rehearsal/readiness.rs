@@ -6,7 +6,7 @@ use super::{Account, Finding, Lane, Outcome, Part, Subject, schedule::outdated_b
 use crate::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, ServerName},
-    internal::added_state::Entry,
+    internal::{added_state::Entry, non_critical::is_non_critical},
     registry::{Level, State},
     time::WallTime,
     wording::{Worded, Wording, display_stable, sentence},
@@ -154,15 +154,25 @@ impl<'a> Readiness<'a> {
         self.findings.is_empty()
     }
 
-    /// What a server has found that concerns a group: about itself, the group's resources, and the instances that the
-    /// group promotes.
+    /// What a server has found that concerns a group: about itself, the group's critical resources, and the instances
+    /// that the group promotes.
     pub fn findings(&self, group: &GroupName, server: &ServerName) -> impl Iterator<Item = &Finding> {
         let config = self.state.groups.get(group).and_then(|entry| entry.config.as_ref());
         let both =
             self.findings.get(server).zip(config.filter(|config| config.value.servers.contains(server)));
         both.into_iter().flat_map(|(of_server, config)| {
-            subjects(&config.value).filter_map(|subject| of_server.get(&subject)).flatten()
+            subjects(&config.value).filter_map(|subject| of_server.get_key_value(&subject)).flat_map(
+                |(subject, findings)| {
+                    let is_critical = self.is_critical(subject);
+                    // A group in maintenance has one pending finding, which may be filed under any member.
+                    findings.iter().filter(move |finding| is_critical || finding.part == Part::Pending)
+                },
+            )
         })
+    }
+
+    fn is_critical(&self, subject: &Subject) -> bool {
+        !matches!(subject, Subject::Resource(resource) if is_non_critical(self.state, resource))
     }
 
     /// The first reason why a start of the group would probably fail on the server.
@@ -249,7 +259,7 @@ impl<'a> Readiness<'a> {
                 };
                 all.extend(findings.iter().filter(is_current).map(|finding| ServerFinding {
                     server: (*server).clone(),
-                    groups: groups.clone(),
+                    groups: if self.is_critical(subject) { groups.clone() } else { Vec::new() },
                     finding: finding.clone(),
                 }));
             }
@@ -280,6 +290,9 @@ impl Worded for ServerFinding {
             }
             (Outcome::Failed, Subject::Receiver(_)) => {
                 sentence!(wording, "{server} is not ready to send notifications", server)
+            }
+            (Outcome::Failed, Subject::Resource(_)) if groups.is_empty() => {
+                sentence!(wording, "{server} is not ready for a non-critical member", server)
             }
             (Outcome::Failed, _) if groups.is_empty() => sentence!(wording, "{server} is not ready", server),
             (Outcome::Failed, _) => sentence!(wording, "{server} is not ready for {groups}", server, groups),

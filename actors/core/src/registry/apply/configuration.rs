@@ -96,6 +96,7 @@ impl Change<'_> {
         self.set_servers(config);
         self.set_units(config);
         self.forget_failed_starts_of_removed();
+        self.forget_stops_of_critical_members();
         self.reconcile_volumes();
     }
 

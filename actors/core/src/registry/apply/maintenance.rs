@@ -86,7 +86,11 @@ impl Change<'_> {
     }
 
     /// The other groups whose stop dependency the restart of a member may take away; `None` if it is no member.
-    fn stopped_by_member(&self, group: &GroupName, member: &ResourceName) -> Option<Vec<GroupName>> {
+    pub(super) fn stopped_by_member(
+        &self,
+        group: &GroupName,
+        member: &ResourceName,
+    ) -> Option<Vec<GroupName>> {
         let config_of = |name: &GroupName| self.state.groups.get(name)?.config.as_ref().map(|c| &c.value);
         let config = config_of(group).filter(|config| config.resources.contains_key(member))?;
         let restarted = GroupOrder::of(config).with_dependents(std::slice::from_ref(member));

@@ -202,6 +202,8 @@ impl AddedCommand {
         match self {
             Self::SetQuorumEndsWith { member: Some(member) } => kinds::quorum_ending(member),
             Self::SetQuorumEndsWith { member: None } => kinds::quorum_restored(),
+            Self::StopMember { member, .. } => kinds::member_stop_requested(member),
+            Self::StartMember { member, .. } => kinds::member_start_requested(member),
             // It is not in the history, so it needs no kind of its own.
             Self::CommitIncidents { .. } => Event::text("the incidents and alerts are committed"),
         }

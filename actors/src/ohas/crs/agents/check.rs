@@ -11,6 +11,10 @@ use std::{
 use tasuki_core::{
     config::{CheckConfig, ExecConfig, ResourceKind},
     group::lifecycle::CheckedState,
+    internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        check_retries::{CheckHistory, Circumstances, proves_exit},
+    },
     monitor::{ProbeError, ProbeOutput, ProbeRequest, Program, Startup},
     recovery::backoff::in_place,
     time::Timestamp,
@@ -63,7 +67,9 @@ pub(super) async fn run_after_start(
         request.kind.is_promotable().then(other).flatten()
     };
     let (mut was_online, mut late, mut recovered) = (false, false, None);
+    let mut history = CheckHistory::default();
     loop {
+        let mut is_tolerated = false;
         // No checks run during maintenance or while the cluster is suspended.
         let should_probe =
             !context.state().is_unmanaged(&context.current_name(&request.group)) && !changes_role();
@@ -71,6 +77,7 @@ pub(super) async fn run_after_start(
         let answer = if should_probe {
             Some(context.undisturbed(|| context.ports.prober.look(&probe)).await)
         } else {
+            history = CheckHistory::default();
             None
         };
         let is_reportable = |answer: &Result<ProbeOutput, ProbeError>| match answer {
@@ -90,7 +97,12 @@ pub(super) async fn run_after_start(
                 let recoverable = matches!(&answer, Ok(answer) if request.kind.may_be_mended(answer.code));
                 let is_primary =
                     matches!(&answer, Ok(answer) if OcfCode::of(answer.code) == OcfCode::Promoted);
-                let mut checked = interpret(answer.map(|answer| to_exec_convention(&request.kind, answer)));
+                let has_exited = matches!(&answer, Ok(answer) if proves_exit(&request.kind, answer.code));
+                let checked = interpret(answer.map(|answer| to_exec_convention(&request.kind, answer)));
+                let mut checked = with_grace(context, request, startup, checked);
+                if let Some(tolerated) = with_retries(context, request, &mut history, &checked, has_exited) {
+                    (checked, is_tolerated) = (tolerated, true);
+                }
                 // Someone promoted it by hand, or a promotion that had timed out has finished after all.
                 if let Some((server, _)) = &primary_before
                     && is_primary
@@ -116,12 +128,12 @@ pub(super) async fn run_after_start(
                         checked = CheckResult::Is(CheckedState::Online, String::new());
                     }
                 }
-                let checked = with_grace(context, request, startup, checked);
                 was_online |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
                 report(checked);
             }
         }
-        let soon = late || !was_online;
+        // Retries keep the usual interval, unless a start is waiting for its first pass.
+        let soon = late || !(was_online || is_tolerated && exec.wait);
         tokio::time::sleep(if soon { check.interval.min(FAST_CHECK_INTERVAL) } else { check.interval }).await;
     }
 }
@@ -145,6 +157,22 @@ fn with_grace(
         _ => {}
     }
     checked
+}
+
+/// The result to report in place of a failure that `check_retries` tolerates. The key is read at each check, so that a
+/// push applies at once.
+fn with_retries(
+    context: &Context,
+    request: &ResourceRequest,
+    history: &mut CheckHistory,
+    checked: &CheckResult,
+    has_exited: bool,
+) -> Option<CheckResult> {
+    let CheckResult::Is(state, _) = checked else { return None };
+    let retries = ResourceKeys::in_registry(&context.state().types, request.resource.as_str()).check_retries;
+    let has_processes = if retries > 0 { context.ports.agent.has_processes(request) } else { None };
+    let (state, detail) = history.tolerate(state, Circumstances { retries, has_exited, has_processes })?;
+    Some(CheckResult::Is(state, detail))
 }
 
 /// Runs the check once, and returns whether it reports the resource as online.

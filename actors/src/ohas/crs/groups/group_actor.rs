@@ -26,6 +26,7 @@ use tasuki_core::{
     group::applied::is_in_transition,
     group::lifecycle::{Action, Event, Lifecycle},
     ids::{Epoch, GroupName, MonitorName, ResourceName, Revision},
+    internal::non_critical::{member_policies, policies_of},
     placement::dependency::waits_for,
     planted::{self, Planted},
     reason::Reason,
@@ -33,6 +34,7 @@ use tasuki_core::{
         Author, Command, Item, Key, State as Registry,
         state::{Failures, ResourceState, StartEvent},
     },
+    time::Timestamp,
 };
 
 use self::{
@@ -57,6 +59,9 @@ use crate::{
     supervise::Slot,
     task,
 };
+
+/// The longest time for which the probe of a non-critical member delays the start of its group.
+const NON_CRITICAL_PROBE_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub enum GroupMsg {
@@ -119,6 +124,8 @@ pub struct State {
     addresses: BTreeMap<ResourceName, String>,
     /// Results of the initial probes. The group begins once all are in.
     probe_results: BTreeMap<ResourceName, bool>,
+    /// From this time on, the group does not wait for the probes of its non-critical members.
+    probes_due: Timestamp,
     begun: bool,
     releasing: Option<Reason>,
     reporting: Reporting,
@@ -170,12 +177,13 @@ impl Actor for GroupActor {
         let before = entry.report.as_ref().map(|report| report.value.clone());
         let last = before.filter(|report| report.epoch == epoch && report.server == *context.me());
         let failures = &entry.failures.value;
-        let lifecycle = Lifecycle::new(config, context.me(), failures, now).remembering(
+        let mut lifecycle = Lifecycle::new(config, context.me(), failures, now).remembering(
             failures,
             context.me(),
             context.ports.clock.wall(),
             now,
         );
+        lifecycle.on_policies(policies_of(&registry, name), now);
         let counters = entry.failures.clone();
         let replaces = registry.revision_of(&Key::Report(name.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
@@ -209,6 +217,7 @@ impl Actor for GroupActor {
             pending: BTreeMap::new(),
             addresses: BTreeMap::new(),
             probe_results: BTreeMap::new(),
+            probes_due: now + NON_CRITICAL_PROBE_WAIT,
             begun: false,
             releasing: None,
             reporting,
@@ -353,30 +362,52 @@ impl State {
     /// Applies a pushed configuration. A group that was removed is released, and stopped with its last one.
     fn follow_config(&mut self, registry: &Registry) {
         if let Some(config) = registry.group_created_as(&self.group).and_then(|entry| entry.config.as_ref())
-            && config.modified != self.config_revision
             && self.releasing.is_none()
             && !self.is_suspended()
-            && !registry.is_elsewhere(registry.current_name(&self.group), &config.value, self.context.me())
+            && (config.modified == self.config_revision
+                || !registry.is_elsewhere(
+                    registry.current_name(&self.group),
+                    &config.value,
+                    self.context.me(),
+                ))
         {
-            self.config_revision = config.modified;
-            self.group_slot.add_resources(config.value.resources.keys());
-            self.on_event(Event::Configured(Box::new(config.value.clone())));
+            // The policies are stored beside the configuration, so they change without its revision.
+            let policies = member_policies(registry, &config.value);
+            let actions = self.lifecycle.on_policies(policies, self.context.ports.clock.now());
+            if !actions.is_empty() {
+                self.carry_out(actions);
+            }
+            if config.modified != self.config_revision {
+                self.config_revision = config.modified;
+                self.group_slot.add_resources(config.value.resources.keys());
+                self.on_event(Event::Configured(Box::new(config.value.clone())));
+            }
         }
     }
 
     /// R6: running resources are adopted, and nothing starts until this node holds a lease.
     fn begin(&mut self) {
-        let complete = self.lifecycle.resources().all(|(name, ..)| self.probe_results.contains_key(name));
+        let now = self.context.ports.clock.now();
+        let members = self.lifecycle.resources().map(|(name, ..)| name);
+        let unanswered: Vec<ResourceName> =
+            members.filter(|name| !self.probe_results.contains_key(*name)).cloned().collect();
+        let complete =
+            unanswered.iter().all(|name| self.lifecycle.is_non_critical(name) && now >= self.probes_due);
         let may_act = self.context.holds_lease() && self.shared.has_policy.load(Ordering::SeqCst);
         if self.begun || !complete || !(may_act || planted::is(Planted::NoLease)) || self.releasing.is_some()
         {
             return;
         }
         // A restarted node must not start what an administrator has stopped meanwhile.
-        let would_start = self.probe_results.values().any(|runs| !runs);
+        let would_start = !unanswered.is_empty()
+            || self
+                .probe_results
+                .iter()
+                .any(|(name, runs)| !runs && !self.lifecycle.is_stopped_by_operator(name));
         if would_start && self.reporting.last.is_some() && self.is_suspended() {
             return;
         }
+        unanswered.iter().for_each(|name| self.lifecycle.on_unanswered_probe(name, now));
         self.follow_config(&self.context.state());
         self.begun = true;
         // A resource whose check had not yet succeeded when the previous node ended keeps its start timeout:
@@ -401,6 +432,10 @@ impl State {
     fn on_event(&mut self, event: Event) {
         let now = self.context.ports.clock.now();
         let actions = self.lifecycle.on(event, now);
+        self.carry_out(actions);
+    }
+
+    fn carry_out(&mut self, actions: Vec<Action>) {
         // Before any start, so that nothing runs with settings that a later node would not know.
         if self.begun && self.recorded.as_ref() != Some(self.lifecycle.config()) {
             self.recorded = Some(self.lifecycle.config().clone());

@@ -12,6 +12,7 @@ use tasuki_rpc::client::Goal;
 use super::{parser::CommandSpec, print_success};
 use crate::{
     Context,
+    member_wait::wait_for_resource,
     wait::{interrupted, wait_for_groups},
 };
 
@@ -110,8 +111,8 @@ pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitC
         }
     };
     let acted = match goal {
-        true => client.resource_start(name, on.clone()).await?,
-        false => client.resource_stop(name, on.clone(), given.has("-f")).await?,
+        true => client.resource_start(name.clone(), on.clone()).await?,
+        false => client.resource_stop(name.clone(), on.clone(), given.has("-f")).await?,
     };
     let goal = |acted: &AffectedInstance| match goal {
         true => (acted.unit.clone(), Goal::Online { on: on.clone(), not_on: None }),
@@ -119,7 +120,11 @@ pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitC
     };
     let goals: Vec<(GroupName, Goal)> =
         acted.iter().filter(|acted| acted.waits_for.is_none()).map(goal).collect();
-    await_all(context, &goals, "`clpstat` shows it").await
+    if !wait_for_resource(context, &client, &name, &goals, None, "`clpstat` shows it").await? {
+        return Ok(interrupted());
+    }
+    print_success(context)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn await_all(context: &Context, goals: &[(GroupName, Goal)], hint: &str) -> Result<ExitCode, AppError> {

@@ -57,7 +57,14 @@ async fn wait_and_report(
     }
     let now: Vec<&AffectedInstance> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
     let goals: Vec<_> = now.iter().map(|one| (one.unit.clone(), goal(one))).collect();
-    if wait::wait_for_groups(context, &goals, None, "`crsctl status resource -t` shows it").await?.is_none() {
+    let hint = "`crsctl status resource -t` shows it";
+    let is_done = match resource {
+        Some(name) => {
+            crate::member_wait::wait_for_resource(context, client, &name.into(), &goals, None, hint).await?
+        }
+        None => wait::wait_for_groups(context, &goals, None, hint).await?.is_some(),
+    };
+    if !is_done {
         return Ok(wait::interrupted());
     }
     let mut lines = Vec::new();

@@ -381,3 +381,23 @@ fn mount_options_after_a_password_are_kept() {
     let text = import(&[&share], &[], "").text;
     assert!(text.contains("options = \"password=<password>,ro,vers=3.0\""), "{text}");
 }
+
+#[test]
+fn critical_false_is_copied_where_it_can_hold() {
+    let lesser = |id, kind, parameters| primitive_with(id, kind, parameters, &meta("critical=false"));
+    let members = [
+        lesser("ip", "IPaddr2", "ip=10.1.0.90"),
+        lesser("cache", "Dummy", ""),
+        dummies("db"),
+        lesser("report", "systemd:report", ""),
+        primitive("lb", "azure-lb", ""),
+    ];
+    let imported =
+        import(&[&wrap("group", "g", &[&members.concat()]), &lesser("alone", "Dummy", "")], &[], "");
+    expect(&imported, "report", &["critical = false"]);
+    expect(&imported, "lb", &["depends_on = ['ip', 'cache', 'db']"]);
+    for name in ["ip", "cache", "alone"] {
+        expect(&imported, name, &["!critical"]);
+        expect_remarks(&imported.unsupported, &[&format!("{name} stays critical")]);
+    }
+}

@@ -7,6 +7,7 @@ use crate::{
     config::instances,
     group::lifecycle::{Action, Event, Lifecycle},
     ids::{Epoch, GroupName, ResourceName, ServerName},
+    internal::non_critical::policies_of,
     placement::dependency::waits_for,
     registry::state::{Facts, FailureKind, GroupReport, GroupState, ResourceReport, ResourceState},
     registry::{Author, Command},
@@ -58,13 +59,15 @@ impl<'a> Simulation<'a> {
             // If the group is online, a resource with an inconclusive check counts as running.
             let all = report.is_some_and(|report| report.state == GroupState::Online);
             let up = |report: &ResourceReport| {
-                all || matches!(report.state, ResourceState::Online | ResourceState::Intermediate)
+                all && report.state == ResourceState::Unknown
+                    || matches!(report.state, ResourceState::Online | ResourceState::Intermediate)
             };
             let resources = report.into_iter().flat_map(|report| &report.resources);
             let running = resources.filter(|(_, report)| up(report)).map(|(name, _)| name.clone()).collect();
             let (failures, now) = (&entry.failures.value, self.clock_now());
             let lifecycle = Lifecycle::new(config.cloned().unwrap_or_default(), &server, failures, now);
-            let lifecycle = lifecycle.remembering(failures, &server, self.wall(), now);
+            let mut lifecycle = lifecycle.remembering(failures, &server, self.wall(), now);
+            lifecycle.on_policies(policies_of(&self.state, group), now);
             let owner = Owner { epoch, server, lifecycle, releasing: false };
             self.owners.insert(group.clone(), owner);
             if !released {

@@ -11,7 +11,7 @@ use tasuki_core::{
     registry::{State as Registry, state::ResourceState},
 };
 
-use super::{State, operator_state::Management, requests::RequestKind};
+use super::{NON_CRITICAL_PROBE_WAIT, State, operator_state::Management, requests::RequestKind};
 
 impl State {
     /// Whether checks, monitors and exits are to have no effect now.
@@ -64,6 +64,7 @@ impl State {
         }
         if !self.begun {
             self.probe_results.clear();
+            self.probes_due = self.context.ports.clock.now() + NON_CRITICAL_PROBE_WAIT;
             self.suspended_exits.clear();
         }
         // A disk that was read-only or unmounted meanwhile may be healthy again.

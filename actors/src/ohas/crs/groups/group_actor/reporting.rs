@@ -7,7 +7,7 @@ use tasuki_core::{
         Author, Command, Key, Level, Refusal,
         state::{FailedResource, FailureKind, GroupReport, GroupState, ResourceReport, ResourceState},
     },
-    time::WallTime,
+    time::{Timestamp, WallTime},
 };
 
 use super::{GroupMsg, State};
@@ -196,8 +196,9 @@ impl State {
             let same = before.and_then(|b| b.resources.get(name)).filter(|r| r.state == state);
             let since = same.map_or(wall, |r| r.since);
             let failed = self.lifecycle.failed().is_some_and(|failed| failed.resource == *name);
-            let detail = match next_try.as_ref().filter(|_| failed) {
-                Some(next) if detail.is_empty() => next.clone(),
+            let own_try = || Some(self.describe_try(self.lifecycle.next_try_of(name)?, wall));
+            let detail = match next_try.clone().filter(|_| failed).or_else(own_try) {
+                Some(next) if detail.is_empty() => next,
                 Some(next) => format!("{detail}; {next}"),
                 None => detail.to_owned(),
             };
@@ -223,10 +224,14 @@ impl State {
                 self.name()
             ));
         }
-        let after = self.lifecycle.next_try()?.since(self.context.ports.clock.now());
+        Some(self.describe_try(self.lifecycle.next_try()?, wall))
+    }
+
+    fn describe_try(&self, next_try: Timestamp, wall: WallTime) -> String {
+        let after = next_try.since(self.context.ports.clock.now());
         let at = WallTime(wall.0 + u64::try_from(after.as_millis()).unwrap_or(u64::MAX / 2)).to_string();
         let at = at.get(11..19).unwrap_or(&at).to_owned();
-        Some(format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.name()))
+        format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.name())
     }
 
     /// R13: commits the release, which lets another server start the group, only after everything has

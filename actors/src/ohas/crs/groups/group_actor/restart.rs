@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tasuki_core::{
     group::lifecycle::Event,
-    registry::{Author, Command, State as Registry, state::GroupState},
+    registry::{
+        Author, Command, State as Registry,
+        state::{GroupState, ResourceState},
+    },
 };
 
 use super::{State, operator_state::RestartProgress};
@@ -27,8 +30,16 @@ impl State {
             self.restart = RestartProgress { request, reported: None };
             self.on_event(Event::Restart(resource.clone()));
         }
-        let is_over =
-            self.lifecycle.state() != GroupState::OnlinePending && !self.lifecycle.is_restarting(resource);
+        // The group is online while a non-critical member starts.
+        let is_starting = self
+            .lifecycle
+            .resources()
+            .any(|(name, state, _)| name == resource && state == ResourceState::OnlinePending);
+        let is_over = match self.lifecycle.state() {
+            GroupState::OnlinePending => false,
+            GroupState::Online if is_starting => false,
+            _ => !self.lifecycle.is_restarting(resource),
+        };
         // The client takes the outcome from the report, so that is committed first.
         let is_reported = !self.reporting.due && !self.reporting.under_way;
         let now = self.context.ports.clock.now();
