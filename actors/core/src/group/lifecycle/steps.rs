@@ -218,6 +218,7 @@ impl Lifecycle {
         let is_held = |name: &ResourceName, r: &Resource| {
             self.is_stuck() && !(r.is_recovering && self.may_recover_beside_failure(name))
                 || r.is_new && !removed.is_empty()
+                || self.order.needs(name).any(|need| self.restart.contains(need))
                 || r.pause.is_some()
                 || removed.contains(&name)
                 || self.is_stopped_by_operator(name)

@@ -239,3 +239,25 @@ fn a_monitors_counters_start_again_once_it_is_well_and_its_target_has_been_up_lo
     // The restart counters are reset.
     assert_eq!(describe(&group.on(found(&["watch"], 1), now(272))), "count m watch, stop watch, report");
 }
+
+#[test]
+fn a_failed_member_is_not_retried_on_a_dependency_that_is_about_to_stop() {
+    let mut config = group().config().clone();
+    let reader = config.resources[&"watch".into()].clone();
+    config.resources.insert("reader".into(), reader);
+    let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
+    let (monitor, resources) = ("sql".into(), vec!["db".into()]);
+    let found = Event::Found { monitor, resources, why: "bad".into(), restarts: 1, stands: false };
+    run_scenario(
+        &mut group,
+        &[
+            (begin(&["ip", "db", "reader", "watch"]), "report"),
+            (Event::Ended("watch".into(), "killed".into()), "report"),
+            (found, "count sql db, stop reader, report"),
+            (Event::Reset, "report"),
+            (stopped("reader"), "stop db, report"),
+            (stopped("db"), "start db, report"),
+            (started("db"), "start reader, start watch, report"),
+        ],
+    );
+}
