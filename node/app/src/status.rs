@@ -8,7 +8,7 @@ use tasuki_actors::handle::NodeStatus;
 use tasuki_core::{
     config::{AtLeaseEnd, Role as MemberRole, TieBreak},
     ids::{Epoch, GroupName, Incarnation, Lineage, NetworkName, ResourceName, Revision, ServerName, Term},
-    internal::rehearsal::Readiness,
+    internal::{fencing::FenceNotice, rehearsal::Readiness},
     membership::view::{GossipState, PathState, PathView, PeerView, View, one_way_sentence},
     registry::{
         Level, State,
@@ -321,6 +321,7 @@ pub(super) fn cluster_with_cache(
             .chain(feature_level_warning(state))
             .chain(missing_record_warning(state, node))
             .chain(outdated)
+            .chain(state.servers.keys().filter_map(|server| Some(worded(&FenceNotice::of(state, server)?))))
             .chain(leftover_warnings(state))
             .chain(super::address_conflicts::warnings(state))
             .chain(super::mount_points::warnings(state))

@@ -57,6 +57,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
         votes.tie_break = TieBreak::Fence;
     }
     let mut spans = ScriptSpans::new();
+    let mut types = types::configs(&draft.types);
     let mut fences = BTreeMap::new();
     for fence in draft.fences {
         fence.kind()?;
@@ -65,6 +66,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
                 .text("program")
                 .map(|program| ((Owner::Fence(fence.label().to_owned()), "program"), program.span())),
         );
+        fence.parts.added.store(&mut types, fence.label());
         fences.insert(name_of(&fence)?, fence.config);
     }
     let settings = ClusterSettings {
@@ -79,7 +81,6 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
         ..cluster.config
     };
     let mut groups = BTreeMap::new();
-    let mut types = types::configs(&draft.types);
     cluster.parts.added.store(&mut types, ClusterKeys::NAME);
     for group in draft.groups {
         let name: GroupName = name_of(&group)?;

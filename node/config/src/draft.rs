@@ -10,7 +10,7 @@ use tasuki_core::{
         PoolConfig, ResourceConfig, ResourceDefinition, ServerConfig, StartDependency, StopDependency,
         TypeConfig, TypedConfig, Value, Votes,
     },
-    internal::added_keys::{ClusterKeys, GroupKeys, ResourceKeys},
+    internal::added_keys::{ClusterKeys, FenceKeys, GroupKeys, ResourceKeys},
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, NETWORK, Rank, ResourceType},
 };
@@ -157,8 +157,7 @@ pub(crate) type ClusterDraft = SectionDraft<ClusterSettings, ClusterParts>;
 /// A standalone resource.
 pub(crate) type DefinitionDraft = SectionDraft<ResourceDefinition, DefinitionParts>;
 pub(crate) type ExecDraft = SectionDraft<ExecConfig>;
-/// With the servers in `ports`.
-pub(crate) type FenceDraft = SectionDraft<FenceConfig, Vec<Name>>;
+pub(crate) type FenceDraft = SectionDraft<FenceConfig, FenceParts>;
 pub(crate) type FloatingIpDraft = SectionDraft<FloatingIpConfig, FloatingIpParts>;
 pub(crate) type GroupDraft = SectionDraft<GroupConfig, GroupParts>;
 pub(crate) type HeartbeatDraft = SectionDraft<HeartbeatPath, HeartbeatParts>;
@@ -201,6 +200,13 @@ pub(crate) enum TieBreakKeyword {
     VotingFiles,
     Fence,
     UnsafePing,
+}
+
+#[derive(Default)]
+pub(crate) struct FenceParts {
+    /// The servers in `ports`.
+    pub(crate) ports: Vec<Name>,
+    pub(crate) added: FenceKeys,
 }
 
 impl FenceDraft {

@@ -90,6 +90,23 @@ fn r19_a_fabric_agent_is_kept_but_breaks_no_tie() {
 }
 
 #[test]
+fn only_a_device_that_cuts_the_power_reboots() {
+    let with =
+        |keys: &str| parse(&format!("{BEGINNING}[[fence]]\nname = \"f\"\naction = \"reboot\"\n{keys}\n"), "");
+    let config = with("kind = \"script\"\nprogram = \"/opt/outlet\"").unwrap().config;
+    assert!(to_toml(&config).contains("\"reboot\""));
+    assert_eq!(parse(&to_toml(&config), "").unwrap().config, config);
+    for keys in [
+        "kind = \"agent\"\nprogram = \"fence_brocade\"\nfabric = true",
+        "kind = \"reservation\"\ndevices = [\"/dev/a\"]",
+        "kind = \"watchdog\"",
+    ] {
+        let refused = with(keys).unwrap_err().to_string();
+        assert!(refused.contains("does not cut the power"), "{refused}");
+    }
+}
+
+#[test]
 fn secrets_stay_out_of_what_is_only_shown() {
     let mut config = example().config;
     let ipmi = config.settings.fences.get_mut(&"ipmi".into()).unwrap();

@@ -1,6 +1,10 @@
 //! Fencing. Real actors and Raft; the devices power off fake machines. Rules R5, R12, R13 and R36.
 
+mod allowance;
+mod delegation;
+mod reboot;
 mod shared_disk;
+mod withdrawal;
 
 use std::{collections::BTreeMap, time::Duration};
 

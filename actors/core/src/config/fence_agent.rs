@@ -276,6 +276,7 @@ impl<'a> AgentDevice<'a> {
                 "remove it, and name the device in `fence` of each [[server]] that it fences"
             }
             "host_argument" => "remove it: the agent gets a server's entry in `ports` as `plug` and `port`",
+            "reboot_action" => "set `action` of the [[fence]] to `off` or `reboot` instead",
             _ if option.starts_with("delay") => "use `delay` of the [[fence]] instead",
             _ if option.ends_with("timeout") => "use `timeout` of the [[fence]] instead",
             _ if option.ends_with("retries") => "use `retries` of the [[fence]] instead",

@@ -154,6 +154,10 @@ kinds! { CHANGES:
         => "server {server} has to be fenced";
     fence_device_confirmed(server) = "a fencing device confirmed for server {server}";
     fence_device_failed(server) = "a fencing device failed for server {server}";
+    fence_delegated(to, server) = "server {to} tries the fencing devices of server {server}";
+    fence_withdrawn(server) = "server {server} has returned, so its fencing is withdrawn";
+    server_powered_on(server, device) = "server {server} is powered on again by {device}";
+    power_on_failed(server) = "server {server} could not be powered on";
     fence_failed(server) = "server {server} could not be fenced";
     server_fenced(server, incarnation) = "server {server} (incarnation {incarnation}) is fenced"
         => "server {server} is fenced";

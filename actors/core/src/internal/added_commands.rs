@@ -10,7 +10,7 @@ use super::{added_state::Entry, json::to_json};
 pub use crate::incidents::draft::IncidentUpdate;
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
-    registry::{Command, Level},
+    registry::{Command, Level, fencing::progress::FenceStep},
 };
 
 /// The name of the note whose value is an [`AddedCommand`] as JSON.
@@ -26,6 +26,8 @@ pub(crate) const QUORUM_ENDS_WITH: Entry<ServerName> =
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum AddedCommand {
+    /// A step in the fencing of `server`, or in the power-on after it (R59).
+    Fence { server: ServerName, step: FenceStep },
     /// The leader records whose shutdown ends the quorum, or that the quorum is safe again (R56).
     SetQuorumEndsWith { member: Option<ServerName> },
     /// The leader commits its draft of the incidents and alerts.
@@ -51,6 +53,7 @@ impl AddedCommand {
 
     pub(crate) fn level(&self) -> Level {
         match self {
+            Self::Fence { .. } => Level::POLICIES,
             Self::SetQuorumEndsWith { .. } => Level::QUORUM_SHUTDOWN,
             Self::CommitIncidents { .. } => Level::COMMITTED_INCIDENTS,
             Self::StopMember { .. } | Self::StartMember { .. } => Level::POLICIES,

@@ -65,6 +65,10 @@ added_keys! {
         /// How many groups and instances may start on one server at once; zero means any number.
         max_concurrent_starts: u32 => Level::POLICIES,
     }
+    /// The added keys of a `[[fence]]`. Their rows are `ADDED_KEYS` in `node/config/src/section/fence.rs`.
+    FenceKeys = "fence" {
+        action: PowerAction => Level::POLICIES,
+    }
     /// The added keys of a `[[group]]`. Their rows are `ADDED_KEYS` in `node/config/src/section/group.rs`.
     GroupKeys = "group" {
         /// Lets this crate's tests use the mechanism.
@@ -92,6 +96,16 @@ added_keys! {
 impl ClusterKeys {
     /// The section's name in the store. It is not the cluster's name, which can change.
     pub const NAME: &str = "settings";
+}
+
+/// What a device that cuts the power does with a server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PowerAction {
+    #[default]
+    Off,
+    /// Off, and on again once the registry has the confirmation. A device's own `reboot` would prove nothing.
+    Reboot,
 }
 
 impl ResourceKeys {

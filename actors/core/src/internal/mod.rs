@@ -9,6 +9,7 @@ pub mod bidi;
 pub mod call_context;
 pub mod check_retries;
 pub mod delivery;
+pub mod fencing;
 pub mod first_start;
 pub(crate) mod json;
 pub mod monitoring;

@@ -20,7 +20,10 @@ use crate::{
     planted::{self, Planted},
     registry::{
         State,
-        fencing::{Fencing, FencingState},
+        fencing::{
+            Fencing, FencingState,
+            progress::{FenceProgress, Power},
+        },
         state::{ClusterMode, ServerMode},
     },
 };
@@ -229,7 +232,7 @@ pub fn is_guarded(state: &State, server: &ServerName) -> bool {
 }
 
 /// Whether a server may hold no lease and own nothing: its fencing is pending, or confirmed and not yet
-/// lifted.
+/// lifted, or a power-off may still reach it (R59).
 #[must_use]
 pub fn is_withheld(state: &State, server: &ServerName) -> bool {
     let Some(Fencing { incarnation, state: fencing, .. }) =
@@ -240,8 +243,8 @@ pub fn is_withheld(state: &State, server: &ServerName) -> bool {
     let current = state.presence(server).is_some_and(|presence| presence.incarnation == *incarnation);
     match fencing {
         FencingState::Confirmed { .. } => true,
-        FencingState::Requested | FencingState::Failed => current,
-        FencingState::Lifted => false,
+        FencingState::Requested | FencingState::Failed if current => true,
+        _ => FenceProgress::of(state, server).is_switching(Power::Off),
     }
 }
 

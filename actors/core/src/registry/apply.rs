@@ -33,6 +33,7 @@ mod configuration;
 mod drift;
 mod facts;
 mod failed_starts;
+mod fence_progress;
 mod fencing;
 mod invariants;
 mod isolation;
@@ -99,6 +100,9 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         return if state.parts.add(*of, *number, text) { Ok(stored) } else { Err(Refusal::NotWhole) };
     }
     match added {
+        Some(AddedCommand::Fence { server, step }) => {
+            make_change(state, proposal, &|change| change.fence_step(&server, &step, &proposal.author))
+        }
         Some(AddedCommand::CommitIncidents { update }) => update.apply(state).map(|()| stored),
         Some(AddedCommand::SetQuorumEndsWith { member }) => {
             make_change(state, proposal, &|change| change.set_entry(&QUORUM_ENDS_WITH, None, member.as_ref()))
@@ -124,6 +128,7 @@ fn make_change(
     let is_delivery = matches!(proposal.command, Command::Alerts { command: AlertCommand::Delivered { .. } });
     // Such changes stay out of the history.
     let is_frequent = matches!(proposal.command, Command::Claim { .. } | Command::Session { .. })
+        || matches!(AddedCommand::of(&proposal.command), Some(AddedCommand::Fence { step, .. }) if step.is_bookkeeping())
         || is_delivery && level >= Level::PAGING
         || level >= Level::REHEARSALS && is_rehearsal(&proposal.command)
         || state.only_advances(&proposal.command);
@@ -253,7 +258,7 @@ impl<'a> Change<'a> {
             Command::EndExemption { group, epoch } => self.end_exemption(group, *epoch),
             Command::NoteTieBreak { record, made, place } => self.note_tie_break(record, *made, place),
             Command::RequestFence { server, incarnation, because } => {
-                self.request_fence(server, *incarnation, because)
+                self.request_fence(server, *incarnation, because, &proposal.author)
             }
             Command::FenceTried { server, incarnation, tried, failed } => {
                 self.fence_attempted(server, *incarnation, tried, *failed)

@@ -1,5 +1,7 @@
 //! The registry's records of fencing and of the tie-break.
 
+pub(crate) mod progress;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{

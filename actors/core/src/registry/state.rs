@@ -282,7 +282,7 @@ impl State {
     }
 
     /// The fencing of a server's present incarnation.
-    pub(super) fn current_fencing(&self, server: &ServerName) -> Option<&super::fencing::FencingState> {
+    pub(crate) fn current_fencing(&self, server: &ServerName) -> Option<&super::fencing::FencingState> {
         let fencing = &self.servers.get(server)?.fencing.as_ref()?.value;
         (fencing.incarnation == self.presence(server)?.incarnation).then_some(&fencing.state)
     }

@@ -1,8 +1,10 @@
-//! Fences servers while this one leads, and unfences this server after it was fenced.
+//! Fences servers and powers them on again, as the leader or its delegate, and unfences this server after it was fenced.
 //!
 //! Started by the sync supervisor; owns the fencing operations in progress, at most one per target. A restart
 //! aborts them. The registry still requests them, so they start again, which is safe because powering off is
-//! idempotent.
+//! idempotent. The leader closes an aborted operation once it cannot be running any more (R59).
+
+mod jobs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,12 +15,16 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::FenceKind,
-    ids::{FenceName, Incarnation, ServerName},
+    ids::{FenceName, Incarnation, Revision, ServerName},
+    internal::fencing::{
+        FenceJob, FenceProgress, FenceStep, lifetime, records_operations, step_command, withdrawal,
+    },
     membership::fencing::{
         FenceTieBreakError, FencingAttempt, FencingStep, FencingTask, duties, gives_way, is_withheld,
         must_step_down, pause, proving_levels, registered_with,
     },
-    registry::{Author, Command, State as Registry, fencing::FencingState},
+    registry::{Author, Command, Key, State as Registry, fencing::FencingState},
+    time::Timestamp,
 };
 use tokio::task::JoinHandle;
 
@@ -68,6 +74,12 @@ pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
     in_flight: BTreeMap<ServerName, Task>,
+    /// From level 33 on, these take the place of the fencings in `in_flight`.
+    jobs: BTreeMap<ServerName, Task>,
+    /// When this server first saw each open operation.
+    operations_seen: BTreeMap<Revision, Timestamp>,
+    /// Proposes withdrawals, and the ends of expired operations.
+    cleanup_task: Option<Task>,
     /// Consecutive fencing failures per incarnation.
     failures: BTreeMap<(ServerName, Incarnation), u32>,
     registered: BTreeSet<FenceName>,
@@ -112,6 +124,9 @@ impl Actor for FencingActor {
             context,
             lease,
             in_flight: BTreeMap::new(),
+            jobs: BTreeMap::new(),
+            operations_seen: BTreeMap::new(),
+            cleanup_task: None,
             failures: BTreeMap::new(),
             registered: BTreeSet::new(),
             unfence_task: None,
@@ -131,6 +146,9 @@ impl Actor for FencingActor {
             FencingMsg::Look => {}
             FencingMsg::Ended(server, incarnation, ended) => {
                 state.in_flight.remove(&server);
+                if ended != Ended::AskedAgain {
+                    state.jobs.remove(&server);
+                }
                 match ended {
                     Ended::Over => drop(state.failures.remove(&(server, incarnation))),
                     Ended::Failed => *state.failures.entry((server, incarnation)).or_default() += 1,
@@ -159,7 +177,12 @@ impl State {
         if leads && must_step_down(&registry, self.context.me(), *self.context.incarnation.borrow()) {
             self.step_down();
         }
-        let duties = duties(&registry, self.context.me(), leads);
+        let mut duties = duties(&registry, self.context.me(), leads);
+        if records_operations(&registry) {
+            duties.retain(|duty| !matches!(duty, FencingTask::Fence { .. }));
+            self.start_jobs(me, &registry, leads);
+            self.clean_up(&registry, leads);
+        }
         // Abort operations that are no longer requested or no longer this server's to run. A confirmed one
         // finishes by itself.
         self.in_flight.retain(|server, _| {
@@ -181,12 +204,14 @@ impl State {
                 FencingTask::AskAgain { server, incarnation, because } => {
                     let failures = self.failures.get(&(server.clone(), incarnation)).copied().unwrap_or(0);
                     let after = pause(failures, self.context.timing().detect);
+                    let key = Key::Fencing(server.clone());
+                    let failed = (key.clone(), registry.revision_of(&key));
                     let command = Command::RequestFence { server: server.clone(), incarnation, because };
                     self.spawn_unless_running(
                         me,
                         &server,
                         incarnation,
-                        request_again(self.context.clone(), command, after),
+                        request_again(self.context.clone(), command, failed, after),
                     );
                 }
                 FencingTask::Return { .. } => back = true,
@@ -208,6 +233,49 @@ impl State {
                     }
                 };
                 let _ = me.cast(message); // the actor may have ended
+            })));
+        }
+    }
+
+    fn start_jobs(&mut self, me: &ActorRef<FencingMsg>, registry: &Registry, leads: bool) {
+        for server in registry.servers.keys() {
+            let job = FenceJob::to_begin(registry, server, self.context.me(), leads);
+            let Some(job) = job.filter(|_| !self.jobs.contains_key(server)) else { continue };
+            let (context, lease) = (self.context.clone(), self.lease.clone());
+            let run = jobs::JobRun { context, lease, server: server.clone(), job, leads };
+            let (me, target) = (me.clone(), server.clone());
+            let task = task::spawn(async move {
+                let ended = Box::pin(run.run()).await;
+                let _ = me.cast(FencingMsg::Ended(target, job.incarnation, ended)); // the actor may have ended
+            });
+            self.jobs.insert(server.clone(), Task(task));
+        }
+    }
+
+    /// The leader closes the operations whose servers have not reported their end in time, and withdraws fencings.
+    fn clean_up(&mut self, registry: &Registry, leads: bool) {
+        let now = self.context.ports.clock.now();
+        let seen_before = std::mem::take(&mut self.operations_seen);
+        let mut commands = Vec::new();
+        for server in registry.servers.keys() {
+            commands.extend(withdrawal(registry, server).map(|step| step_command(server, step)));
+            for (id, operation) in FenceProgress::of(registry, server).operations {
+                let seen = seen_before.get(&id).copied().unwrap_or(now);
+                self.operations_seen.insert(id, seen);
+                // The wait for a watchdog has no timeout.
+                let runs_here = operation.by == *self.context.me() && self.jobs.contains_key(server);
+                if !runs_here && now.since(seen) > lifetime(&operation) {
+                    commands.push(step_command(server, FenceStep::End { operation: id, succeeded: false }));
+                }
+            }
+        }
+        if leads && !commands.is_empty() && self.cleanup_task.as_ref().is_none_or(|task| task.0.is_finished())
+        {
+            let context = self.context.clone();
+            self.cleanup_task = Some(Task(task::spawn(async move {
+                for command in commands {
+                    propose_until_known(&context, command).await;
+                }
             })));
         }
     }
@@ -275,7 +343,7 @@ fn target(duty: &FencingTask) -> Option<&ServerName> {
     }
 }
 
-/// Fences one server, trying its devices in order and recording each attempt in the registry.
+/// Below level 33: fences one server, trying its devices in order and recording each attempt in the registry.
 async fn fence(
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
@@ -352,9 +420,18 @@ fn report_fencing_failed(context: &Context, server: &ServerName) {
     context.tell("fence-failed", format!("server/{server}"), text);
 }
 
-async fn request_again(context: Arc<Context>, command: Command, after: Duration) -> Ended {
+/// The request depends on the fencing that has `failed`, or it could follow a withdrawal and fence a readmitted server.
+async fn request_again(
+    context: Arc<Context>,
+    command: Command,
+    failed: (Key, Revision),
+    after: Duration,
+) -> Ended {
     tokio::time::sleep(after).await;
-    propose_until_known(&context, command).await;
+    let author = Author::Leader(context.me().clone());
+    if let Err(error) = propose(&context, author, command, None, vec![failed]).await {
+        tracing::debug!(%error, "a fencing was not requested again");
+    }
     Ended::AskedAgain
 }
 

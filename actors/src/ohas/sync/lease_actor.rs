@@ -286,11 +286,13 @@ impl State {
         self.request_lease_and_tick(me);
         self.start_round(me);
         let silent = self.silent_peers();
+        self.grantor.set_heard(&self.heard);
         self.drive_grantor(me, GrantorEvent::Silent(silent));
         self.drive_grantor(me, GrantorEvent::Tick);
         if self.grantor.term().is_some() {
             self.adjust_detect();
             self.schedule_expiry_check(me);
+            self.report_returns();
         }
         self.publish();
     }

@@ -29,7 +29,7 @@ pub(super) fn fault(plan: &DrillPlan) -> Vec<String> {
     if !plan.fencing.is_empty() {
         let devices: Vec<&str> = plan.fencing.iter().map(|device| device.as_str()).collect();
         lines.push(format!(
-            "{server} WILL BE FENCED ({}). If that powers it off, it stays off until you power it on.",
+            "{server} WILL BE FENCED ({}). If that powers it off, it stays off until you power it on, unless the device has action = \"reboot\".",
             devices.join(", ")
         ));
     }

@@ -14,7 +14,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let fences = DefinedNames::new("fencing device", draft.fences.iter().map(|fence| fence.name.as_ref()));
     let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()));
     for fence in &draft.fences {
-        for server in &fence.parts {
+        for server in &fence.parts.ports {
             let user = format!("`ports` of fencing device {} names", fence.label());
             servers.check_defined(reading, server, &user);
         }

@@ -103,7 +103,11 @@ impl FormDocument<'_> {
                 fields
             }
             SectionKind::Web => self.table_fields(web::KEYS.iter(), None),
-            SectionKind::Fence => self.table_fields(fence::KEYS.iter(), Some(&fence::defaults())),
+            SectionKind::Fence => {
+                let mut fields = self.table_fields(fence::KEYS.iter(), Some(&fence::defaults()));
+                fields.extend(self.table_fields(fence::ADDED_KEYS.iter(), Some(&Default::default())));
+                fields
+            }
             SectionKind::Pool => self.table_fields(pool::KEYS.iter(), Some(&pool::defaults())),
             SectionKind::Group => {
                 let mut fields = self.table_fields(group::KEYS.iter(), Some(&group::defaults()));

@@ -22,7 +22,10 @@ pub fn reference_fields(module: &str) -> Vec<Field> {
         "cluster" => cluster_fields(),
         "definition" => rows(&definition::KEYS, Some(definition::defaults(false, false))),
         "exec" => exec_fields(),
-        "fence" => rows(&fence::KEYS, Some(fence::defaults())),
+        "fence" => {
+            [rows(&fence::KEYS, Some(fence::defaults())), rows(&fence::ADDED_KEYS, Some(Default::default()))]
+                .concat()
+        }
         "floating_ip" => rows(&floating_ip::KEYS, Some(floating_ip::defaults())),
         "group" => {
             [rows(&group::KEYS, Some(group::defaults())), rows(&group::ADDED_KEYS, Some(Default::default()))]

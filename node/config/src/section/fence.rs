@@ -8,15 +8,16 @@ use std::{collections::BTreeMap, mem::discriminant, path::PathBuf, sync::LazyLoc
 
 use tasuki_core::{
     config::{FenceConfig, FenceKind, HIDDEN, RESERVED_FENCE_PARAMETERS, is_secret},
+    internal::added_keys::{FenceKeys, PowerAction},
     registry::Level,
 };
 use toml::{Spanned, de::DeValue};
 
 use super::table::{
-    self, FLAG, Key, POSITIVE_TIME, TEXT, TIME, key, number, pairs, path, plain, text, texts,
+    self, FLAG, Key, POSITIVE_TIME, TEXT, TIME, choice, key, number, pairs, path, plain, text, texts,
 };
 use crate::{
-    draft::{FenceDraft, Name},
+    draft::{FenceDraft, FenceParts, Name},
     form::{Input, choices::one_of},
     problem::Code,
     reader::Section,
@@ -34,7 +35,7 @@ const KINDS: [(&str, EmptyKind); 4] = [
     ("watchdog", || FenceKind::Watchdog),
 ];
 
-type Row = Key<FenceConfig, Vec<Name>>;
+type Row = Key<FenceConfig, FenceParts>;
 
 /// The keys, in the order in which they are written. Secrets are written too, so a caller that shows the text
 /// must redact them first.
@@ -67,6 +68,14 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
     key!(FenceConfig.delay, TIME, "With two servers, the fencing delay for the one that runs fewer resources.").front(),
 ]);
 
+const ACTIONS: [(&str, PowerAction); 2] = [("off", PowerAction::Off), ("reboot", PowerAction::Reboot)];
+
+#[rustfmt::skip]
+pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<FenceKeys>>> = LazyLock::new(|| vec![
+    key!(FenceKeys.action, choice!(ACTIONS), "For a device that cuts the power: `off` leaves a fenced server off, and `reboot` powers it on again.")
+        .since(Level::POLICIES).front(),
+]);
+
 pub(crate) fn defaults() -> FenceConfig {
     FenceConfig {
         comment: String::new(),
@@ -97,6 +106,16 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
             let expected = format!("`{}` only with the kind {}", key.name, key.kinds.join(" or "));
             section.refuse(key.name, message, &expected, "remove the key, or correct `kind`");
         }
+    }
+    draft.parts.added = table::read(&section, ADDED_KEYS.iter(), FenceKeys::default()).config;
+    if draft.parts.added.action == PowerAction::Reboot && draft.kind().is_some_and(|kind| !kind.proves_off())
+    {
+        let message = format!("{} cannot reboot a server, because it does not cut the power", section.what);
+        section
+            .report(Code::BadFence, &section.key_span("action"), message)
+            .found("`action = \"reboot\"`")
+            .expected("`reboot` only for a script, or for an agent without `fabric`")
+            .remedy("remove `action`");
     }
     section.finish();
     draft
@@ -201,7 +220,7 @@ fn ports(section: &Section<'_>, key: &str, to: &mut FenceDraft) -> Option<()> {
             continue;
         }
         to.config.ports.insert(server.get_ref().as_str().into(), text);
-        to.parts.push(server);
+        to.parts.ports.push(server);
     }
     Some(())
 }

@@ -1,6 +1,9 @@
 //! Writes the cluster settings, networks, servers, witnesses, heartbeats, fencing devices and votes.
 
-use tasuki_core::config::{ClusterConfig, Role, Votes};
+use tasuki_core::{
+    config::{ClusterConfig, Role, Votes},
+    internal::added_keys::{AddedKeys as _, FenceKeys},
+};
 
 use super::{TomlSection, named, unnamed};
 use crate::{
@@ -29,7 +32,10 @@ pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     sections
         .extend(settings.heartbeats.iter().map(|it| unnamed("[[heartbeat]]", &heartbeat::KEYS, it, None)));
     for (name, fence) in &settings.fences {
-        sections.push(named("[[fence]]", name.as_str(), &fence::KEYS, fence, &fence::defaults()));
+        let mut section = named("[[fence]]", name.as_str(), &fence::KEYS, fence, &fence::defaults());
+        let added = FenceKeys::of(config, name.as_str());
+        table::write(&mut section, fence::ADDED_KEYS.iter(), &added, Some(&FenceKeys::default()));
+        sections.push(section);
     }
     let tie_break = default_tie_break(&config.servers, &settings.votes.files);
     let defaults = Votes { tie_break, ..votes::defaults() };

@@ -35,6 +35,8 @@ pub(super) struct Options<'a> {
     /// Resources may run on nodes that no constraint names.
     pub(super) symmetric: bool,
     pub(super) fencing: bool,
+    /// A fenced server is powered on again.
+    pub(super) reboots: bool,
     pub(super) fence_timeout: Option<Duration>,
     /// SBD's watchdog counts as fencing, without a device.
     pub(super) watchdog: bool,
@@ -143,6 +145,8 @@ pub(super) fn options<'a>(cib: &Cib<'a>, model: &mut Model) -> Result<Options<'a
     let options = Options {
         symmetric: take_flag(&mut properties, "symmetric-cluster").unwrap_or(true),
         fencing: disabled.is_none(),
+        reboots: take_any(&mut properties, &["fencing-action", "stonith-action"])
+            .is_none_or(|pair| pair.value == "reboot"),
         fence_timeout: cib.take_time(&mut properties, &["fencing-timeout", "stonith-timeout"])?,
         watchdog: take_flag(&mut properties, "have-watchdog") == Some(true)
             && watchdog.is_some_and(|pair| pair.value.contains(|c: char| ('1'..='9').contains(&c))),

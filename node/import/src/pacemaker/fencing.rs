@@ -156,6 +156,8 @@ fn device<'a>(
         pair.value.split([';', ' ']).filter_map(|one| values::time(one.rsplit(':').next()?))
     });
     let delay = delays.max().filter(|delay| !delay.is_zero());
+    let stays_off = parameters.remove("pcmk_reboot_action").is_some_and(|pair| pair.value != "reboot")
+        || parameters.get("action").is_some_and(|pair| pair.value == "off");
     parameters.retain(|key, pair| {
         let is_own = key.starts_with("pcmk_")
             || key == "priority"
@@ -180,6 +182,10 @@ fn device<'a>(
     if !device.cuts_power {
         section.set("fabric", true);
     }
+    let reboots = device.cuts_power && options.reboots && !stays_off;
+    if reboots {
+        section.set("action", "reboot");
+    }
     if let Some(timeout) = timeout.or(options.fence_timeout).filter(|timeout| *timeout > Duration::ZERO) {
         section.set("timeout", duration(timeout));
     }
@@ -189,10 +195,11 @@ fn device<'a>(
     if let Some(delay) = delay {
         section.set("delay", duration(delay));
     }
+    let afterwards = if reboots { "is powered on again" } else { "stays off" };
     model.note(
         at,
         format!(
-            "a server that {name} has fenced stays off. Check the device with `tasuki fence test {name}`"
+            "a server that {name} has fenced {afterwards}. Check the device with `tasuki fence test {name}`"
         ),
     );
     Ok(Ok((device, section)))

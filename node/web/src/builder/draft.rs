@@ -223,6 +223,22 @@ impl Draft {
                 _ => written.set(section, field, value),
             };
             self.text = text;
+            if section.part == SectionKind::Fence {
+                self.suggest_fence_action(section, &field.key, was, value);
+            }
+        }
+    }
+
+    /// A new device that cuts the power reboots. The key's default is `off`, for the sake of stored configurations.
+    fn suggest_fence_action(&mut self, section: SectionRef, key: &str, was: &str, value: &str) {
+        let Some(written) = FormDocument::read(&self.text) else { return };
+        let action = match (key, was, value) {
+            ("kind", "", "agent" | "script") if !written.has(section, "action") => "reboot",
+            ("kind", _, "reservation" | "watchdog") | ("fabric", _, "true") => "",
+            _ => return,
+        };
+        if let Some(field) = written.fields(section).iter().find(|field| field.key == "action") {
+            self.text = written.set(section, field, action);
         }
     }
 
@@ -355,6 +371,18 @@ mod tests {
         );
         assert_eq!(changed.text, TEXT.replace("\"ours\"", r#""it's \"<b>\"\nmine""#));
         assert_eq!((changed.step, changed.wish), (Step::Networks, ButtonAction::Stay));
+    }
+
+    #[test]
+    fn a_new_fencing_device_reboots_if_it_cuts_the_power() {
+        let choose = |text: &str, key: &str, was: &str, now: &str| {
+            sent(text, &[(&format!("was fence/0 {key}"), was), (&format!("now fence/0 {key}"), now)]).text
+        };
+        let agent = choose("[[fence]]\n", "kind", "", "agent");
+        assert_eq!(agent, "[[fence]]\nkind = \"agent\"\naction = \"reboot\"\n");
+        assert!(!choose(&agent, "fabric", "", "true").contains("action"));
+        assert!(!choose(&agent, "kind", "agent", "watchdog").contains("action"));
+        assert!(!choose("[[fence]]\nkind = \"agent\"\n", "kind", "agent", "script").contains("action"));
     }
 
     #[test]

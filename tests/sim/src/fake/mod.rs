@@ -276,7 +276,7 @@ impl TestCluster {
             prober: machine.clone(),
             tie_break: self.register.reached_from(server),
             voting_files: self.shared.clone(),
-            fencer: self.shared.clone(),
+            fencer: Arc::new(shared::FencerOf(server.clone(), self.shared.clone())),
             profile: Arc::new(tasuki_actors::ports::NoProfile),
             volumes: self.disks.of(server),
         };

@@ -26,7 +26,10 @@ pub struct Power {
 #[derive(Default)]
 struct Inner {
     broken: BTreeSet<FenceName>,
+    /// The servers that reach no device.
+    cut_off: BTreeSet<ServerName>,
     takes: Duration,
+    power_ons: Vec<FenceCall>,
     tries: Vec<FenceCall>,
     busy: BTreeMap<ServerName, usize>,
     most: usize,
@@ -63,6 +66,17 @@ impl Power {
         self.inner().broken.remove(&device.into());
     }
 
+    /// No device answers this server from now on.
+    pub fn cut_off(&self, caller: &ServerName) {
+        self.inner().cut_off.insert(caller.clone());
+    }
+
+    /// All attempts to power a server on, in order. The test boots the machine itself.
+    #[must_use]
+    pub fn power_ons(&self) -> Vec<FenceCall> {
+        self.inner().power_ons.clone()
+    }
+
     /// Sets the latency of every device.
     pub fn takes(&self, time: Duration) {
         self.inner().takes = time;
@@ -80,7 +94,7 @@ impl Power {
         self.inner().most
     }
 
-    pub(super) async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
+    pub(super) async fn act(&self, caller: &ServerName, attempt: &FenceAttempt) -> Result<(), String> {
         let takes = {
             let mut inner = self.inner();
             let busy = inner.busy.entry(attempt.target.clone()).or_default();
@@ -91,7 +105,13 @@ impl Power {
         };
         let _busy = Busy(self, attempt.target.clone());
         tokio::time::sleep(takes).await;
-        let works = !self.inner().broken.contains(&attempt.device);
+        let works = {
+            let inner = self.inner();
+            !inner.broken.contains(&attempt.device) && !inner.cut_off.contains(caller)
+        };
+        if attempt.action == FenceAction::On && attempt.config.kind.proves_off() {
+            self.inner().power_ons.push((attempt.device.clone(), attempt.target.clone(), works));
+        }
         if attempt.action == FenceAction::Off {
             self.inner().tries.push((attempt.device.clone(), attempt.target.clone(), works));
             if works && attempt.config.kind.proves_off() {

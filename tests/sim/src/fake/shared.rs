@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{DiskBeat, FenceAttempt, Fencer, VotingFileError, VotingFiles};
+use tasuki_core::ids::ServerName;
 
 use super::power::Power;
 
@@ -52,9 +53,12 @@ impl VotingFiles for Shared {
     }
 }
 
+/// The fencing devices, as one server reaches them.
+pub(super) struct FencerOf(pub(super) ServerName, pub(super) Arc<Shared>);
+
 #[async_trait]
-impl Fencer for Shared {
+impl Fencer for FencerOf {
     async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
-        self.power.act(attempt).await
+        self.1.power.act(&self.0, attempt).await
     }
 }

@@ -40,6 +40,14 @@ impl Delays {
         self.registry.is_some()
     }
 
+    pub(super) fn has_policies(&self) -> bool {
+        self.registry.as_ref().is_some_and(|registry| registry.level() >= Level::POLICIES)
+    }
+
+    pub(super) fn has_lost_lease(&self, server: &ServerName) -> bool {
+        self.registry.as_ref().is_some_and(|registry| takeover::has_lost_lease(registry, server))
+    }
+
     /// No leader had a quorum for `gap`, so a silent server proves nothing. Links return one by one: the others get as
     /// long again to ask.
     pub(super) fn on_quorum_regained(&mut self, gap: Duration, now: Timestamp) {

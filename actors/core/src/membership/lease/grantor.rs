@@ -1,6 +1,7 @@
 //! The leader's side of the lease protocol: grants leases, and declares servers dead or has them fenced when
 //! theirs expire.
 
+mod allowance;
 mod event;
 mod expiry;
 mod invariants;
@@ -39,6 +40,10 @@ pub struct Grantor {
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
+    /// The servers that this node has heard since it started; `None` if it was not told.
+    heard: Option<BTreeSet<ServerName>>,
+    /// When the quorum last returned after an outage of the network.
+    outage_ended: Option<Timestamp>,
     committed: VecDeque<(Timestamp, u64)>,
     leading: Option<LeaderTable>,
     worst_delay: Option<LateRenewal>,
@@ -81,6 +86,7 @@ struct Slot {
     successor: Option<Successor>,
     /// When a successor's admission was last proposed. Grants stop at the first proposal.
     admission_proposed_at: Option<Timestamp>,
+    refused: Option<allowance::RefusedRequests>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +133,8 @@ impl Grantor {
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
+            heard: None,
+            outage_ended: None,
             committed: VecDeque::new(),
             leading: None,
             worst_delay: None,
@@ -215,7 +223,7 @@ impl Grantor {
                 self.members = members;
                 self.fill_table(now);
             }
-            GrantorEvent::Fences(fences) => self.set_fences(fences),
+            GrantorEvent::Fences(fences) => self.set_fences(fences, now),
             GrantorEvent::Silent(silent) => self.silent = silent,
             GrantorEvent::Committed(index) => self.remember_commit(index, now),
             GrantorEvent::Asked { server, request, last_log } => {
@@ -255,6 +263,7 @@ impl Grantor {
         leading.confirmed = leading.confirmed.max(Some(sent));
         if gap > timeout {
             self.delays.on_quorum_regained(gap, now);
+            self.note_outage(gap, now);
         }
     }
 
@@ -290,6 +299,7 @@ impl Grantor {
                     revoked_at: Duration::ZERO,
                     successor: None,
                     admission_proposed_at: None,
+                    refused: None,
                 };
                 leading.table.insert(server.clone(), slot);
             }
@@ -311,6 +321,7 @@ impl Grantor {
                 slot.expires_at = slot.expires_at.min(sent + self.bounds.bound_for(server, waited).lease);
             }
         }
+        self.note_outage(gap, now);
     }
 
     fn on_request(
@@ -324,6 +335,8 @@ impl Grantor {
         let behind =
             barrier.is_none_or(|barrier| request.applied < barrier) && self.is_behind(request.applied, now);
         self.record_renewal_delay(&server, request, now);
+        let is_current = self.members.get(&server) == Some(&request.incarnation);
+        self.note_request(&server, is_current && request.healthy && !behind, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
         // R5: only the incarnation that the registry knows. R4: not after it was declared dead.
@@ -409,11 +422,16 @@ impl Grantor {
     }
 
     /// Grants resume when a fencing was abandoned, or concerns another incarnation.
-    fn set_fences(&mut self, fences: Fences) {
+    fn set_fences(&mut self, fences: Fences, now: Timestamp) {
         let before = std::mem::replace(&mut self.fences, fences);
         let freed: Vec<_> = before.withheld.difference(&self.fences.withheld).cloned().collect();
         for server in freed {
             self.set_declared_dead(&server, None);
+            // It has the time of one lease to ask again, before it is fenced anew.
+            let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(&server));
+            if let Some(slot) = slot.filter(|_| self.delays.has_policies()) {
+                slot.expires_at = slot.expires_at.max(now + self.timings.timing.lease);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::{
     membership::tie_break::Record,
     reason::Reason,
     registry::{
-        Key, Level, Refusal,
+        Author, Key, Level, Refusal,
         fencing::{FenceTry, Fencing, FencingState, TRIES_LIMIT, TieBreakNote},
         former::shared_disks_of,
     },
@@ -45,6 +45,7 @@ impl Change<'_> {
         server: &ServerName,
         incarnation: Incarnation,
         because: &str,
+        author: &Author,
     ) -> Result<(), Refusal> {
         let presence = self.presence(server)?;
         if presence.incarnation != incarnation {
@@ -60,6 +61,7 @@ impl Change<'_> {
                 FencingState::Failed | FencingState::Lifted => tries.clone_from(&before.value.tries),
             }
         }
+        self.record_fence_request(server, author)?;
         let state = FencingState::Requested;
         self.set_fencing(server, Fencing { incarnation, because: because.to_owned(), state, tries });
         Ok(())
@@ -100,6 +102,10 @@ impl Change<'_> {
         }
         let has_ended = presence.has_ended();
         let known = self.fencing_of(server, incarnation).ok();
+        let is_repeated = known.as_ref().is_some_and(|it| matches!(it.state, FencingState::Confirmed { .. }));
+        if !is_repeated || by.is_empty() {
+            self.plan_power_on(server, by)?;
+        }
         let (because, tries) = known.map_or_else(Default::default, |known| (known.because, known.tries));
         let state = FencingState::Confirmed { by: by.to_vec() };
         self.set_fencing(server, Fencing { incarnation, because, state, tries });

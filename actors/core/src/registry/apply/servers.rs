@@ -118,7 +118,7 @@ impl Change<'_> {
         if !matches!(reason, Some(Reason::LeaseRanOut { .. })) {
             self.end_exemptions_of(server);
         }
-        Ok(())
+        self.cancel_power_on(server)
     }
 
     pub(super) fn server_leave(&mut self, server: &ServerName, after: AfterStop) -> Result<(), Refusal> {

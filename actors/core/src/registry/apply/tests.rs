@@ -38,6 +38,7 @@ mod drift;
 mod events;
 mod facts;
 mod failures;
+mod fence_progress;
 mod fencing;
 mod forced_recovery;
 mod incidents;

@@ -13,6 +13,7 @@ use crate::{
     registry::{
         access::RevocationScope,
         alerts::AlertCommand,
+        fencing::progress::FenceStep,
         keys::{KeysCommand, Stage},
         leftovers,
         mirror::VolumeCommand,
@@ -200,6 +201,14 @@ impl Command {
 impl AddedCommand {
     fn event(&self) -> Event {
         match self {
+            Self::Fence { server, step } => match step {
+                FenceStep::Delegate { to, .. } => kinds::fence_delegated(to, server),
+                FenceStep::Withdraw { .. } => kinds::fence_withdrawn(server),
+                FenceStep::PoweredOn { device, .. } => kinds::server_powered_on(server, device),
+                FenceStep::PowerOnFailed { .. } => kinds::power_on_failed(server),
+                // The others are not in the history.
+                _ => Event::text(format_args!("the fencing of server {server} proceeds")),
+            },
             Self::SetQuorumEndsWith { member: Some(member) } => kinds::quorum_ending(member),
             Self::SetQuorumEndsWith { member: None } => kinds::quorum_restored(),
             Self::StopMember { member, .. } => kinds::member_stop_requested(member),

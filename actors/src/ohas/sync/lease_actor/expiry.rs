@@ -7,6 +7,7 @@ use ractor::ActorRef;
 use tasuki_core::{
     config::HeartbeatPath,
     ids::{BootId, Epoch, GroupName, Incarnation, Revision, ServerName},
+    internal::fencing::{on_return, step_command},
     membership::{boot::NewBoot, fencing::is_guarded, view::PathState},
     reason::Reason,
     registry::{Author, Command, Key},
@@ -58,6 +59,15 @@ impl State {
         self.context.tell("fence-requested", format!("server/{server}"), text);
         let command = Command::RequestFence { server: server.clone(), incarnation, because };
         self.propose_expiry(me, server, command, Reason::LeaseRanOut { silent });
+    }
+
+    /// R59: the fencing actor withdraws the fencing of a server that has returned.
+    pub(super) fn report_returns(&self) {
+        for server in self.grantor.returned(self.context.ports.clock.now()) {
+            if let Some(step) = on_return(&self.registry, &server) {
+                self.propose_and_forget(step_command(&server, step), None, Vec::new());
+            }
+        }
     }
 
     pub(super) fn declare_dead(

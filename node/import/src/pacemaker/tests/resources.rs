@@ -174,6 +174,8 @@ fn fence_agents_keep_their_ports_and_levels_but_not_their_passwords() {
     expect(&imported, "ipmi", &["program = 'fence_ipmilan'", "parameters = { ip = '10.1.9.85' }"]);
     expect(&imported, "pdu", &["ports = { kiki = '1', lala = '2' }", "delay = '5s'"]);
     expect(&imported, "kiki", &["fence = [['ipmi'], ['pdu']]"]);
+    expect(&imported, "pdu", &["action = 'reboot'"]);
+    expect(&import(&[&resources.concat()], &[], &properties("stonith-action=off")), "pdu", &["!action"]);
     expect(&imported, "lala", &["fence = 'pdu'"]);
     assert!(imported.text.contains("tie_break = \"fence\"") && imported.questions.is_empty());
 

@@ -87,10 +87,14 @@ impl Grantor {
         let due = self.deadlines().filter(|(_, deadline)| now >= deadline.due && !self.lacks_quorum(now));
         let due: BTreeMap<ServerName, Duration> =
             due.map(|(server, deadline)| (server.clone(), now.since(deadline.waited))).collect();
+        let mut postponed: BTreeMap<&ServerName, Takeover> = due
+            .iter()
+            .filter_map(|(server, overdue)| Some((server, self.postponed_fencing(server, *overdue, now)?)))
+            .collect();
         let Some(leading) = &mut self.leading else { return Vec::new() };
         let admits = due.keys().any(|server| leading.table.get(server).and_then(Slot::rebooted).is_some());
         let mut actions = Vec::new();
-        for (server, overdue) in due {
+        for (server, overdue) in due.clone() {
             let Some(slot) = leading.table.get_mut(&server) else { continue };
             let (incarnation, silent) =
                 (slot.incarnation, now.since(slot.last_granted.unwrap_or(slot.entered_at)));
@@ -106,7 +110,10 @@ impl Grantor {
             match if is_condemned {
                 Takeover::Server
             } else {
-                self.delays.decide(&server, slot.revoked_at, overdue)
+                match self.delays.decide(&server, slot.revoked_at, overdue) {
+                    Takeover::Server => postponed.remove(&server).unwrap_or(Takeover::Server),
+                    step => step,
+                }
             } {
                 Takeover::WaitUntil(delay) if slot.revocation.is_none() => slot.delay = delay,
                 Takeover::Server => {
