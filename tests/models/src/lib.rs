@@ -17,6 +17,7 @@ pub mod mirror_process;
 pub mod postgresql;
 pub mod restoration;
 pub mod rollback;
+pub mod survivor;
 pub mod votes;
 pub mod walk;
 pub mod write_cache;

@@ -99,3 +99,28 @@ fn r45_an_awaited_server_resumes_only_what_has_waited_for_it() {
     assert!(without(|rules| rules.has_barrier = false).broken.is_some());
     assert!(without(|rules| rules.loss_withholds = false).broken.is_some());
 }
+
+#[test]
+fn r60_a_confirmed_survivor_and_the_absent_server_never_form_two_clusters() {
+    use tasuki_models::survivor::{Rules, Survivor};
+    type Mutant = (&'static str, fn(&mut Rules), &'static [&'static str]);
+    const STALE: &str = "only an operator lets a server serve without a write";
+    const TWO: &str = "never two clusters";
+    holds(&walk("a survivor", Survivor::new(Rules::ALL), MOST));
+    let mutants: [Mutant; 5] = [
+        ("R19", |rules| rules.fences_only_if_current = false, &[STALE]),
+        ("the question about a loss", |rules| rules.asks_about_loss = false, &[STALE]),
+        ("the wait after a boot", |rules| rules.waits_after_boot = false, &[TWO, STALE]),
+        ("the other's answer", |rules| rules.heeds_answer = false, &[TWO, STALE]),
+        ("the refusal of a resync", |rules| rules.keeps_its_data = false, &["no write is destroyed"]),
+    ];
+    for (name, disable, properties) in mutants {
+        let mut rules = Rules::ALL;
+        disable(&mut rules);
+        let broken = walk(name, Survivor::new(rules), MOST).broken;
+        assert!(
+            broken.as_ref().is_some_and(|(what, _)| properties.contains(what)),
+            "without {name}: {broken:?}"
+        );
+    }
+}
