@@ -7,6 +7,7 @@ use tasuki_core::{
     config::NotifyChannel,
     ids::{FenceName, Revision, ServerName},
     incidents::Incident,
+    internal::survivor::ConfirmationRefusal,
     membership::view::View,
     reason::Reason,
     registry::{
@@ -24,7 +25,7 @@ use crate::{
         Parts,
         events::notice_actor,
         mirrors::MirrorsHandle,
-        sync::{fencing_actor, voting_file_actor::FileView},
+        sync::{confirmation, fencing_actor, voting_file_actor::FileView},
     },
     ports::{PeerError, PeerMethod},
     supervise::TreeNode,
@@ -123,6 +124,22 @@ impl NodeHandle {
     #[doc(hidden)]
     pub async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
         fencing_actor::rehearse_device(self.context(), device, target).await
+    }
+
+    /// Checks whether this server, which has no quorum, may continue on a confirmation that `peer` is off (R60).
+    #[doc(hidden)]
+    pub fn may_continue_without(
+        &self,
+        peer: &ServerName,
+        accepts_loss: bool,
+    ) -> Result<(), ConfirmationRefusal> {
+        confirmation::check(self.context(), peer, accepts_loss)
+    }
+
+    /// Continues as the only voter, because an operator has confirmed that `peer` is off.
+    #[doc(hidden)]
+    pub async fn continue_without(&self, peer: &ServerName, accepts_loss: bool) -> Result<(), String> {
+        Box::pin(confirmation::carry_out(self.context(), &self.parts().sync.lease, peer, accepts_loss)).await
     }
 
     /// Requests a lock or joins a crew. `near` means that the client is local, so a closed connection proves

@@ -249,6 +249,9 @@ impl Inner {
             if let Some(call) = departure::Call::read(method, &body) {
                 return call.answer(&self.context, from).await;
             }
+            if let Some(call) = ohas::registry::survivor::Call::read(method, &body) {
+                return call.answer(&self.context, &raft, from);
+            }
             let state = self.context.state();
             if method == PeerMethod::Propose && !state.speaks_for_others(from) {
                 let asked = serde_json::from_slice(&body).map_err(|e| PeerError::Refused(e.to_string()))?;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{FenceConfig, FenceKind},
     ids::{FenceName, Incarnation, Revision, ServerName},
+    internal::survivor::ConfirmationRefusal,
     registry::{
         Command, State,
         fencing::{FenceTry, FencingState},
@@ -14,6 +15,7 @@ use tasuki_core::{
 use super::{
     App, AppError, Caller, Role,
     error::{Exit, Kind},
+    internal::request,
 };
 
 /// One device, without its secrets.
@@ -131,7 +133,7 @@ impl App {
     }
 
     /// Records an operator's confirmation that a server is powered off (R36). Refused while its heartbeats
-    /// arrive.
+    /// arrive. It needs a quorum, except on one of two servers whose tie-break is fencing (R60).
     ///
     /// # Errors
     /// Not allowed, not confirmed, no such server, or it is still sending heartbeats.
@@ -142,8 +144,54 @@ impl App {
         acknowledged: bool,
     ) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
-        let state = self.node.read().await?;
+        let state = match self.node.read().await {
+            Ok(state) => state,
+            Err(no_quorum) => {
+                self.continue_without(server, acknowledged, no_quorum.into()).await?;
+                self.node.read().await?
+            }
+        };
         let incarnation = joined_presence(&state, server)?.incarnation;
+        self.check_confirmation(server, acknowledged)?;
+        let command = Command::ServerFenced { server: server.clone(), incarnation, by: Vec::new() };
+        Ok(self.propose(by, command).await?.revision)
+    }
+
+    /// Makes this server a quorum by itself.
+    async fn continue_without(
+        &self,
+        peer: &ServerName,
+        acknowledged: bool,
+        no_quorum: AppError,
+    ) -> Result<(), AppError> {
+        let accepts_loss = request::options().accepts_loss;
+        let loss = match self.node.may_continue_without(peer, accepts_loss) {
+            Ok(()) => None,
+            Err(ConfirmationRefusal::NeedsQuorum) => return Err(no_quorum),
+            Err(ConfirmationRefusal::PeerIsAhead) => {
+                Some(format!("{peer} has continued without this server, which lacks the changes made since"))
+            }
+            Err(ConfirmationRefusal::MayLoseWrites(replicated)) => Some(format!(
+                "this server cannot tell whether {peer} has continued without it; if it has, only {peer} has the latest writes to {}",
+                replicated.join(", ")
+            )),
+        };
+        self.check_confirmation(peer, acknowledged)?;
+        if let Some(message) = loss {
+            let remedy = format!(
+                "start {peer} if you can; otherwise add --accept-loss to continue with this server's data"
+            );
+            return Err(AppError::Coded {
+                code: "TSK-1715".to_owned(),
+                message,
+                remedy,
+                exit: Exit::Refused,
+            });
+        }
+        self.node.continue_without(peer, accepts_loss).await.map_err(AppError::NoQuorum)
+    }
+
+    fn check_confirmation(&self, server: &ServerName, acknowledged: bool) -> Result<(), AppError> {
         let heard = self.node.view().peers.get(server).is_some_and(|peer| !peer.is_silent());
         if heard || self.node.status().server == *server {
             return Err(AppError::Coded {
@@ -159,8 +207,7 @@ impl App {
                 format!("if {server} is not powered off, its services will run twice (split brain)");
             return Err(confirmation_required(message));
         }
-        let command = Command::ServerFenced { server: server.clone(), incarnation, by: Vec::new() };
-        Ok(self.propose(by, command).await?.revision)
+        Ok(())
     }
 
     /// Lifts a fencing manually.

@@ -33,6 +33,7 @@ use tasuki_core::{
     },
     incidents::Incident,
     internal::rehearsal::{Finding, Rehearsal},
+    internal::survivor::ConfirmationRefusal,
     membership::view::View,
     reason::Reason,
     registry::{
@@ -125,6 +126,20 @@ pub trait Node: Send + Sync + 'static {
     #[doc(hidden)]
     async fn rehearse_fence(&self, device: &FenceName, _target: &ServerName) -> Result<(), String> {
         self.test_fence(device).await
+    }
+    /// Checks whether this server, which has no quorum, may continue on a confirmation that `peer` is off.
+    #[doc(hidden)]
+    fn may_continue_without(
+        &self,
+        _peer: &ServerName,
+        _accepts_loss: bool,
+    ) -> Result<(), ConfirmationRefusal> {
+        Err(ConfirmationRefusal::NeedsQuorum)
+    }
+    /// Continues as the only voter, because an operator has confirmed that `peer` is off.
+    #[doc(hidden)]
+    async fn continue_without(&self, peer: &ServerName, _accepts_loss: bool) -> Result<(), String> {
+        Err(format!("this node cannot continue without {peer}"))
     }
     /// What this server lacks to notify the receivers. It contacts none of them.
     #[doc(hidden)]
@@ -238,6 +253,14 @@ impl Node for NodeHandle {
 
     async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
         NodeHandle::rehearse_fence(self, device, target).await
+    }
+
+    fn may_continue_without(&self, peer: &ServerName, accepts_loss: bool) -> Result<(), ConfirmationRefusal> {
+        NodeHandle::may_continue_without(self, peer, accepts_loss)
+    }
+
+    async fn continue_without(&self, peer: &ServerName, accepts_loss: bool) -> Result<(), String> {
+        NodeHandle::continue_without(self, peer, accepts_loss).await
     }
 
     async fn rehearse_receivers(&self, state: &State) -> Vec<Finding> {

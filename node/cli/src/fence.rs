@@ -1,6 +1,6 @@
 //! `tasuki fence list | status | test | now | confirm | lift`
 
-use clap::Subcommand;
+use clap::{Arg, ArgAction, Subcommand};
 use serde::Serialize;
 use tasuki_app::{
     AppError,
@@ -38,6 +38,7 @@ pub enum FenceVerb {
         yes: bool,
     },
     /// Confirm manually that a server is off, so that its groups can start elsewhere
+    #[command(arg = accept_loss_flag())]
     Confirm {
         /// The server
         server: String,
@@ -50,6 +51,16 @@ pub enum FenceVerb {
         /// The server
         server: String,
     },
+}
+
+/// The id of `--accept-loss`.
+pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
+
+fn accept_loss_flag() -> Arg {
+    Arg::new(ACCEPT_LOSS)
+        .long(ACCEPT_LOSS)
+        .action(ArgAction::SetTrue)
+        .help("On the last of two servers: continue although the other may have newer data")
 }
 
 #[derive(Serialize)]
@@ -66,8 +77,8 @@ struct DeviceTestResult {
     error: String,
 }
 
-pub(super) async fn perform(context: &Context, verb: FenceVerb) -> Result<(), AppError> {
-    let client = context.connect().await?;
+pub(super) async fn perform(context: &Context, verb: FenceVerb, accepts_loss: bool) -> Result<(), AppError> {
+    let client = context.connect().await?.accepting_loss(accepts_loss);
     let name = |server: &String| ServerName::new(server.as_str());
     let (revision, server, done) = match verb {
         FenceVerb::List => {

@@ -19,6 +19,7 @@ use crate::{
     args::{AdminCommand, GuardArgs, LabArgs, NodeArgs, Options, TopCommand, WatchDatabaseArgs, WitnessArgs},
     check,
     cluster::ClusterVerb,
+    fence::{self, FenceVerb},
     group::GroupVerb,
     mirror::snapshot::{self, SnapshotArgs},
     postgresql::{self, PostgresqlArgs},
@@ -67,6 +68,8 @@ enum Action {
     Listed(AdminCommand),
     Postgresql(PostgresqlArgs),
     MirrorSnapshot(SnapshotArgs),
+    /// `fence confirm --accept-loss`.
+    ConfirmWithLoss(FenceVerb),
     /// `check --now`.
     Rehearse {
         nagios: bool,
@@ -81,6 +84,9 @@ impl Admin {
             ("postgresql", _) => Action::Postgresql(PostgresqlArgs::from_arg_matches(of_noun)?),
             ("mirror", Some(("snapshot", of_verb))) => {
                 Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
+            }
+            ("fence", Some(("confirm", of_verb))) if of_verb.get_flag(fence::ACCEPT_LOSS) => {
+                Action::ConfirmWithLoss(FenceVerb::from_arg_matches(of_noun)?)
             }
             ("check", _) if of_noun.get_flag("now") => {
                 Action::Rehearse { nagios: of_noun.get_flag("nagios") }
@@ -130,7 +136,7 @@ impl Action {
                 Wording::Stable
             }
             Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
-            Self::Listed(_) | Self::Rehearse { .. } => Wording::English,
+            Self::Listed(_) | Self::ConfirmWithLoss(_) | Self::Rehearse { .. } => Wording::English,
         }
     }
 
@@ -139,6 +145,9 @@ impl Action {
             Self::Listed(command) => Box::pin(crate::perform(context, command, force)).await,
             Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
             Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
+            Self::ConfirmWithLoss(verb) => {
+                fence::perform(context, verb, true).await.map(|()| ExitCode::SUCCESS)
+            }
             Self::Rehearse { nagios } => check::rehearse(context, nagios).await,
         }
     }

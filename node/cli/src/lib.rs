@@ -220,7 +220,7 @@ async fn perform(context: &Context, noun: AdminCommand, force: bool) -> Result<E
         AdminCommand::Resource(verb) => return resource::perform(context, verb).await,
         AdminCommand::Type(verb) => type_::perform(context, verb).await?,
         AdminCommand::Pool(verb) => pool::perform(context, verb, force).await?,
-        AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
+        AdminCommand::Fence(verb) => fence::perform(context, verb, false).await?,
         AdminCommand::Mirror(verb) if context.options.idempotent => {
             return idempotent::mirror(context, verb).await;
         }

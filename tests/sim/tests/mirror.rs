@@ -6,6 +6,7 @@ mod failover;
 mod group;
 mod planned;
 mod restarts;
+mod survivor;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

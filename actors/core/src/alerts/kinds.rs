@@ -121,6 +121,7 @@ pub const KINDS: &[Kind] = &[
     server_event("not-moving", Error, "TSK-1509", true),
     server_event("program-too-old", Error, "TSK-1841", true),
     server_event("clone-refused", Error, "TSK-1793", true),
+    server_event("servers-diverged", Error, "TSK-1775", true),
     server_event("clock-warning", Warning, "TSK-1214", false),
     server_event("final-action-withheld", Warning, "TSK-1903", true),
     server_event("recover-failed", Warning, "TSK-1305", false),

@@ -12,6 +12,8 @@
 //!
 //! A server on hold starts no election, sends no Raft calls, and votes for no candidate whose membership is
 //! not newer than its own. Its peer may have continued alone, so it only listens.
+//!
+//! The only voter is on hold too while it awaits a peer that it has left behind (R60). No position ends that wait.
 
 use std::collections::BTreeSet;
 
@@ -67,6 +69,9 @@ pub struct RaftAdmission {
     confirmed_by: BTreeSet<RaftId>,
     /// While on hold: a leader has called, so this server may vote again.
     leader_called: bool,
+    awaits_peer: bool,
+    /// The peer has reported, under this membership, that it has continued alone.
+    peer_went_alone: bool,
 }
 
 impl RaftAdmission {
@@ -74,7 +79,15 @@ impl RaftAdmission {
     #[must_use]
     pub fn new(me: RaftId) -> Self {
         let own = MembershipPosition { me, ..MembershipPosition::default() };
-        Self { own, voters: BTreeSet::new(), hold: None, confirmed_by: BTreeSet::new(), leader_called: false }
+        Self {
+            own,
+            voters: BTreeSet::new(),
+            hold: None,
+            confirmed_by: BTreeSet::new(),
+            leader_called: false,
+            awaits_peer: false,
+            peer_went_alone: false,
+        }
     }
 
     #[must_use]
@@ -84,7 +97,31 @@ impl RaftAdmission {
 
     #[must_use]
     pub fn on_hold(&self) -> bool {
-        self.hold.is_some()
+        self.hold.is_some() || self.awaits_peer
+    }
+
+    /// R60: puts the only voter on hold until [`Self::lift`].
+    #[doc(hidden)]
+    pub fn await_peer(&mut self) {
+        self.awaits_peer = true;
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_peer(&self) -> bool {
+        self.awaits_peer
+    }
+
+    /// Records that the peer has continued alone. Returns whether that is news.
+    #[doc(hidden)]
+    pub fn note_peer_went_alone(&mut self) -> bool {
+        !std::mem::replace(&mut self.peer_went_alone, true)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peer_went_alone(&self) -> bool {
+        self.peer_went_alone
     }
 
     /// Puts the server on hold, until its log or its peers show that it is current.
@@ -97,13 +134,14 @@ impl RaftAdmission {
 
     /// Ends the hold: the tie-break record shows that this server is in every possible quorum.
     pub fn lift(&mut self) {
-        self.hold = None;
+        (self.hold, self.awaits_peer) = (None, false);
     }
 
     /// Records the last membership in this server's log.
     pub fn log(&mut self, number: u64, committed: u64, voters: BTreeSet<RaftId>) {
         if number != self.own.number {
             self.confirmed_by.clear();
+            self.peer_went_alone = false;
         }
         self.own = MembershipPosition { number, committed, ..self.own };
         self.voters = voters;
@@ -245,6 +283,18 @@ mod tests {
         let mut a = gate(A, 4, &[A]);
         assert_eq!(a.admit(RaftCallKind::Append, position(B, 4, 4)), Err(RaftCallRejection::Split));
         assert_eq!(a.admit(RaftCallKind::Append, position(B, 9, 9)), Err(RaftCallRejection::Split));
+    }
+
+    #[test]
+    fn r60_no_position_ends_the_wait_for_a_peer_that_was_left_behind() {
+        let mut a = gate(A, 4, &[A]);
+        a.await_peer();
+        for number in [3, 4, 5] {
+            a.heard(position(B, number, number));
+            assert!(a.on_hold());
+        }
+        a.lift();
+        assert!(!a.on_hold());
     }
 
     #[test]

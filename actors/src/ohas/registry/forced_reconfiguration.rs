@@ -22,7 +22,7 @@ use tasuki_core::{
 use tasuki_storage::raft_types::{Entry, LogId, Member, StoredMembership, Vote};
 
 use super::{
-    raft_gate::{Voters, membership_number, voter_sets},
+    raft_gate::{Voters, is_left_behind, membership_number, voter_sets},
     raft_node::RaftNode,
 };
 
@@ -63,6 +63,25 @@ impl RaftNode {
     /// Ends the hold, once the tie-break record allows this server to take part.
     pub fn lift_hold(&self) {
         self.gate.lift_hold();
+    }
+
+    /// The peer that this server has left behind as the only voter, and that an operator may let continue (R60).
+    pub(crate) fn peer_left_behind(&self) -> Option<RaftId> {
+        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        let is_alone = voter_sets(&membership) == [BTreeSet::from([self.id])];
+        let peer =
+            membership.membership().nodes().map(|(id, _)| *id).find(|id| is_left_behind(&membership, *id));
+        peer.filter(|_| is_alone).map(RaftId)
+    }
+
+    /// Whether this server waits for that peer, as it does after a boot.
+    pub(crate) fn awaits_peer(&self) -> bool {
+        self.gate.awaits_peer()
+    }
+
+    /// Whether the peer has reported that it has continued alone.
+    pub(crate) fn peer_went_alone(&self) -> bool {
+        self.gate.peer_went_alone()
     }
 
     /// Enforces the hold on Raft until Raft stops.
@@ -161,6 +180,17 @@ impl RaftNode {
         has_record: bool,
         too_early: Option<LogEnd>,
     ) -> Result<u64, String> {
+        self.become_only_voter(least, has_record, too_early, false).await
+    }
+
+    /// Like [`Self::go_on_alone`]. With `marks_peer`, the same entry records that the peer is left behind (R60).
+    pub(crate) async fn become_only_voter(
+        &self,
+        least: u64,
+        has_record: bool,
+        too_early: Option<LogEnd>,
+        marks_peer: bool,
+    ) -> Result<u64, String> {
         let me = self.id;
         for _ in 0..MAX_ATTEMPTS {
             let Some(vote) = self.freeze().await? else { continue };
@@ -179,8 +209,13 @@ impl RaftNode {
             let number = least.max(membership_number(&membership) + 1);
             let known = membership.membership().get_node(&me.0).cloned().unwrap_or_default();
             let member = Member { generation: number, ..known };
-            let alone = Membership::new(vec![BTreeSet::from([me.0])], BTreeMap::from([(me.0, member)]))
-                .map_err(|error| error.to_string())?;
+            let mut members = BTreeMap::from([(me.0, member)]);
+            for peer in membership.membership().voter_ids().filter(|id| marks_peer && *id != me.0) {
+                let known = membership.membership().get_node(&peer).cloned().unwrap_or_default();
+                members.insert(peer, Member { generation: 0, ..known });
+            }
+            let alone =
+                Membership::new(vec![BTreeSet::from([me.0])], members).map_err(|error| error.to_string())?;
             let index = last.map_or(0, |last| last.index() + 1);
             let id = LogId::new(vote.leader_id().to_committed(), index);
             if self.append(vote, last, vec![Entry::new_membership(id, alone)]).await? {

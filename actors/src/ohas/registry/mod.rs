@@ -18,6 +18,7 @@ mod record;
 pub mod register;
 mod serve;
 pub(crate) mod store_probe;
+pub(crate) mod survivor;
 mod wire;
 
 use std::sync::Arc;

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::{
     announce_actor::check_level_supported, network::RaftPorts, publish::publish_registry,
-    raft_heartbeats::DatagramTransport, raft_node::RaftNode, store_probe,
+    raft_heartbeats::DatagramTransport, raft_node::RaftNode, store_probe, survivor,
 };
 use crate::{
     context::{Context, StoreLocation},
@@ -114,7 +114,8 @@ impl Actor for RaftActor {
         context.raft.send_replace(Some(raft.clone()));
         let found = task::spawn(initialise(context.clone()));
         let probe = task::spawn(store_probe::run(context.clone()));
-        Ok(State { context, raft, tasks: vec![states, status, gate, found, probe] })
+        let peer = task::spawn(survivor::await_peer(context.clone(), raft.clone(), state));
+        Ok(State { context, raft, tasks: vec![states, status, gate, found, probe, peer] })
     }
 
     async fn handle(

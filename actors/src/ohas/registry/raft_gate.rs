@@ -81,6 +81,14 @@ pub(super) fn membership_number(membership: &StoredMembership) -> u64 {
     membership.membership().nodes().map(|(_, member): (_, &Member)| member.generation).max().unwrap_or(0)
 }
 
+/// R60: whether this learner lost its vote without having agreed. Its generation is then zero until it votes again.
+pub(super) fn is_left_behind(membership: &StoredMembership, id: u64) -> bool {
+    let members = membership.membership();
+    membership_number(membership) > 0
+        && members.voter_ids().all(|voter| voter != id)
+        && members.get_node(&id).is_some_and(|member| member.generation == 0)
+}
+
 /// The voter sets.
 pub(super) fn voter_sets(membership: &StoredMembership) -> Vec<BTreeSet<RaftId>> {
     let sets = membership.membership().get_joint_config().iter();
@@ -131,6 +139,9 @@ impl RaftGate {
 
     /// A leader that has called, and that Raft does not report yet.
     pub(super) fn newer_leader(&self) -> Option<RaftId> {
+        if self.awaits_peer() {
+            return None; // R60: it leads another cluster, which must not admit this server
+        }
         let (term, leader) = (*self.newest_leader.lock().unwrap_or_else(PoisonError::into_inner))?;
         let known = self.metrics.get()?.borrow_watched().vote;
         (Vote::new_committed(term.0, leader.0) > known).then_some(leader)
@@ -255,6 +266,23 @@ impl RaftGate {
 
     pub(super) fn lift_hold(&self) {
         self.with_admission(RaftAdmission::lift);
+    }
+
+    pub(super) fn await_peer(&self) {
+        self.with_admission(RaftAdmission::await_peer);
+    }
+
+    pub(super) fn awaits_peer(&self) -> bool {
+        self.with_admission(|gate| gate.awaits_peer())
+    }
+
+    /// Returns whether that is news.
+    pub(super) fn note_peer_went_alone(&self) -> bool {
+        self.with_admission(RaftAdmission::note_peer_went_alone)
+    }
+
+    pub(super) fn peer_went_alone(&self) -> bool {
+        self.with_admission(|gate| gate.peer_went_alone())
     }
 
     pub(super) fn on_hold(&self) -> bool {

@@ -115,6 +115,9 @@ impl RaftNode {
         if tie_break && own.as_ref().is_some_and(|own| other_of_two(own).is_some()) {
             node.gate.hold(); // the other one may have gone on alone
         }
+        if node.peer_left_behind().is_some() {
+            node.gate.await_peer();
+        }
         Ok(node)
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tasuki_core::{
     config::TieBreak,
     ids::{FenceName, ServerName},
+    internal::survivor::peer_is_confirmable,
     membership::{
         fencing::may_break_tie,
         tie_break::{Mode, OwnLog, Refusal, claim},
@@ -15,6 +16,7 @@ use tasuki_core::{
     planted::{self, Planted},
     registry::{Author, Command},
 };
+use tokio::sync::MutexGuard;
 
 use super::{fencing_actor::fence_now, lease_actor::LeaseMsg};
 use crate::{
@@ -102,8 +104,9 @@ impl Claim {
         self.check_allowed_without_record()?;
         // Send nothing more to the other server: entries that it accepted after its fencing would let it
         // break the tie too.
-        self.raft.hold();
+        drop(self.hold_as_pair().await?);
         let by = fence_now(&self.context, &self.lease, &self.other).await?;
+        let _turn = self.context.tie_break.turn.lock().await;
         let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
         self.check_voters_unchanged()?;
         let why = format!("{} is off: {devices} confirmed it", self.other);
@@ -112,6 +115,22 @@ impl Claim {
         let (context, server) = (self.context.clone(), self.other.clone());
         task::spawn(async move { record_fence(&context, server, by).await });
         Ok(())
+    }
+
+    /// Wins the tie-break because an operator has confirmed that the other server is off (R60).
+    pub(super) async fn win_by_confirmation(&self) -> Result<(), String> {
+        self.check_no_record_is_claimable()?;
+        let _turn = self.hold_as_pair().await?;
+        let why = format!("an operator has confirmed that {} is off", self.other);
+        self.continue_alone(self.own.number + 1, false, None, &why).await
+    }
+
+    /// Puts this server on hold, unless a confirmation or a fencing has just made it the only voter.
+    async fn hold_as_pair(&self) -> Result<MutexGuard<'_, u64>, String> {
+        let turn = self.context.tie_break.turn.lock().await;
+        self.check_voters_unchanged()?;
+        self.raft.hold();
+        Ok(turn)
     }
 
     async fn win_by_ping(&self, addresses: &[std::net::IpAddr]) -> Result<(), String> {
@@ -135,6 +154,10 @@ impl Claim {
     fn check_allowed_without_record(&self) -> Result<(), String> {
         let other = other_of_two(&self.own).ok_or("the voters have changed meanwhile")?;
         may_break_tie(&self.own, other, self.replicated).map_err(|unfit| unfit.to_string())?;
+        self.check_no_record_is_claimable()
+    }
+
+    fn check_no_record_is_claimable(&self) -> Result<(), String> {
         let state = self.context.state();
         let note = state.tie_break.as_ref().map(|note| &note.value.record);
         let claimable = |record: &&tasuki_core::membership::tie_break::Record| {
@@ -166,7 +189,8 @@ impl Claim {
         too_early: Option<LogEnd>,
         why: &str,
     ) -> Result<(), String> {
-        let number = self.raft.go_on_alone(number, has_record, too_early).await?;
+        let marks_peer = !has_record && peer_is_confirmable(&self.context.state());
+        let number = self.raft.become_only_voter(number, has_record, too_early, marks_peer).await?;
         let me = self.context.me();
         let text = format!("{me} continues without {} (membership {number}): {why}", self.other);
         self.context.tell("tie-break-won", "cluster", text);

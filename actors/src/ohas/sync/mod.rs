@@ -2,6 +2,7 @@
 
 pub mod arbiter_actor;
 mod claim;
+pub(crate) mod confirmation;
 pub mod fencing_actor;
 pub mod gossip_actor;
 pub mod lease_actor;

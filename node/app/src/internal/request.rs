@@ -16,6 +16,8 @@ pub struct Options {
     pub idempotent: bool,
     /// The request is refused if its forecast shows a hazard.
     pub checks_hazards: bool,
+    /// A confirmation without a quorum may start replicas that lack acknowledged writes.
+    pub accepts_loss: bool,
     pub wording: Wording,
 }
 

@@ -49,6 +49,7 @@ impl NodeEndpoint {
             response_flags: None,
             idempotent: false,
             checks_impact: false,
+            accepts_loss: false,
             is_worded: false,
         })
     }

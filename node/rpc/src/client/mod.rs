@@ -27,7 +27,9 @@ pub use self::{
 };
 use crate::server::{
     caller::on_behalf,
-    calls::{CHANGED, CHECK_IMPACT, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD, WORDING, wording_header},
+    calls::{
+        ACCEPT_LOSS, CHANGED, CHECK_IMPACT, IDEMPOTENT, MAY_BE_OLD, RENEW, TAKES_OLD, WORDING, wording_header,
+    },
     convert::{Malformed, OnWire},
 };
 
@@ -41,6 +43,7 @@ pub struct Client {
     response_flags: Option<Arc<ResponseFlags>>,
     idempotent: bool,
     checks_impact: bool,
+    accepts_loss: bool,
     is_worded: bool,
 }
 
@@ -80,6 +83,7 @@ impl Client {
             response_flags: None,
             idempotent: false,
             checks_impact: false,
+            accepts_loss: false,
             is_worded: false,
         }
     }
@@ -116,6 +120,12 @@ impl Client {
     #[must_use]
     pub fn unchecked(&self) -> Self {
         self.checked_unless(true)
+    }
+
+    /// Sets whether a confirmation without a quorum may start replicas that lack acknowledged writes.
+    #[must_use]
+    pub fn accepting_loss(self, accepts_loss: bool) -> Self {
+        Self { accepts_loss, ..self }
     }
 
     /// Asks for sentences in the [current wording](wording::current), which falls back if the node is older.
@@ -169,6 +179,9 @@ impl Client {
         }
         if self.checks_impact {
             request.metadata_mut().insert(CHECK_IMPACT, MetadataValue::from_static("1"));
+        }
+        if self.accepts_loss {
+            request.metadata_mut().insert(ACCEPT_LOSS, MetadataValue::from_static("1"));
         }
         let asked = wording_header(wording::current()).filter(|_| self.is_worded);
         if let Some(value) = &asked {

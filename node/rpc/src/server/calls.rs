@@ -295,6 +295,8 @@ pub const RENEW: &str = "tasuki-renew";
 pub const IDEMPOTENT: &str = "tasuki-idempotent";
 /// A request header: refuse the request if its forecast shows an outage or a missed aim.
 pub const CHECK_IMPACT: &str = "tasuki-check-impact";
+/// A request header: `Fence/Confirm` without a quorum may start replicas that lack acknowledged writes.
+pub(crate) const ACCEPT_LOSS: &str = "tasuki-accept-loss";
 /// A response header: `1` if the request changed something, `0` if not. Absent if it only reads.
 pub const CHANGED: &str = "tasuki-changed";
 
@@ -324,6 +326,8 @@ fn options_of(headers: &MetadataMap) -> Options {
         accepts_stale: is_on(TAKES_OLD),
         idempotent: is_on(IDEMPOTENT),
         checks_hazards: is_on(CHECK_IMPACT),
+        // A misspelt value must not accept a loss.
+        accepts_loss: headers.get(ACCEPT_LOSS).is_some_and(|value| value == "1"),
         wording: [Wording::English, Wording::Check].into_iter().find(is_asked).unwrap_or_default(),
     }
 }

@@ -5,6 +5,7 @@ mod boots;
 mod cuts;
 mod leaving;
 mod losses;
+pub mod survivor;
 mod writers;
 
 use std::{
@@ -19,7 +20,7 @@ use tasuki_core::{
     registry::{Author, Command},
     time::WallTime,
 };
-use tasuki_sim::fake::{TestCluster, config, servers, until};
+use tasuki_sim::fake::{TestCluster, config, online_on, servers, until};
 
 const DETECT: Duration = Duration::from_secs(2);
 
@@ -36,7 +37,7 @@ fn witness() -> TieBreak {
 }
 
 /// This many servers, with this tie-break, a witness that keeps records, and one fencing device each.
-fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
+pub fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
     let mut config = config(count, DETECT);
     config.settings.votes.tie_break = tie_break;
     config.settings.votes.files = vec!["/votes/a".into()];

@@ -7,7 +7,10 @@ use tasuki_core::ids::{RaftId, Term};
 use tasuki_storage::raft_types::Member;
 
 use super::{
-    super::{network::address_of, raft_gate::membership_number},
+    super::{
+        network::address_of,
+        raft_gate::{is_left_behind, membership_number},
+    },
     RaftNode,
 };
 use crate::ports::PeerAddress;
@@ -62,10 +65,12 @@ impl RaftNode {
         if membership_number(&last) != since {
             return Err("the voters have changed meanwhile".into());
         }
-        let stamped = last.membership().nodes();
+        let stays_behind = |id: u64| is_left_behind(&last, id) && !voters.contains(&RaftId(id));
+        let stamped = last.membership().nodes().filter(|(id, _)| !stays_behind(**id));
         let stamped = stamped.map(|(id, member)| (*id, Member { generation: number, ..member.clone() }));
+        let stamped = stamped.collect();
         let change = ChangeMembers::Batch(vec![
-            ChangeMembers::SetNodes(stamped.collect()),
+            ChangeMembers::SetNodes(stamped),
             ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|id| id.0).collect()),
         ]);
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() };
