@@ -19,6 +19,9 @@ pub struct Layout {
     pub services: Vec<Service>,
     /// The use of each server's `/dev/sdb2`, if it has one.
     pub disk: Option<DiskUse>,
+    /// The servers fence each other with a power switch.
+    #[serde(default)]
+    pub has_outlet: bool,
     /// Passwords and tokens that the workload has given to Tasuki.
     pub secrets: Vec<String>,
 }
@@ -106,6 +109,12 @@ impl Layout {
     #[must_use]
     pub fn service(&self, group: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.group == group)
+    }
+
+    /// Whether the power switch is the tie-break of two servers.
+    #[must_use]
+    pub fn fences_ties(&self) -> bool {
+        self.has_outlet && self.servers.len() == 2 && self.witness.is_none()
     }
 
     /// The name of the mirrored disk.

@@ -2,10 +2,11 @@
 
 use std::{fs, thread, time::Duration};
 
-use crate::{cluster::Cluster, run::Stop};
+use crate::{cluster::Cluster, machine::Machine, run::Stop};
 
 /// The fencing script, which talks to the switch through files.
 pub(crate) const SCRIPT: &str = r#"#!/bin/sh
+! ls /run/no-outlet-* >/dev/null 2>&1 || { echo "no answer from the outlet" >&2; exit 1; }
 case $1 in
 off) rm -f "/run/off-$2"; touch "/run/fence-$2"; until [ -e "/run/off-$2" ]; do sleep 0.1; done ;;
 status) ! rm "/run/off-$2" 2>/dev/null || exit 2 ;;
@@ -14,8 +15,14 @@ esac"#;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const OFF_PERIOD: Duration = Duration::from_secs(3);
 
+/// Sets whether a step keeps a server from reaching the switch. A server that is off stays as it is.
+pub(crate) fn cut_off(server: &Machine, step: usize, is_cut_off: bool) {
+    let file = server.path(&format!("/run/no-outlet-{step}"));
+    let _it_may_be_off = if is_cut_off { fs::write(file, "") } else { fs::remove_file(file) };
+}
+
 pub(crate) fn run(cluster: &Cluster, stop: &Stop) {
-    while cluster.layout.shared_mount().is_some() && !stop.wait(POLL_INTERVAL) {
+    while cluster.layout.has_outlet && !stop.wait(POLL_INTERVAL) {
         for (caller, target) in
             cluster.servers().flat_map(|caller| cluster.servers().map(move |it| (caller, it)))
         {

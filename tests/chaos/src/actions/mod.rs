@@ -4,6 +4,7 @@
 mod by_hand;
 mod configuration;
 mod disks;
+mod fencing;
 mod groups;
 mod mirror;
 mod network;
@@ -28,7 +29,7 @@ use crate::{
     plan::{Role, Step},
 };
 
-const FAMILIES: [&[Action]; 12] = [
+const FAMILIES: [&[Action]; 13] = [
     power::ACTIONS,
     network::ACTIONS,
     processes::ACTIONS,
@@ -41,6 +42,7 @@ const FAMILIES: [&[Action]; 12] = [
     by_hand::ACTIONS,
     recovery::ACTIONS,
     sabotage::ACTIONS,
+    fencing::ACTIONS,
 ];
 /// Longer than any other step, which may keep the quorum away.
 const UNDO_LIMIT: Duration = Duration::from_secs(75);

@@ -49,6 +49,13 @@ fn power_loss(step: &Context<'_>) {
 
 /// Runs `meanwhile` while every machine is off.
 pub fn power_cycle_all(step: &Context<'_>, meanwhile: impl FnOnce()) {
+    power_off_all(step);
+    meanwhile();
+    step.hold();
+    step.cluster.machines.iter().for_each(|machine| step.cluster.power_on(machine));
+}
+
+pub fn power_off_all(step: &Context<'_>) {
     step.on_every_server(Impact::Lost);
     // The switches go first, so that no server outlives another. The links stay up, or the nodes would report them.
     for machine in &step.cluster.machines {
@@ -57,9 +64,6 @@ pub fn power_cycle_all(step: &Context<'_>, meanwhile: impl FnOnce()) {
     for machine in &step.cluster.machines {
         step.cluster.power_off(machine);
     }
-    meanwhile();
-    step.hold();
-    step.cluster.machines.iter().for_each(|machine| step.cluster.power_on(machine));
 }
 
 /// With `on-standby`, this is the patching procedure of `docs/operate/servers.md`.

@@ -30,8 +30,8 @@ const LEASE_AND_BUDGET: Millis = 3_150;
 
 fn check(history: &History) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // A shared disk has a fence, and so no exception.
-    let is_unfenced = history.layout.shared_mount().is_none();
+    // With a fence, there is no exception.
+    let is_unfenced = !history.layout.has_outlet;
     let samples: Vec<_> = presences(&history.entries).collect();
     for (index, pair) in samples.windows(2).enumerate() {
         // A sample visits one server after the other. Only two in a row prove that both acted at the same time.

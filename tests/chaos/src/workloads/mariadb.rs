@@ -34,10 +34,24 @@ pub const ON_SHARED_DISK: Workload = Workload {
     features: &[],
     describe: |layout, features| {
         describe(layout, features);
-        layout.disk = None;
+        (layout.disk, layout.has_outlet) = (None, true);
     },
     ..WORKLOAD
 };
+
+/// With three servers, and a power switch as their fence.
+pub const FENCED: Workload = Workload {
+    name: "mariadb-fenced",
+    describe: |layout, features| {
+        describe(layout, features);
+        layout.has_outlet = true;
+    },
+    ..WITH_SPARE
+};
+
+/// With two servers, whose tie-break is that power switch.
+pub const FENCED_PAIR: Workload =
+    Workload { name: "mariadb-pair", hosts: THREE_SERVERS.split_at(2).0, ..FENCED };
 
 /// The group has another mirrored disk. It is on files, so the faults of a drive hit only the first.
 const SECOND_DISK: &str = "second-disk";
@@ -93,6 +107,7 @@ const FENCE: &str = r#"
 name = "outlet"
 kind = "script"
 program = "/etc/tasuki/outlet"
+delay = "5s"
 "#;
 
 /// The recipe's two settings, and a redo log that fits on the drive.
@@ -125,19 +140,22 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     cluster.prepare(cluster.machine("kiki"), &page.block("## MariaDB", "sh"))?;
     let mut groups = page.block("## MariaDB", "toml");
     if cluster.layout.shared_mount().is_some() {
-        let install =
-            format!("cat >/etc/tasuki/outlet <<'END'\n{}\nEND\nchmod 755 /etc/tasuki/outlet", outlet::SCRIPT);
-        cluster.prepare_servers(&install)?;
         let resources = groups
             .split("[[group.resource]]")
             .map(|it| if it.contains("mirror_disk") { SHARED_DISK } else { it });
-        groups = resources.collect::<Vec<_>>().join("[[group.resource]]") + FENCE;
+        groups = resources.collect::<Vec<_>>().join("[[group.resource]]");
     }
     if features.has(SECOND_DISK) {
         groups += ARCHIVE_DISK;
     }
     if features.has(MONITORS) {
         groups += ALERTING_MONITORS;
+    }
+    if cluster.layout.has_outlet {
+        let install =
+            format!("cat >/etc/tasuki/outlet <<'END'\n{}\nEND\nchmod 755 /etc/tasuki/outlet", outlet::SCRIPT);
+        cluster.prepare_servers(&install)?;
+        groups += FENCE;
     }
     form_cluster(cluster, features, &groups)
 }

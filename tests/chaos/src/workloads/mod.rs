@@ -20,13 +20,15 @@ use crate::{
     samplers::alertmanager,
 };
 
-pub static ALL: [Workload; 8] = [
+pub static ALL: [Workload; 10] = [
     proxy::WORKLOAD,
     postgres_mirror::WORKLOAD,
     postgres_replication::WORKLOAD,
     mariadb::WORKLOAD,
     mariadb::WITH_SPARE,
     mariadb::ON_SHARED_DISK,
+    mariadb::FENCED,
+    mariadb::FENCED_PAIR,
     redis::WORKLOAD,
     generated::WORKLOAD,
 ];
@@ -150,16 +152,30 @@ fn start_cluster(cluster: &Cluster, features: &Features<'_>, page: &Page) -> Res
 fn form_cluster(cluster: &Cluster, features: &Features<'_>, groups: &str) -> Result<(), String> {
     let (sample, page) = match cluster.layout.witness {
         Some(_) => ("proxy", proxy::page()),
+        None if cluster.layout.fences_ties() => ("postgres-replication", page_without_third_server()),
         None => ("postgres-replication", postgres_replication::page()),
     };
     // The sample's networks, servers and heartbeats precede its first resource.
-    let fence =
-        cluster.layout.shared_mount().map_or("", |_| r#"-e '/^name *= "\(kiki\|lala\)"/a fence = "outlet"'"#);
+    let mut edits = String::new();
+    if cluster.layout.fences_ties() {
+        edits += r#"-e '/^\[\[server\]\]/{N;/"momo"/{N;d}}' "#;
+    }
+    if cluster.layout.has_outlet {
+        edits += r#"-e 's/^\[cluster\]/&\nfence = "outlet"/'"#;
+    }
     let head = format!(
-        "sed {fence} -e '/^\\[\\[resource\\]\\]/,$d' /usr/share/doc/tasuki/examples/{sample}.toml >{CONFIG}"
+        "sed {edits} -e '/^\\[\\[resource\\]\\]/,$d' /usr/share/doc/tasuki/examples/{sample}.toml >{CONFIG}"
     );
     cluster.prepare(cluster.machine("kiki"), &format!("{head}\n{}", append(CONFIG, groups)))?;
     start_cluster(cluster, features, &page)
+}
+
+fn page_without_third_server() -> Page {
+    postgres_replication::page().replace("tasuki cluster token --server momo\n", "").replace(
+        "# momo\ntasuki cluster join 192.168.0.1:29001 10.1.0.85:29001 --server momo --token tasuki1.…\n\
+         systemctl enable --now tasuki\n",
+        "",
+    )
 }
 
 /// A script that appends lines to a file.
