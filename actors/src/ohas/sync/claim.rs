@@ -105,7 +105,11 @@ impl Claim {
         // Send nothing more to the other server: entries that it accepted after its fencing would let it
         // break the tie too.
         drop(self.hold_as_pair().await?);
-        let by = fence_now(&self.context, &self.lease, &self.other).await?;
+        let by = tokio::select! {
+            biased;
+            by = fence_now(&self.context, &self.lease, &self.other) => by?,
+            () = self.next_exchange() => return Err("the other server is reachable again".into()),
+        };
         let _turn = self.context.tie_break.turn.lock().await;
         let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
         self.check_voters_unchanged()?;
@@ -123,6 +127,15 @@ impl Claim {
         let _turn = self.hold_as_pair().await?;
         let why = format!("an operator has confirmed that {} is off", self.other);
         self.continue_alone(self.own.number + 1, false, None, &why).await
+    }
+
+    /// Resolves when the two replicate again. A fencing would then win nothing, and only power off a healthy server.
+    async fn next_exchange(&self) {
+        let count = || other_of_two(&self.own).map(|other| self.raft.exchanges(other));
+        let before = count();
+        while count() == before || self.raft.on_hold() {
+            tokio::time::sleep(self.context.timing().beat).await;
+        }
     }
 
     /// Puts this server on hold, unless a confirmation or a fencing has just made it the only voter.

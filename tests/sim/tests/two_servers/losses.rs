@@ -89,6 +89,19 @@ async fn r19_a_fence_that_fails_breaks_no_tie() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn r19_a_server_that_returns_during_the_fencing_delay_is_not_fenced() {
+    let mut config = super::with(2, TieBreak::Fence);
+    config.settings.fences.values_mut().for_each(|device| device.delay = super::DETECT * 5);
+    let cluster = super::two_of(config).await;
+    cluster.kill_machine(&kiki()).await;
+    tokio::time::sleep(super::DETECT).await; // lala has begun its delay
+    cluster.boot(&kiki()).await;
+    tokio::time::sleep(super::DETECT * 10).await;
+    assert!(cluster.power().tries().is_empty(), "{:?}", cluster.power().tries());
+    cluster.until_whole().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_an_answer_from_the_addresses_no_server_continues() {
     let gateway = [127, 9, 2, 254].into();
     let cluster = two(TieBreak::UnsafePing { addresses: vec![gateway] }).await;
