@@ -81,6 +81,11 @@ fn a_group_with_two_disks_survives_a_failed_drive_and_a_lost_secondary() {
 }
 
 #[test]
+fn a_follower_fences_if_the_leader_cannot_reach_the_device() {
+    scenario("follower-fences");
+}
+
+#[test]
 fn bystanders_survive_a_restart_by_hand_and_a_move() {
     scenario("bystanders");
 }

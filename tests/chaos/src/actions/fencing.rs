@@ -6,7 +6,11 @@ use std::{
 };
 
 use super::{ANY_SERVER, Action, Context, Kind, power::power_off_all};
-use crate::{history::Impact, machine::Machine, outlet};
+use crate::{
+    history::{Impact, reports},
+    machine::Machine,
+    outlet,
+};
 
 /// A reboot forgets the fault, so it is renewed this often.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
@@ -16,6 +20,8 @@ pub const ACTIONS: &[Action] = &[
         .on(ANY_SERVER)
         .variants(&["everywhere", "here", "elsewhere"])
         .only(|layout, _| layout.has_outlet),
+    Action::new("power-loss-follower-fences", Kind::Failure, power_loss_that_the_leader_cannot_fence)
+        .only(|layout, _| layout.has_outlet && layout.servers.len() > 2),
     // Alone in its round, so that the survivor has every write.
     Action::new("survivor-confirm", Kind::LossOfData, confirm_on_survivor)
         .on(ANY_SERVER)
@@ -30,6 +36,23 @@ fn outlet_unreachable(step: &Context<'_>) {
         "elsewhere" => server.name() != step.machine.name(),
         _ => true,
     });
+}
+
+/// The owner loses power, and the switch answers only a server that does not lead. The checker `ready` expects a
+/// takeover all the same.
+fn power_loss_that_the_leader_cannot_fence(step: &Context<'_>) {
+    step.on_machine(Impact::Lost);
+    if !step.cluster.power_off(step.machine) {
+        return;
+    }
+    let began = step.cluster.history.now();
+    keep_from_outlet(step, |server| {
+        let history = step.cluster.history.read();
+        let latest = reports(&history.entries).rev().find(|(_, it)| it.confirmed && it.began > began);
+        latest
+            .is_none_or(|(_, report)| [server.name(), step.machine.name()].contains(&report.leader.as_str()))
+    });
+    step.cluster.power_on(step.machine);
 }
 
 /// For as long as the step lasts, the switch does not answer the servers for which `is_cut_off` holds at the time.
