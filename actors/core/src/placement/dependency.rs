@@ -1,6 +1,7 @@
 //! Start and stop dependencies between units.
 
 mod addresses;
+mod spread;
 mod start;
 mod stop;
 

@@ -56,7 +56,7 @@ pub(super) enum Verdict {
     NoServer,
     /// A hard dependency is not up.
     Needs(DependencyTarget),
-    /// It waits for a weak dependency that is starting.
+    /// It waits for a weak dependency that is starting, or for its network on a better server.
     After(DependencyTarget),
     /// A better server may be up in a moment.
     WaitsForHome,
@@ -258,8 +258,15 @@ pub(super) fn verdict(
             None => Verdict::NoServer,
         };
     }
-    servers.retain(|(server, _)| holds(*server));
+    let (servers, unready): (Vec<_>, Vec<_>) = servers.into_iter().partition(|(server, _)| holds(*server));
     let ranked = board.rank(unit, &servers, chosen);
+    // Only a first start waits. After a failure, any server is better than none.
+    if vacated.is_some_and(|vacated| vacated.reason == Reason::ClusterStarted)
+        && let Some(best) = ranked.first().and_then(|(_, best)| servers.iter().find(|one| one.0 == *best))
+        && let Some(network) = board.network_awaited_to_spread(unit, *best, &unready)
+    {
+        return Verdict::After(network);
+    }
     if chosen.is_none()
         && ranked.iter().all(|(rank, _)| rank.stranded > 0)
         && should_yield(board, unit, &ranked)

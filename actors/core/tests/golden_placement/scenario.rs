@@ -28,7 +28,7 @@ use tasuki_core::{
     },
     ids::*,
     internal::added_keys::{AddedKeys as _, ClusterKeys, GroupKeys},
-    types::{self, ResourceType, SCAN_VIP, VIP, find},
+    types::{self, NETWORK, ResourceType, SCAN_VIP, VIP, find},
 };
 
 /// Reads the head.
@@ -385,6 +385,7 @@ fn definition(tokens: &Tokens<'_>) -> ResourceDefinition {
         type_name: type_name.into(),
         resource: match tokens.has("roles") {
             true => typed("ocf:heartbeat:redis", "promotable", Value::Boolean(true)),
+            false if type_name == NETWORK => typed(NETWORK, "subnet", Value::String("10.0.0.0/24".into())),
             false => member(type_name),
         },
         attributes: BTreeMap::new(),

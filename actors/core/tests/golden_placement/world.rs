@@ -154,6 +154,12 @@ impl World {
             ["force", "move", unit, server] => self.move_to(unit, server, true),
             ["enable", unit] => self.enable(unit, true),
             ["disable", unit] => self.enable(unit, false),
+            ["unplugged", unit] => {
+                let ownership = &self.state.groups[&unit.into()].ownership.value;
+                let (epoch, server) = (ownership.epoch, ownership.owner.clone().unwrap());
+                let (resource, what) = (unit.split('#').next().unwrap().into(), Some("its link".to_owned()));
+                self.must(Command::Lacks { group: unit.into(), epoch, resource, server, what });
+            }
             ["slow", unit] => drop(self.slow.insert(unit.into())),
             ["stuck", unit] => drop(self.stuck.insert(unit.into())),
             ["broken", unit, "on", server] => drop(self.broken.insert((unit.into(), server.into()))),
