@@ -66,8 +66,10 @@ levels! {
         attributes => when(!attributes.is_empty(), Level::MAINTENANCE),
     }
     GroupConfig {
-        comment servers startup failover failback exclusive placement pools load enabled start stop instance;
+        comment servers startup failover failback exclusive placement pools load enabled start stop;
         resources => highest(resources.values(), ResourceConfig::level),
+        // Older members accept a dot only in the name of a standalone resource.
+        instance => when(instance.is_none() && resources.keys().any(|name| name.as_str().contains('.')), Level::POLICIES),
         rules => when(!rules.is_empty(), Level::MAINTENANCE).max(when(!rules.healthy.is_empty(), Level::RECIPES)),
         on_quorum_loss => when(*on_quorum_loss == QuorumLoss::Isolate, Level::ISOLATION),
         failover_delay => when(failover_delay.is_some(), Level::ISOLATION),

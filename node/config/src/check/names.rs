@@ -51,7 +51,11 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     check_names(reading, "server", Rule::HostName, servers);
     check_names(reading, "group", Rule::Word, draft.groups.iter().filter_map(|g| g.name.as_ref()));
     let members = draft.groups.iter().flat_map(|group| &group.parts.resources);
-    let members = members.filter_map(|member| Some((Rule::Word, member.name.as_ref()?)));
+    let members = members.filter_map(|member| {
+        // The name of a disk is also that of its volume, device and snapshots.
+        let is_disk = member.parts.root_type.is_some_and(|of| of.facts.only_in_groups);
+        Some((if is_disk { Rule::Word } else { Rule::Dotted }, member.name.as_ref()?))
+    });
     let alone = draft.definitions.iter();
     let alone = alone.filter_map(|alone| Some((Rule::Dotted, alone.name.as_ref()?)));
     check_names_with_rules(reading, "resource", members.chain(alone));
