@@ -148,3 +148,29 @@ fn a_watch_outlasts_a_database_at_its_connection_limit() {
     watching.wait().unwrap();
     assert!(lines.len() == 3 && lines.iter().all(|line| line.ends_with("not counted)")), "{lines:?}");
 }
+
+#[test]
+fn oracle_is_watched_through_its_client_with_the_line_of_the_manual() {
+    use std::{fs, os::unix::fs::PermissionsExt as _};
+    let home = tempfile::tempdir().unwrap();
+    let (client, link) = (home.path().join("bin/sqlplus"), home.path().join("clp_ora10mon"));
+    fs::create_dir(home.path().join("bin")).unwrap();
+    // It answers once, and is then down.
+    let script = "#!/bin/sh\ncd \"$ORACLE_HOME\"\n[ -e asked ] && exec echo 'ORA-01034: ORACLE not available'\n\
+                  cat >asked\necho tasuki finds it well\n";
+    fs::write(&client, script).unwrap();
+    fs::set_permissions(&client, fs::Permissions::from_mode(0o755)).unwrap();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_tasuki"), &link).unwrap();
+    let id = format!("orawatch-{}", std::process::id());
+    let args = [&id, "-d", "oracle", "-u", "system", "-p", "miracle", "-i", "1", "-c", "1"];
+    let ended = program(&link, &args).env("ORACLE_HOME", home.path()).output().unwrap();
+    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert!(ended.status.code() == Some(1) && stderr.contains("ORA-01034"), "{stderr}");
+    assert_eq!(stderr.matches(" of 2)").count(), 2, "{stderr}");
+    let asked = fs::read_to_string(home.path().join("asked")).unwrap();
+    for part in
+        ["CONNECT system/\"miracle\"@oracle\n", "INSERT INTO tasuki_watch", "SELECT beat", "END;\n/\n"]
+    {
+        assert!(asked.contains(part), "{asked}");
+    }
+}

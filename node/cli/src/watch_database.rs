@@ -2,12 +2,14 @@
 //! background program (`wait = false`) under a `pid` monitor, its exit triggers the database's recovery.
 
 use std::{
+    env,
     io::{self, Read as _, Write as _},
     net::Ipv6Addr,
     os::{
         linux::net::SocketAddrExt as _,
         unix::net::{SocketAddr, UnixListener as StdListener, UnixStream as StdStream},
     },
+    path::PathBuf,
     process::ExitCode,
     time::Duration,
 };
@@ -42,6 +44,8 @@ pub fn run(options: &Options, arguments: WatchDatabaseArgs) -> ExitCode {
     }
 }
 
+const ORACLE: &str = "oracle";
+
 /// The database to probe. Each query uses a new session.
 #[derive(Clone, Debug, PartialEq)]
 struct Database {
@@ -50,18 +54,22 @@ struct Database {
 }
 
 impl Database {
-    /// Parses `KIND://ADDRESS[:PORT][/DATABASE]` or `KIND:///PATH/OF/A/SOCKET`.
+    /// Parses `KIND://ADDRESS[:PORT][/DATABASE]` or `KIND:///PATH/OF/A/SOCKET`. A text without `://` is a connect
+    /// identifier of Oracle.
     fn parse(connect: &str) -> Result<Self, String> {
-        let expected = "expected postgresql://ADDRESS[:PORT][/DATABASE], the same with mysql://, or \
-                        postgresql:///PATH/OF/ITS/SOCKET";
+        let expected = "expected postgresql://ADDRESS[:PORT][/DATABASE], the same with mysql://, \
+                        postgresql:///PATH/OF/ITS/SOCKET, or a connect identifier of Oracle";
         let wrong = || format!("{connect:?} is not a database address; {expected}");
-        let (scheme, rest) = connect.split_once("://").ok_or_else(wrong)?;
+        let text = |text: &str| Value::String(text.to_owned());
+        let Some((scheme, rest)) = connect.split_once("://") else {
+            let oracle = Self { kind: ORACLE, values: vec![("database", text(connect))] };
+            return if connect.is_empty() { Err(wrong()) } else { Ok(oracle) };
+        };
         let kind = match scheme {
             "postgresql" | "postgres" => "postgresql",
             "mysql" | "mariadb" => "mysql",
             _ => return Err(wrong()),
         };
-        let text = |text: &str| Value::String(text.to_owned());
         if rest.starts_with('/') {
             return Ok(Self { kind, values: vec![("address", text(rest))] });
         }
@@ -87,6 +95,22 @@ impl Database {
         Ok(Self { kind, values })
     }
 
+    /// Finds `sqlplus` in `ORACLE_HOME` or in the `PATH`. Without it, a watcher would run and check nothing.
+    fn find_oracle_client(&mut self, connect: &str) -> Result<(), AppError> {
+        let home = env::var("ORACLE_HOME").ok().filter(|home| !home.is_empty());
+        if let Some(home) = home.filter(|home| PathBuf::from(home).join("bin/sqlplus").is_file()) {
+            self.values.push(("home", Value::String(home)));
+        } else if !env::split_paths(&env::var_os("PATH").unwrap_or_default())
+            .any(|dir| dir.join("sqlplus").is_file())
+        {
+            return Err(AppError::Invalid(format!(
+                "{connect:?} names an Oracle database, but sqlplus is neither in $ORACLE_HOME/bin nor in the PATH; set \
+                 ORACLE_HOME, or name another database with postgresql://ADDRESS or mysql://ADDRESS"
+            )));
+        }
+        Ok(())
+    }
+
     /// The queries that write `beat` to the watcher's row and read it back.
     fn queries(&self, table: &str, id: &str, beat: u64) -> Vec<String> {
         let made = format!("CREATE TABLE IF NOT EXISTS {table} (id VARCHAR(64) PRIMARY KEY, beat BIGINT)");
@@ -95,6 +119,15 @@ impl Database {
             // One request, and so one transaction.
             "postgresql" => vec![format!(
                 "{made}; DELETE FROM {table} WHERE id = '{id}'; INSERT INTO {table} VALUES ('{id}', {beat}); {read}"
+            )],
+            // One block, and so one login. ORA-00955 means that the table exists.
+            ORACLE => vec![format!(
+                "DECLARE stored NUMBER; BEGIN \
+                 BEGIN EXECUTE IMMEDIATE 'CREATE TABLE {table} (id VARCHAR2(64) PRIMARY KEY, beat NUMBER)'; \
+                 EXCEPTION WHEN OTHERS THEN IF SQLCODE != -955 THEN RAISE; END IF; END; \
+                 EXECUTE IMMEDIATE 'DELETE FROM {table} WHERE id = :1' USING '{id}'; \
+                 EXECUTE IMMEDIATE 'INSERT INTO {table} VALUES (:1, :2)' USING '{id}', {beat}; COMMIT; \
+                 EXECUTE IMMEDIATE 'SELECT beat FROM {table} WHERE id = :1' INTO stored USING '{id}'; END;"
             )],
             _ => vec![made, format!("REPLACE INTO {table} VALUES ('{id}', {beat})"), read],
         }
@@ -125,20 +158,29 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     validate_identifier("watcher name", &id, &['-', '.'])?;
     validate_identifier("table name", &table, &['.'])?;
     let connect = connect.unwrap_or_default();
-    let database = Database::parse(&connect).map_err(AppError::Invalid)?;
-    let user = user.unwrap_or_else(|| match database.kind {
-        "postgresql" => "postgres".to_owned(),
-        _ => "root".to_owned(),
-    });
-    let request = |query| {
-        database.probe_request(
-            &user,
-            &password.clone().unwrap_or_default(),
-            query,
-            Duration::from_secs(reply.into()),
-        )
+    let mut database = Database::parse(&connect).map_err(AppError::Invalid)?;
+    // Oracle's defaults are those of CLUSTERPRO's `clp_ora10mon`.
+    let (default_user, default_password) = match database.kind {
+        "postgresql" => ("postgres", ""),
+        ORACLE => ("sys", "change_on_install"),
+        _ => ("root", ""),
     };
-    let of = probe_type(database.kind).map(|probe| (probe.check)(&request(String::new()).what));
+    let user = user.unwrap_or_else(|| default_user.to_owned());
+    let password = password.unwrap_or_else(|| default_password.to_owned());
+    if database.kind == ORACLE {
+        database.find_oracle_client(&connect)?;
+        if password.contains(|letter: char| letter == '"' || letter.is_control()) {
+            let message = "an Oracle password cannot contain a quotation mark or a control character";
+            return Err(AppError::Invalid(message.to_owned()));
+        }
+    }
+    let request = |query| database.probe_request(&user, &password, query, Duration::from_secs(reply.into()));
+    let mut settings = request(String::new()).what;
+    if database.kind == ORACLE {
+        // A monitor's password comes from a file, which the validation expects beside a user.
+        settings.values.insert("password_file".to_owned(), Value::String("-p".to_owned()));
+    }
+    let of = probe_type(database.kind).map(|probe| (probe.check)(&settings));
     if let Some(Err(fault)) = of {
         return Err(AppError::Invalid(format!("{} of {connect:?} {}", fault.key, fault.why)));
     }
@@ -279,12 +321,14 @@ mod tests {
                 "postgresql",
                 vec![("address", text("fd01::1")), ("port", Value::Integer(5433))],
             ),
+            ("orcl", "oracle", vec![("database", text("orcl"))]),
+            ("//10.1.0.88/ORCL", "oracle", vec![("database", text("//10.1.0.88/ORCL"))]),
             ("mysql://fd01::1/a", "mysql", vec![("address", text("fd01::1")), ("database", text("a"))]),
             ("mysql:///run/mysqld/mysqld.sock", "mysql", vec![("address", text("/run/mysqld/mysqld.sock"))]),
         ] {
             assert_eq!(Database::parse(connect), Ok(Database { kind, values }), "{connect}");
         }
-        for wrong in ["", "orcl", "oracle://db", "mysql://", "mysql://a:b", "mysql://a:99999"] {
+        for wrong in ["", "oracle://db", "mysql://", "mysql://a:b", "mysql://a:99999"] {
             assert!(Database::parse(wrong).is_err_and(|why| why.contains("postgresql://")), "{wrong}");
         }
     }

@@ -84,9 +84,13 @@ fn script(given: &TypedConfig) -> Result<String, ProbeError> {
         ));
     }
     let role = if user.eq_ignore_ascii_case("sys") { " AS SYSDBA" } else { "" };
-    let query = match given.text("query").trim().trim_end_matches(';') {
-        "" => "SELECT 1 FROM dual",
-        query => query,
+    let query = match given.text("query").trim() {
+        // A PL/SQL block needs its last semicolon, and a statement must have none.
+        block if is_block(block) => block,
+        statement => match statement.trim_end_matches(';') {
+            "" => "SELECT 1 FROM dual",
+            statement => statement,
+        },
     };
     let (database, [begin, end]) = (given.text("database"), SUCCESS_MARKER);
     Ok(format!(
@@ -94,6 +98,11 @@ fn script(given: &TypedConfig) -> Result<String, ProbeError> {
          CONNECT {user}/\"{password}\"@{database}{role}\n{query}\n/\n\
          SELECT '{begin}' || '{end}' FROM dual;\nEXIT\n"
     ))
+}
+
+fn is_block(query: &str) -> bool {
+    let first = query.split(' ').next().unwrap_or_default();
+    ["BEGIN", "DECLARE"].iter().any(|keyword| first.eq_ignore_ascii_case(keyword))
 }
 
 async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {

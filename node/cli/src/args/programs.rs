@@ -119,10 +119,10 @@ pub struct NodeArgs {
 pub struct WatchDatabaseArgs {
     /// A name for this watcher
     pub id: String,
-    /// The database: postgresql://ADDRESS[:PORT][/DATABASE], mysql://ADDRESS, or KIND:///PATH/OF/ITS/SOCKET
+    /// The database: postgresql://ADDRESS[:PORT][/DATABASE], mysql://ADDRESS, KIND:///PATH/OF/ITS/SOCKET, or an Oracle connect identifier
     #[arg(short = 'd', long, value_name = "CONNECT", required_unless_present = "stop")]
     pub connect: Option<String>,
-    /// Database user [default: postgres or root]
+    /// Database user [default: postgres, root or sys]
     #[arg(short = 'u', long, value_name = "USER")]
     pub user: Option<String>,
     /// Password; prefer the environment variable, because other local users can read a command line
