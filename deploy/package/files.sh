@@ -73,6 +73,7 @@ install_files() {
         put 644 "$root/deploy/monitoring/$file" "/usr/share/tasuki/monitoring/$file"
     done
     put_all 755 ocf/resource.d /usr/lib
+    put_all 755 oracle /usr/lib/tasuki
 
     # Files that the program generates.
     "$program" manual --to "$tree/usr/share/man/man8"

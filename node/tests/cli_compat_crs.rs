@@ -1,10 +1,13 @@
 //! The commands of Oracle Clusterware, as their operators type them.
 
-use tasuki_core::reason::Reason;
+use tasuki_core::{
+    reason::Reason,
+    registry::{Author, Command, Level},
+};
 
 use crate::{
     cli_compat::{Cluster, EXAMPLE, made},
-    support::golden,
+    support::{AT, Registry, golden},
 };
 
 /// Per-server and cluster-wide addresses, each with its listener.
@@ -182,8 +185,8 @@ async fn unsupported_crs_commands_name_the_alternative() {
         ("crsctl stop resource ora.crf -init", "systemctl restart tasuki"),
         ("crsctl enable crs", "systemctl enable tasuki"),
         ("srvctl add vip -n kiki", "crsctl add resource"),
-        ("srvctl status database -d orcl", "crsctl status resource -t"),
-        ("oifcfg setif -global eth0/10.1.0.0:public", "[[network]]"),
+        ("srvctl status nodeapps", "crsctl status resource -t"),
+        ("oifcfg setif -global eth2/10.9.0.0:cluster_interconnect", "[[network]]"),
     ] {
         cluster.instead(line, remedy).await;
     }
@@ -193,4 +196,152 @@ async fn unsupported_crs_commands_name_the_alternative() {
     assert!(none.code == Some(2) && none.err.contains("there is no scan 7"), "{none:?}");
     let none = cluster.typed("srvctl stop vip -n nobody").await;
     assert!(none.code == Some(2) && none.err.contains("there is no vip of nobody"), "{none:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_acts_on_more_than_it_names_or_succeeds_without_acting() {
+    let cluster = cluster().await;
+    for (line, reason) in [
+        ("srvctl stop listener LIS112", "does not know \"LIS112\""),
+        ("srvctl stop listener -i 1", "takes no -i"),
+        ("srvctl stop vip -s kiki-vip", "takes no -s"),
+        ("srvctl disable listener -l LIS112 -n lala", "takes no -n"),
+        ("srvctl stop listener -n kiki -n lala", "only once"),
+        ("srvctl stop scan_listener -i 1", "also affect scan1-vip"),
+        ("srvctl stop scan -i 1 -n lala -f", "does not run on lala"),
+        ("srvctl relocate vip", "needs -i"),
+        ("srvctl stop service -d orcl", "no database orcl"),
+        ("crsctl stop resource -all apps1", "does not know \"apps1\""),
+        ("crsctl stop resource -all -w \"NAME = apps1\"", "takes no -w"),
+        ("crsctl stop resource -all -n nobody", "TSK-1602"),
+        ("crsctl stop resource apps1 -s lala", "takes no -s"),
+        ("crsctl stop resource apps1 -w \"TYPE = vip\"", "does not know \"apps1\""),
+        ("crsctl stop resource -w \"NAME = nothing\"", "no resource matches"),
+        ("crsctl stop resource -w \"(NAME = apps1) AND (STATE co lala)\"", "not its instance on kiki"),
+        ("crsctl delete resource apps1 -init", "TSK-1661"),
+        ("crsctl stop cluster lala", "does not know \"lala\""),
+        ("crsctl stop cluster -all -n lala", "takes no -n"),
+        ("crsctl start cluster -n nobody", "TSK-1602"),
+        ("crsctl check crs -n lala", "takes no -n"),
+        ("olsnodes nobody", "TSK-1602"),
+        ("ocrdump -stdout -keyname SYSTEM.css", "no key SYSTEM.css"),
+        ("ocrdump -local dump.txt", "TSK-1661"),
+        ("oifcfg delif -global", "needs a network"),
+        ("oifcfg delif -global eth0/10.9.0.0", "no network 10.9.0.0"),
+        ("oifcfg delif -global eth0/10.1.0.0", "TSK-1650"),
+        ("clpdown lala", "does not know \"lala\""),
+        ("clpstdn lala", "does not know \"lala\""),
+        ("clpcl -t lala", "does not know \"lala\""),
+        ("clpcl -t -a -h lala", "takes no -h"),
+        ("clpcl --suspend -h lala", "takes no -h"),
+        ("clpgrp -t scan1 -h lala", "does not run on lala"),
+        ("clpgrp -t scan1 failover", "does not know \"failover\""),
+        ("clprsc -t apps1 lala", "does not know \"lala\""),
+        ("clpmdctrl --resize 32M md1", "omit the size"),
+        ("clpmdctrl -r md1 md2", "does not know \"md2\""),
+    ] {
+        let before = cluster.state().revision;
+        let done = cluster.typed(line).await;
+        assert!(done.code != Some(0) && done.err.contains(reason), "{line}: {done:?}");
+        assert_eq!(cluster.state().revision, before, "{line} changed something");
+    }
+    cluster.ok("clpgrp -t -h lala").await;
+    assert_eq!(cluster.owner("scan1").as_deref(), Some("kiki"));
+    cluster.ok("srvctl stop scan_listener -i 1 -f").await;
+    assert_eq!(cluster.owner("scan1"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn srvctl_selects_by_oracles_names_and_leaves_the_rest_of_a_group_alone() {
+    let doors = DOORS.replace("scan1-vip", "ora.scan2.vip").replace("\"LIS112\"", "\"ora.LIS112.lsnr\"");
+    let with_member = doors.replace(
+        "[[resource]]\nname = \"apps1\"",
+        "[[group.resource]]\nname = \"shop\"\ntype = \"exec\"\nstart = \"/bin/true\"\n[[resource]]\nname = \"apps1\"",
+    );
+    let mut registry = made(EXAMPLE);
+    let config = tasuki_config::parse(&format!("{EXAMPLE}{with_member}"), "dotted.toml").unwrap().config;
+    let (by, push) = (Author::Operator("root".into()), Command::SetConfig { config });
+    let mut older = Registry(registry.0.clone());
+    older.0.level.as_mut().unwrap().value = Level::QUORUM_SHUTDOWN;
+    assert!(
+        older.command(by.clone(), AT, None, push.clone()).is_err(),
+        "older members cannot read the names"
+    );
+    registry.must(by, None, push);
+    registry.own("scan1", "kiki", Reason::ClusterStarted);
+    let cluster = Cluster::of(registry).await;
+    assert!(cluster.ok("srvctl status scan -i 2").await.contains("ora.scan2.vip is running"));
+    assert!(cluster.ok("srvctl config listener -l LIS112").await.contains("TCP:1525"));
+    for (line, reason) in [
+        ("srvctl stop scan -i 1 -f", "there is no scan 1"),
+        ("srvctl stop service -s shop -f", "TSK-1663"),
+        ("srvctl relocate scan -i 2", "shop"),
+    ] {
+        let done = cluster.typed(line).await;
+        assert!(done.code != Some(0) && done.err.contains(reason), "{line}: {done:?}");
+    }
+    assert_eq!(cluster.owner("scan1").as_deref(), Some("kiki"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oifcfg_changes_adds_and_removes_networks() {
+    let cluster = cluster().await;
+    let before = cluster.state().config().unwrap();
+    cluster.ok("oifcfg setif -global eth0/10.1.0.0:public,cluster_interconnect lo/127.0.0.0:public").await;
+    let listed = cluster.ok("oifcfg getif").await;
+    for line in ["*  10.1.0.0  global  public,cluster_interconnect\n", "*  127.0.0.0  global  public\n"] {
+        assert!(listed.contains(line), "{listed}");
+    }
+    cluster.ok("oifcfg delif -global lo/127.0.0.0").await;
+    cluster.ok("oifcfg setif -global eth0/10.1.0.0:public").await;
+    assert_eq!(cluster.state().config().unwrap(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
+    // A site's own types are used as they are.
+    let own_type = |name: &str, attributes: &str| {
+        let names = ["oracle_home", "db_unique_name"].into_iter().chain(attributes.split(' '));
+        let lines: String =
+            names.map(|name| format!("attributes.{name} = {{ kind = \"string\" }}\n")).collect();
+        format!(
+            "[[type]]\nname = \"ora.{name}.type\"\nbase = \"script\"\n{lines}\
+             attributes.action_script = {{ kind = \"string\", default = \"/bin/true\" }}\n"
+        )
+    };
+    let types = own_type("database", "db_name database_type") + &own_type("service", "service_name");
+    let cluster = Cluster::of(made(&format!("{EXAMPLE}{types}"))).await;
+    let home = tempfile::tempdir().unwrap();
+    for name in ["one", "two"] {
+        cluster.ok(&format!("srvctl add database -d {name} -o {} -x kiki", home.path().display())).await;
+        let added = cluster.typed(&format!("srvctl add service -d {name} -s shop")).await;
+        assert!(added.code == Some(0) && added.err.contains("warning") == (name == "two"), "{added:?}");
+        assert_eq!(
+            cluster.ok(&format!("srvctl status database -d {name}")).await,
+            "Database is not running.\n"
+        );
+        cluster.ok(&format!("srvctl start database -d {name}")).await;
+    }
+    assert_eq!(cluster.ok("srvctl status database -d one").await, "Instance one is running on node kiki\n");
+    let report =
+        "ACTION_SCRIPT=/bin/true,START_DEPENDENCIES=hard(ora.one.db),STOP_DEPENDENCIES=hard(ora.one.db)";
+    cluster.ok(&format!("crsctl add resource report -type cluster_resource -attr {report}")).await;
+    for (line, reason) in [
+        ("srvctl stop database -d one", "report#1 depends on"),
+        ("srvctl remove database -d one", "is running"),
+        ("srvctl stop database", "needs -d"),
+        ("srvctl stop service -d one -s report", "ora.one.report.svc"),
+        ("srvctl relocate service -d one -s shop -i one", "takes no -i"),
+        ("srvctl stop service -d one -s shop -f", "sessions"),
+    ] {
+        let before = cluster.state().revision;
+        let done = cluster.typed(line).await;
+        assert!(done.code != Some(0) && done.err.contains(reason), "{line}: {done:?}");
+        assert_eq!(cluster.state().revision, before, "{line} changed something");
+    }
+    cluster.ok("srvctl stop database -d two").await;
+    cluster.ok("srvctl remove database -d two").await;
+    assert_eq!(cluster.ok("srvctl config database").await, "one\n");
+    assert_eq!(cluster.owner("ora.one.shop.svc#1").as_deref(), Some("kiki"));
+    assert!(!cluster.state().definitions.contains_key(&"ora.two.shop.svc".into()));
 }

@@ -131,7 +131,7 @@ fn by_other_names(stage: &MirroredCluster, active: usize) {
     assert!(code != Some(0) && printed.contains("is not up to date"), "{printed}");
     let (code, printed) = typed(&format!("clpmdctrl --break {DISK}"));
     assert!(code != Some(0) && printed.contains("no resync or verification is running"), "{printed}");
-    let (code, printed) = typed(&format!("clpmdctrl --resize 32M {DISK}"));
+    let (code, printed) = typed(&format!("clpmdctrl --resize {DISK}"));
     assert!(code != Some(0) && printed.contains("TSK-1864"), "no area has grown: {printed}");
     let (code, printed) = typed("clpmdctrl -r none");
     assert!(code != Some(0) && printed.contains("none"), "{printed}");

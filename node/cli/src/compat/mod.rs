@@ -12,7 +12,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Subcommand;
 use serde::Serialize;
-use tasuki_app::{AppError, error::Exit};
+use tasuki_app::{AppError, error::Exit, resources::AffectedInstance};
 
 use super::{
     Context,
@@ -100,9 +100,9 @@ const COMPAT_COMMANDS: &[CompatCommand] = &[
     clp("clplcnc", "report that no licence is needed"),
     clp("clp_ora10mon", "watch a database in the foreground"),
     crs("crsctl", "manage resources and each server's cluster stack"),
-    crs("srvctl", "manage addresses, listeners and services"),
+    crs("srvctl", "manage addresses, listeners, databases and services"),
     crs("olsnodes", "list the servers"),
-    crs("oifcfg", "list the networks"),
+    crs("oifcfg", "list and change the networks"),
     crs("ocrconfig", "back up and restore the registry"),
     crs("ocrcheck", "check the registry's integrity"),
     crs("ocrdump", "dump the registry's contents"),
@@ -158,6 +158,21 @@ fn unsupported(invocation: &str, remedy: &str) -> AppError {
         remedy: remedy.to_owned(),
         exit: Exit::Usage,
     }
+}
+
+/// Names the instances whose start waits for a server that is down.
+///
+/// # Errors
+/// When that is true of all, so that nothing starts now.
+fn report_postponed(context: &Context, acted: &[AffectedInstance]) -> Result<(), AppError> {
+    let line =
+        |one: &AffectedInstance| Some(format!("{} starts when {} is up", one.unit, one.waits_for.as_ref()?));
+    let lines: Vec<String> = acted.iter().filter_map(line).collect();
+    if !lines.is_empty() && lines.len() == acted.len() {
+        return Err(AppError::Failed(format!("nothing has started yet: {}", lines.join("; "))));
+    }
+    lines.iter().for_each(|line| context.out.say(line));
+    Ok(())
 }
 
 // Former names.

@@ -8,7 +8,8 @@ use super::unsupported;
 /// The options that a command accepts.
 pub(super) struct CommandSpec {
     pub command: &'static str,
-    /// `-f|--force` takes no value, `-h=` requires one, and `-a?` takes an optional one.
+    /// `-f|--force` takes no value, `-h=` requires one, `-a?` takes an optional one, and `-n+` requires one
+    /// and may be repeated.
     pub flags: &'static [&'static str],
     /// Unsupported flags, each with its replacement.
     pub instead: &'static [(&'static str, &'static str)],
@@ -28,15 +29,25 @@ enum FlagArity {
     Nothing,
     Perhaps,
     Value,
+    Repeated,
+}
+
+const ARITY_MARKS: [char; 3] = ['=', '+', '?'];
+
+impl FlagArity {
+    fn needs_value(self) -> bool {
+        matches!(self, Self::Value | Self::Repeated)
+    }
 }
 
 impl CommandSpec {
     /// Parses the arguments.
     ///
     /// # Errors
-    /// On an unknown flag, or a missing value.
+    /// On an unknown flag, a missing value, or a second value that would be ignored.
     pub fn read(&self, args: &[String]) -> Result<ParsedArgs, AppError> {
         let mut given = ParsedArgs::default();
+        let args: Vec<String> = args.iter().map(|arg| self.with_hyphen(arg)).collect();
         let mut args = args.iter().peekable();
         while let Some(arg) = args.next() {
             if !arg.starts_with('-') || arg == "-" {
@@ -50,8 +61,12 @@ impl CommandSpec {
                     FlagArity::Perhaps if !next_is_value => None,
                     _ => args.next().cloned(),
                 };
-                if value.is_none() && follows == FlagArity::Value {
+                if value.is_none() && follows.needs_value() {
                     return Err(AppError::Invalid(format!("{} {arg} needs a value", self.command)));
+                }
+                let differs = |(known, first): &(&str, Option<String>)| *known == flag && *first != value;
+                if follows != FlagArity::Repeated && given.flags.iter().any(differs) {
+                    return Err(AppError::Invalid(format!("{} takes {arg} only once", self.command)));
                 }
                 given.flags.push((flag, value));
             } else if let Some(letters) = self.split_short_flags(arg) {
@@ -63,13 +78,32 @@ impl CommandSpec {
         Ok(given)
     }
 
+    /// Like [`Self::read`], for a command that takes no positional arguments. Ignoring one, as in `clpdown lala`, would
+    /// make the command act on something else.
+    ///
+    /// # Errors
+    /// As for [`Self::read`], and on a positional argument.
+    pub fn read_options(&self, args: &[String]) -> Result<ParsedArgs, AppError> {
+        let given = self.read(args)?;
+        given.at_most(self.command, 0)?;
+        Ok(given)
+    }
+
+    /// Typeset manuals print some flags with an en dash.
+    fn with_hyphen(&self, arg: &str) -> String {
+        let flag = arg.strip_prefix('\u{2013}').map(|name| format!("-{name}"));
+        flag.filter(|flag| self.find(flag).is_some()).unwrap_or_else(|| arg.to_owned())
+    }
+
     fn find(&self, arg: &str) -> Option<(&'static str, FlagArity)> {
         self.flags.iter().find_map(|flag| {
-            let (names, follows) = match (flag.strip_suffix('='), flag.strip_suffix('?')) {
-                (Some(names), _) => (names, FlagArity::Value),
-                (None, Some(names)) => (names, FlagArity::Perhaps),
-                (None, None) => (*flag, FlagArity::Nothing),
+            let follows = match flag.chars().last() {
+                Some('=') => FlagArity::Value,
+                Some('+') => FlagArity::Repeated,
+                Some('?') => FlagArity::Perhaps,
+                _ => FlagArity::Nothing,
             };
+            let names = flag.trim_end_matches(ARITY_MARKS);
             let first = names.split('|').next()?;
             names.split('|').any(|name| name == arg).then_some((first, follows))
         })
@@ -80,7 +114,7 @@ impl CommandSpec {
         let letters = arg.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
         let flag = |letter: char| {
             let (flag, follows) = self.find(&format!("-{letter}"))?;
-            (follows != FlagArity::Value).then_some(flag)
+            (!follows.needs_value()).then_some(flag)
         };
         letters.chars().map(flag).collect()
     }
@@ -90,7 +124,7 @@ impl CommandSpec {
         if let Some((_, remedy)) = self.instead.iter().find(|(flag, _)| *flag == arg) {
             return unsupported(&format!("{command} {arg}"), remedy);
         }
-        let known: Vec<&str> = self.flags.iter().map(|flag| flag.trim_end_matches(['=', '?'])).collect();
+        let known: Vec<&str> = self.flags.iter().map(|flag| flag.trim_end_matches(ARITY_MARKS)).collect();
         AppError::Invalid(format!("{command} does not know {arg}; it knows {}", known.join(", ")))
     }
 }
@@ -109,6 +143,30 @@ impl ParsedArgs {
     /// All values of a repeatable flag.
     pub fn values(&self, flag: &str) -> impl Iterator<Item = &str> {
         self.flags.iter().filter(move |(given, _)| *given == flag).filter_map(|(_, value)| value.as_deref())
+    }
+
+    /// Refuses more than `count` positional arguments.
+    ///
+    /// # Errors
+    /// When there are more.
+    pub fn at_most(&self, command: &str, count: usize) -> Result<(), AppError> {
+        match self.rest.get(count) {
+            Some(word) => {
+                Err(AppError::Invalid(format!("{command} does not know {word:?}; nothing was changed")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses the flags that this form of a command would ignore.
+    ///
+    /// # Errors
+    /// When one of them is given.
+    pub fn without(&self, command: &str, flags: &[&str]) -> Result<(), AppError> {
+        match flags.iter().find(|flag| self.has(flag)) {
+            Some(flag) => Err(AppError::Invalid(format!("{command} takes no {flag}; nothing was changed"))),
+            None => Ok(()),
+        }
     }
 
     /// The one flag of `flags` that is given.

@@ -100,7 +100,10 @@ impl ServerScope {
 }
 
 pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONTROL.read(args)?;
+    let given = CONTROL.read_options(args)?;
+    if let Some(flag) = ["-a", "--suspend", "--resume"].into_iter().find(|flag| given.has(flag)) {
+        given.without(&format!("clpcl {flag} applies to all servers, so it"), &["-h"])?;
+    }
     let scope = ServerScope::from_args(&given);
     let limit = match given.value("-w").map(str::parse::<u64>) {
         None => None,
@@ -202,7 +205,7 @@ async fn wait_until_drained(context: &Context, servers: &[ServerName]) -> Result
 }
 
 pub(super) async fn shutdown_server(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = POWER.read(args)?;
+    let given = POWER.read_options(args)?;
     let client = context.connect().await?;
     let server = match given.value("-h") {
         Some(server) => ServerName::new(server),
@@ -215,7 +218,7 @@ pub(super) async fn shutdown_server(context: &Context, args: &[String]) -> Resul
 }
 
 pub(super) async fn shutdown_cluster(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = POWER_ALL.read(args)?;
+    let given = POWER_ALL.read_options(args)?;
     let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
     let accepted = context.connect().await?.cluster_shutdown(after_stop(&given), true).await?;
     before.wait_and_report(context, accepted, DEFAULT_WAIT_OPTIONS).await

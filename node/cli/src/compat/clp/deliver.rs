@@ -31,7 +31,7 @@ const DELIVER: CommandSpec = CommandSpec {
 const CONFIG_FILE_NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = DELIVER.read(args)?;
+    let given = DELIVER.read_options(args)?;
     let verb = given.one_of("clpcfctrl", &["--push", "--pull"])?;
     let Some(dir) = given.value("-x").map(Path::new) else {
         return Err(unsupported(

@@ -19,7 +19,7 @@ const SYSLOG_SOCKET: &str = "/dev/log";
 const LOG_DAEMON: u8 = 3 << 3;
 
 pub(super) fn write(context: &Context, args: &[String]) -> Result<(), AppError> {
-    let given = WRITE.read(args)?;
+    let given = WRITE.read_options(args)?;
     let Some(text) = given.value("-m") else {
         return Err(AppError::Invalid("clplogcmd needs -m and a message".to_owned()));
     };
@@ -39,6 +39,9 @@ pub(super) fn write(context: &Context, args: &[String]) -> Result<(), AppError> 
     match sent {
         // A container may have no syslog.
         Err(error) if !in_script => Err(AppError::File(format!("{SYSLOG_SOCKET}: {error}"))),
+        _ if given.has("--mail") || given.has("--trap") => Err(AppError::Failed(
+            "the message was logged, but clplogcmd sends neither mail nor SNMP traps".to_owned(),
+        )),
         _ => context.out.text("Command succeeded."),
     }
 }

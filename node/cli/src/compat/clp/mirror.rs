@@ -8,7 +8,10 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::VolumeName, mirror::Colour};
 
-use super::parser::{CommandSpec, ParsedArgs};
+use super::{
+    parser::{CommandSpec, ParsedArgs},
+    unsupported,
+};
 use crate::{
     Context,
     args::WaitOptions,
@@ -116,18 +119,23 @@ fn overall_status(volume: &VolumeStatus) -> &'static str {
     worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, label)| label)
 }
 
-/// The positional arguments: the disk comes last, optionally after the source server or a size.
+/// The positional arguments: the disk comes last, optionally after the source server.
 struct DiskArgs {
     volume: String,
-    source_or_size: Option<String>,
+    source: Option<String>,
 }
 
 pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let given = CONTROL.read(args)?;
     let verb = given.one_of("clpmdctrl", &["-r", "-f", "-b", "--resize", "--rwait"])?;
+    if let Some(size) = given.value("--resize").filter(|_| !given.rest.is_empty()) {
+        let remedy = "omit the size: the disk grows as far as the areas of all its replicas allow";
+        return Err(unsupported(&format!("clpmdctrl --resize {size}"), remedy));
+    }
+    given.at_most("clpmdctrl", usize::from(verb == "-f"))?;
     let mut names = given.value(verb).into_iter().chain(given.rest.iter().map(String::as_str));
     let volume = names.next_back().unwrap_or_default().to_owned();
-    let disk = DiskArgs { volume, source_or_size: names.next_back().map(str::to_owned) };
+    let disk = DiskArgs { volume, source: names.next_back().map(str::to_owned) };
     let verb = match verb {
         "-r" => return mirror::begin_rebuild(context, disk.volume, false).await,
         "-f" => {
@@ -145,7 +153,7 @@ pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCo
 /// Refuses a source server whose replica is not up to date.
 async fn ensure_source_up_to_date(
     context: &Context,
-    DiskArgs { volume, source_or_size: before }: &DiskArgs,
+    DiskArgs { volume, source: before }: &DiskArgs,
 ) -> Result<(), AppError> {
     let Some(source) = before else { return Ok(()) };
     let name = VolumeName::new(volume.as_str());

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use serde_json::json;
 use tasuki_app::AppError;
 
-use super::{parser, service, unsupported};
+use super::{parser, report_postponed, service, unsupported};
 use crate::Context;
 
 pub(super) async fn perform(context: &Context, name: &str, args: &[String]) -> Result<ExitCode, AppError> {

@@ -8,7 +8,7 @@ use crate::Context;
 
 const CONTROL: CommandSpec = CommandSpec {
     command: "clpmonctrl",
-    flags: &["-s", "-r", "-e", "-m=", "-w="],
+    flags: &["-s", "-r", "-e", "-m+", "-w="],
     instead: &[
         ("-h", "omit it: a monitor is suspended on all servers"),
         ("-c", "`tasuki group reset GROUP` sets the counters of a group to zero"),
@@ -20,7 +20,7 @@ const CONTROL: CommandSpec = CommandSpec {
 pub(super) async fn control(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = CONTROL.read(args)?;
     let verb = given.one_of("clpmonctrl", &["-s", "-r", "-e"])?;
-    let named = given.value("-m").into_iter().chain(given.rest.iter().map(String::as_str));
+    let named = given.values("-m").chain(given.rest.iter().map(String::as_str));
     let mut monitors: Vec<MonitorName> = named.map(MonitorName::new).collect();
     let client = context.connect().await?;
     if monitors.is_empty() {

@@ -5,11 +5,14 @@ use std::process::ExitCode;
 use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    registry::state::{GroupState, Target},
+    registry::{
+        Refusal,
+        state::{GroupState, Target},
+    },
 };
 use tasuki_rpc::client::Goal;
 
-use super::{parser::CommandSpec, print_success};
+use super::{parser::CommandSpec, print_success, report_postponed};
 use crate::{
     Context,
     member_wait::wait_for_resource,
@@ -30,10 +33,27 @@ const RESOURCE: CommandSpec = CommandSpec {
 pub(super) async fn group(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let given = GROUP.read(args)?;
     let verb = given.one_of("clpgrp", &["-s", "-t", "-m", "-n"])?;
+    given.at_most("clpgrp", usize::from(given.value(verb).is_none()))?;
+    if verb == "-t" {
+        given.without("clpgrp -t", &["-a"])?;
+    }
     let named = given.value(verb).or(given.rest.first().map(String::as_str)).map(GroupName::new);
     let to = given.value("-a").or(given.value("-h")).map(ServerName::new);
     // A command for all groups names each of them, and starts those that can start.
     let client = context.connect().await?.checked_unless(given.has("-f") || named.is_none());
+    // To stop a group, or beside `-a`, `-h` names the server on which the group runs.
+    let from = given.value("-h").filter(|_| verb == "-t" || verb == "-m" && given.value("-a").is_some());
+    let from = from.map(ServerName::new);
+    if let Some(server) = &from {
+        if client.cluster_status().await?.servers.iter().all(|one| one.name != *server) {
+            return Err(Refusal::NoSuchServer(server.clone()).into());
+        }
+        if let Some(group) = &named
+            && client.group_status(group.clone()).await?.server != from
+        {
+            return Err(AppError::Invalid(format!("group {group} does not run on {server}")));
+        }
+    }
     let goals: Vec<(GroupName, Goal)> = match (verb, named) {
         ("-m" | "-n", None) => {
             return Err(AppError::Invalid(format!("clpgrp {verb} needs the name of a group")));
@@ -71,11 +91,13 @@ pub(super) async fn group(context: &Context, args: &[String]) -> Result<ExitCode
         (_, None) => {
             let groups = client.group_list().await?.into_iter();
             let wanted = groups.filter(|one| one.target == Target::Online || one.server.is_some());
+            let wanted = wanted.filter(|one| from.is_none() || one.server == from);
             let groups: Vec<GroupName> = wanted.map(|one| one.name).collect();
-            // Force the stop: dependent groups are to stop as well.
+            // Dependent groups are to stop as well, but those on other servers only with `-f`.
+            let force = from.is_none() || given.has("-f");
             for group in &groups {
                 if client.group_status(group.clone()).await?.target == Target::Online {
-                    client.group_stop(group.clone(), true, String::new()).await?;
+                    client.group_stop(group.clone(), force, String::new()).await?;
                 }
             }
             groups.into_iter().map(|group| (group, Goal::Offline)).collect()
@@ -85,7 +107,7 @@ pub(super) async fn group(context: &Context, args: &[String]) -> Result<ExitCode
 }
 
 pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = RESOURCE.read(args)?;
+    let given = RESOURCE.read_options(args)?;
     let verb = given.one_of("clprsc", &["-s", "-t", "-n", "-v"])?;
     let name = ResourceName::new(given.value(verb).unwrap_or_default());
     let on = given.value("-h").map(ServerName::new);
@@ -114,6 +136,9 @@ pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitC
         true => client.resource_start(name.clone(), on.clone()).await?,
         false => client.resource_stop(name.clone(), on.clone(), given.has("-f")).await?,
     };
+    if goal {
+        report_postponed(context, &acted)?;
+    }
     let goal = |acted: &AffectedInstance| match goal {
         true => (acted.unit.clone(), Goal::Online { on: on.clone(), not_on: None }),
         false => (acted.unit.clone(), Goal::Offline),

@@ -9,7 +9,10 @@ use tasuki_app::{
 };
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    registry::state::{GroupState, Target},
+    registry::{
+        Refusal,
+        state::{GroupState, Target},
+    },
 };
 use tasuki_render::resources;
 use tasuki_rpc::client::Client;
@@ -48,8 +51,11 @@ const ACTION_SPEC: CommandSpec = CommandSpec {
 };
 const EDIT_SPEC: CommandSpec = CommandSpec {
     command: "crsctl add|modify|delete resource",
-    flags: &["-type=", "-attr=", "-file=", "-f", "-i", "-init"],
-    instead: &[("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\"")],
+    flags: &["-type=", "-attr=", "-file=", "-f", "-i"],
+    instead: &[
+        ("-init", "Tasuki's own components cannot be changed"),
+        ("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\""),
+    ],
 };
 const EVAL_SPEC: CommandSpec =
     CommandSpec { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
@@ -152,8 +158,13 @@ async fn selected_resources(client: &Client, given: &ParsedArgs) -> Result<Vec<R
             false => Ok(given.rest.iter().map(|name| ResourceName::new(name.as_str())).collect()),
         };
     };
-    let views: Vec<ResourceView> = client.resource_status(None).await?;
-    Ok(views.into_iter().filter(|view| filter.takes(view)).map(|view| view.name).collect())
+    given.at_most("crsctl with -w", 0)?;
+    let mut views: Vec<ResourceView> = client.resource_status(None).await?;
+    views.retain(|view| filter.takes(view));
+    if views.is_empty() {
+        return Err(AppError::Invalid("no resource matches the filter; nothing was changed".to_owned()));
+    }
+    Ok(views.into_iter().map(|view| view.name).collect())
 }
 
 async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result<ExitCode, AppError> {
@@ -163,7 +174,16 @@ async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result
     }
     let client = context.connect().await?;
     let (on, force) = (given.value("-n"), given.has("-f"));
-    if given.has("-all") && does != InstanceAction::Relocate {
+    match does {
+        InstanceAction::Relocate => given.without("crsctl relocate resource", &["-all"])?,
+        _ => given.without("crsctl start|stop resource", &["-s"])?,
+    }
+    if let Some(filter) = given.value("-w").filter(|_| does == InstanceAction::Stop) {
+        refuse_partial_match(&client, &Filter::read(filter)?, on).await?;
+    }
+    if given.has("-all") {
+        given.at_most("crsctl with -all", 0)?;
+        given.without("crsctl with -all", &["-w"])?;
         let acted = act_on_all(&client.unchecked(), does, on).await?;
         return wait_and_report(context, &client, does, None, acted, on).await;
     }
@@ -186,6 +206,25 @@ async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result
     Ok(ExitCode::SUCCESS)
 }
 
+/// A filter selects a resource by any of its instances, but the stop would also hit the running ones that do not match.
+async fn refuse_partial_match(client: &Client, filter: &Filter, on: Option<&str>) -> Result<(), AppError> {
+    for view in client.resource_status(None).await?.into_iter().filter(|view| filter.takes(view)) {
+        for instance in &view.instances {
+            let Some(server) = instance.server.as_ref().filter(|_| instance.target == Target::Online) else {
+                continue;
+            };
+            let alone = ResourceView { instances: vec![instance.clone()], ..view.clone() };
+            if on.is_none_or(|on| on == server.as_str()) && !filter.takes(&alone) {
+                return Err(AppError::Invalid(format!(
+                    "the filter matches {}, but not its instance on {server}; select a server with -n",
+                    view.name
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Starts or stops everything, including groups.
 async fn act_on_all(
     client: &Client,
@@ -198,8 +237,11 @@ async fn act_on_all(
         InstanceAction::Start => group.server.is_none() || group.state == GroupState::Error,
         _ => group.target == Target::Online && (on.is_none() || group.server == on),
     };
-    let groups: Vec<GroupName> =
-        client.cluster_status().await?.groups.into_iter().filter(is_meant).map(|group| group.name).collect();
+    let status = client.cluster_status().await?;
+    if let Some(server) = on.as_ref().filter(|on| status.servers.iter().all(|one| one.name != **on)) {
+        return Err(Refusal::NoSuchServer(server.clone()).into());
+    }
+    let groups: Vec<GroupName> = status.groups.into_iter().filter(is_meant).map(|group| group.name).collect();
     for unit in groups {
         let from = client.group_status(unit.clone()).await?;
         let accepted = match does {
@@ -248,6 +290,7 @@ async fn add(context: &Context, args: &[String]) -> Result<(), AppError> {
 
 async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = EDIT_SPEC.read(args)?;
+    given.without("crsctl modify resource", &["-type"])?;
     let ([name], attributes) = (given.rest.as_slice(), collect_attributes(&given)?) else {
         return Err(AppError::Invalid("crsctl modify resource takes one name".to_owned()));
     };
@@ -261,6 +304,7 @@ async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
 
 async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
     let given = EDIT_SPEC.read(args)?;
+    given.without("this crsctl command", &["-type", "-attr", "-file"])?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
         show_push(context, &client.checked_unless(given.has("-f")).resource_delete(name, false).await?)?;
@@ -270,6 +314,7 @@ async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
 
 async fn enable(context: &Context, enabled: bool, args: &[String]) -> Result<(), AppError> {
     let given = EDIT_SPEC.read(args)?;
+    given.without("this crsctl command", &["-type", "-attr", "-file"])?;
     let client = context.connect().await?;
     for name in selected_resources(&client, &given).await? {
         let push = if enabled {

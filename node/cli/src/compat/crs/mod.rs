@@ -1,7 +1,11 @@
 //! The commands of Oracle Clusterware.
 
+mod actions;
 mod control;
+mod database;
+mod edit;
 mod filter;
+mod networks;
 mod nodes;
 mod registry;
 mod services;
@@ -12,7 +16,7 @@ use std::process::ExitCode;
 use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{parser, service, unsupported};
+use super::{parser, report_postponed, service, unsupported};
 use crate::{Context, wait};
 
 pub(super) async fn perform(context: &Context, name: &str, args: &[String]) -> Result<ExitCode, AppError> {
@@ -20,7 +24,7 @@ pub(super) async fn perform(context: &Context, name: &str, args: &[String]) -> R
         "crsctl" => control::perform(context, args).await,
         "srvctl" => services::perform(context, args).await,
         "olsnodes" => nodes::olsnodes(context, args).await,
-        "oifcfg" => nodes::oifcfg(context, args).await,
+        "oifcfg" => networks::oifcfg(context, args).await,
         "crs_stat" => Err(unsupported("crs_stat", "`crsctl status resource -t` shows every resource")),
         "ocrconfig" => registry::config(context, args).await,
         "ocrcheck" => registry::check(context, args).await,
@@ -50,10 +54,8 @@ async fn wait_and_report(
         InstanceAction::Stop => Goal::Offline,
         InstanceAction::Relocate => Goal::Online { on: to.map(Into::into), not_on: one.from.clone() },
     };
-    for later in &acted {
-        if let Some(server) = &later.waits_for {
-            context.out.say(&format!("{} starts when {server} is up", later.unit));
-        }
+    if does == InstanceAction::Start {
+        report_postponed(context, &acted)?;
     }
     let now: Vec<&AffectedInstance> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
     let goals: Vec<_> = now.iter().map(|one| (one.unit.clone(), goal(one))).collect();

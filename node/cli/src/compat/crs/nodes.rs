@@ -1,4 +1,4 @@
-//! `olsnodes` and `oifcfg`.
+//! `olsnodes`.
 
 use std::process::ExitCode;
 
@@ -9,11 +9,12 @@ use tasuki_app::{
 use tasuki_core::{
     config::{ClusterConfig, NetworkUse, ResourceKind},
     ids::{NetworkName, ServerName},
+    registry::Refusal,
 };
 use tasuki_rpc::client::Client;
 use tasuki_storage::json::Json;
 
-use super::{parser::CommandSpec, unsupported};
+use super::parser::CommandSpec;
 use crate::Context;
 
 const OLSNODES_SPEC: CommandSpec = CommandSpec {
@@ -51,6 +52,9 @@ pub(super) async fn olsnodes(context: &Context, args: &[String]) -> Result<ExitC
             && (!given.has("-l") || server.name == status.seen_from)
     };
     let servers: Vec<&ServerStatus> = status.servers.iter().filter(is_meant).collect();
+    if let Some(name) = named.filter(|_| servers.is_empty()) {
+        return Err(Refusal::NoSuchServer(name.as_str().into()).into());
+    }
     context.out.show(&servers, |servers| {
         let line = |server: &&ServerStatus| {
             let up = matches!(server.state, ServerState::Up | ServerState::Leaving);
@@ -92,33 +96,4 @@ fn vip(config: &ClusterConfig, server: &ServerName) -> Option<String> {
         _ => false,
     };
     config.resources.iter().find(|(_, one)| is_its(&one.resource.kind)).map(|(name, _)| name.to_string())
-}
-
-pub(super) async fn oifcfg(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    match args.first().map(String::as_str) {
-        Some("getif") => {}
-        Some("iflist") => {
-            return Err(unsupported("oifcfg iflist", "`ip -brief address` shows this machine's networks"));
-        }
-        Some(verb @ ("setif" | "delif")) => {
-            let remedy = "change the [[network]] sections of the configuration: `tasuki config show`, then `tasuki config \
-                          push FILE`";
-            return Err(unsupported(&format!("oifcfg {verb}"), remedy));
-        }
-        _ => return Err(AppError::Invalid("oifcfg takes getif".to_owned())),
-    }
-    let config = fetch_config(&context.connect().await?).await?;
-    context.out.show(&config.settings.networks, |networks| {
-        let lines = networks.values().map(|network| {
-            let is_public = network.uses.contains(&NetworkUse::Public);
-            // `*`: any interface with an address on that subnet.
-            format!(
-                "*  {}  global  {}",
-                network.subnet,
-                if is_public { "public" } else { "cluster_interconnect" }
-            )
-        });
-        lines.collect::<Vec<_>>().join("\n")
-    })?;
-    Ok(ExitCode::SUCCESS)
 }

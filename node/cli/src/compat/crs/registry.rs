@@ -8,11 +8,16 @@ use tasuki_app::{
     AppError,
     local::{
         backups::{Kind, kept},
-        registry::Backup,
+        registry::{Backup, LocalRegistry},
     },
+    wall_now,
 };
+use tasuki_identity::Identity;
 
-use super::parser::{CommandSpec, ParsedArgs};
+use super::{
+    parser::{CommandSpec, ParsedArgs},
+    unsupported,
+};
 use crate::{
     Context, backup,
     local::{self, LocalVerb},
@@ -54,11 +59,13 @@ const DUMP_SPEC: CommandSpec = CommandSpec {
     instead: &[("-xml", "`tasuki registry list --json` gives machine-readable output")],
 };
 
+/// Oracle's key for the profile.
+const PROFILE_KEY: &str = "SYSTEM.GPnP.profiles";
 /// Oracle's default output file for `ocrdump`.
 const DUMP_FILE: &str = "OCRDUMPFILE";
 
 pub(super) async fn config(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONFIG_SPEC.read(args)?;
+    let given = CONFIG_SPEC.read_options(args)?;
     let verbs = ["-showbackup", "-manualbackup", "-export", "-import", "-restore"];
     let verb = given.one_of("ocrconfig", &verbs)?;
     let file = given.value(verb).map(PathBuf::from);
@@ -125,19 +132,44 @@ pub(super) async fn check(context: &Context, args: &[String]) -> Result<ExitCode
     Ok(if status.confirmed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Whether a key is the profile's, or its parent.
+fn is_profile_key(key: &str) -> bool {
+    [PROFILE_KEY, "SYSTEM.GPnP"].iter().any(|known| known.eq_ignore_ascii_case(key))
+}
+
 pub(super) async fn dump(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let given = DUMP_SPEC.read(args)?;
-    if given.has("-local") {
-        local::perform(context, LocalVerb::Dump)?;
+    given.at_most("ocrdump", usize::from(!given.has("-stdout")))?;
+    let below = given.value("-keyname").unwrap_or_default();
+    let wants_profile = is_profile_key(below);
+    let is_whole_file = given.has("-backupfile") || given.has("-local") && !wants_profile;
+    if is_whole_file {
+        if given.has("-keyname") || !given.rest.is_empty() {
+            let remedy = "omit the key and the file: this dump is always whole, and goes to standard output";
+            return Err(unsupported(&format!("ocrdump {}", args.join(" ")), remedy));
+        }
+        match given.value("-backupfile") {
+            Some(file) => backup::dump(context, file.as_ref())?,
+            None => local::perform(context, LocalVerb::Dump)?,
+        }
         return Ok(ExitCode::SUCCESS);
     }
-    if let Some(file) = given.value("-backupfile") {
-        backup::dump(context, file.as_ref())?;
-        return Ok(ExitCode::SUCCESS);
+    let (mut sections, profile) = if given.has("-local") {
+        let data = &context.options.data;
+        (Vec::new(), LocalRegistry::open(data, Identity::load(data)?.server(), wall_now())?.profile())
+    } else {
+        let client = context.connect().await?;
+        let items = if wants_profile { Vec::new() } else { client.registry_list(below.to_owned()).await?.0 };
+        let profile = if wants_profile || below.is_empty() { client.profile_show().await? } else { None };
+        (items.iter().map(render_item).collect(), profile)
+    };
+    sections.extend(profile.map(|profile| format!("[{PROFILE_KEY}]\n{}", profile.trim_end())));
+    if sections.is_empty() {
+        return Err(AppError::Invalid(format!(
+            "there is no key {below}; `tasuki registry list` shows the keys"
+        )));
     }
-    let below = given.value("-keyname").unwrap_or_default().to_owned();
-    let (items, _) = context.connect().await?.registry_list(below).await?;
-    let text = items.iter().map(render_item).collect::<Vec<_>>().join("\n\n");
+    let text = sections.join("\n\n");
     if given.has("-stdout") {
         context.out.text(&text)?;
     } else {

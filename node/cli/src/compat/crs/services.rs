@@ -1,5 +1,4 @@
-//! `srvctl`: addresses, listeners and services, selected by resource type. A member of a group moves with its
-//! group, as an address does with its listener.
+//! `srvctl`: dispatch, and the selection of addresses, listeners and services.
 
 use std::process::ExitCode;
 
@@ -9,11 +8,14 @@ use tasuki_app::{
 };
 use tasuki_core::{
     config::{ClusterConfig, ResourceKind},
-    ids::{GroupName, ResourceName, ServerName},
+    ids::{ResourceName, ServerName},
 };
-use tasuki_rpc::client::{Client, Goal};
+use tasuki_rpc::client::Client;
 
 use super::{
+    InstanceAction,
+    actions::{self, Request},
+    database::{self, Database},
     nodes,
     parser::{CommandSpec, ParsedArgs},
     unsupported,
@@ -22,14 +24,14 @@ use crate::{
     Context,
     config::show_push,
     pool::{self, PoolVerb},
-    wait,
 };
 
 const SRVCTL_SPEC: CommandSpec = CommandSpec {
     command: "srvctl",
     flags: &[
         "-n|-node|-server=",
-        "-i|-scannumber|-vip=",
+        "-i|-scannumber|-vip|-instance=",
+        "-c|-currentnode=",
         "-l|-listener=",
         "-s|-service=",
         "-d|-db=",
@@ -40,6 +42,9 @@ const SRVCTL_SPEC: CommandSpec = CommandSpec {
     instead: &[("-eval", "`tasuki plan` simulates a change"), ("-k", "a resource names its network itself")],
 };
 
+const NO_STORAGE_INSTANCE: &str =
+    "Tasuki has no ASM instance of its own; if you run one as a resource, use `crsctl stop resource NAME`";
+
 /// A kind of object that `srvctl` manages.
 struct Object {
     /// Its name on the command line.
@@ -48,40 +53,53 @@ struct Object {
     resource_type: Option<&'static str>,
     /// The flag that selects one object.
     selector_flag: &'static str,
+    /// What stands before and after the selector in Oracle's name for it: `ora.scan` and `.vip`.
+    oracle_name: (&'static str, &'static str),
     /// The prefixes of its two status lines: whether it is enabled, and where it runs.
     status_prefixes: [&'static str; 2],
 }
 
 static OBJECTS: [Object; 6] = [
-    Object { name: "vip", resource_type: Some("vip"), selector_flag: "-i", status_prefixes: ["VIP", "VIP"] },
+    Object {
+        name: "vip",
+        resource_type: Some("vip"),
+        selector_flag: "-i",
+        oracle_name: ("ora.", ".vip"),
+        status_prefixes: ["VIP", "VIP"],
+    },
     Object {
         name: "scan",
         resource_type: Some("scan_vip"),
         selector_flag: "-i",
+        oracle_name: ("ora.scan", ".vip"),
         status_prefixes: ["SCAN VIP", "SCAN VIP"],
     },
     Object {
         name: "scan_listener",
         resource_type: Some("scan_listener"),
         selector_flag: "-i",
+        oracle_name: ("ora.LISTENER_SCAN", ".lsnr"),
         status_prefixes: ["SCAN Listener", "SCAN listener"],
     },
     Object {
         name: "listener",
         resource_type: Some("listener"),
         selector_flag: "-l",
+        oracle_name: ("ora.", ".lsnr"),
         status_prefixes: ["Listener", "Listener"],
     },
     Object {
         name: "network",
         resource_type: Some("network"),
         selector_flag: "-l",
+        oracle_name: ("ora.net", ".network"),
         status_prefixes: ["Network", "Network"],
     },
     Object {
         name: "service",
         resource_type: None,
         selector_flag: "-s",
+        oracle_name: ("ora.", ".svc"),
         status_prefixes: ["Service", "Service"],
     },
 ];
@@ -89,7 +107,17 @@ static OBJECTS: [Object; 6] = [
 pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
     let arg = |at: usize| args.get(at).map_or("", String::as_str);
     let (verb, what, command) = (arg(0), arg(1), format!("srvctl {} {}", arg(0), arg(1)));
-    let given = || SRVCTL_SPEC.read(args.get(2..).unwrap_or_default());
+    let rest = args.get(2..).unwrap_or_default();
+    let given = || SRVCTL_SPEC.read_options(rest);
+    match (verb, what) {
+        (_, "database") => return database::perform(context, verb, rest).await,
+        ("add", "service") => return database::add_service(context, rest).await.map(|()| ExitCode::SUCCESS),
+        ("remove", "service") => {
+            return database::remove_service(context, rest).await.map(|()| ExitCode::SUCCESS);
+        }
+        (_, "asm") => return Err(unsupported(&command, NO_STORAGE_INSTANCE)),
+        _ => {}
+    }
     if what == "srvpool" || what == "serverpool" {
         let name = given()?.value("-g").map(str::to_owned);
         return match verb {
@@ -102,7 +130,7 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
     let Some(object) = OBJECTS.iter().find(|object| object.name == what) else {
         let all = OBJECTS.iter().map(|object| object.name).collect::<Vec<_>>().join(", ");
         let remedy = format!(
-            "it is an ordinary resource: `crsctl status resource -t` shows it; srvctl takes {all}, srvpool"
+            "it is an ordinary resource: `crsctl status resource -t` shows it; srvctl takes {all}, database, srvpool"
         );
         return Err(unsupported(&command, &remedy));
     };
@@ -120,8 +148,15 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
         }
     }
     let given = given()?;
+    if !matches!(verb, "status" | "config") {
+        object.refuse_ignored_flags(verb, &command, &given)?;
+    }
     let client = context.connect().await?;
-    let selected = object.selected_resources(&client, &given).await?;
+    let config = nodes::fetch_config(&client).await?;
+    let selected = match object.resource_type {
+        Some(_) => object.selected_resources(&client, &config, verb, &given).await?,
+        None => selected_services(&client, &config, &given).await?,
+    };
     match verb {
         "status" => {
             context.out.show(&selected, |selected| {
@@ -129,69 +164,151 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
             })?;
         }
         "config" => {
-            let config = nodes::fetch_config(&client).await?;
             context.out.show(&selected, |selected| {
                 selected.iter().map(|one| render_config(&config, one)).collect::<Vec<_>>().join("\n")
             })?;
         }
-        "enable" | "disable" => {
-            for one in selected {
-                let push = match verb {
-                    "enable" => client.unchecked().resource_enable(one.name).await?,
-                    _ => client.unchecked().resource_disable(one.name).await?,
-                };
-                show_push(context, &push)?;
-            }
+        "enable" | "disable" => set_enabled(context, &client, selected, verb == "enable").await?,
+        _ => {
+            let request = object.request(&client, &config, verb, &given, &selected).await?;
+            return actions::perform(context, &client, &request, &selected).await;
         }
-        _ => return act(context, &client, verb, &selected, &given).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
+pub(super) async fn set_enabled(
+    context: &Context,
+    client: &Client,
+    selected: Vec<ResourceView>,
+    enabled: bool,
+) -> Result<(), AppError> {
+    for one in selected {
+        let push = match enabled {
+            true => client.unchecked().resource_enable(one.name).await?,
+            false => client.unchecked().resource_disable(one.name).await?,
+        };
+        show_push(context, &push)?;
+    }
+    Ok(())
+}
+
+/// One service of a database, or all of them. Unless `-d` names a registered database, a service is any resource.
+async fn selected_services(
+    client: &Client,
+    config: &ClusterConfig,
+    given: &ParsedArgs,
+) -> Result<Vec<ResourceView>, AppError> {
+    let resource = match (given.value("-d"), given.value("-s")) {
+        (Some(database), None) => {
+            let views = Database::named(config, database)?.service_views(client).await?;
+            let none = || AppError::Invalid(format!("the database {database} has no services"));
+            return Some(views).filter(|views| !views.is_empty()).ok_or_else(none);
+        }
+        (database, Some(service)) => match database.and_then(|name| Database::find(config, name)) {
+            Some(database) => database.service_resource(service),
+            None => ResourceName::new(service),
+        },
+        (None, None) => {
+            return Err(AppError::Invalid("srvctl needs -s and a service, or -d and a database".to_owned()));
+        }
+    };
+    client.resource_status(Some(resource)).await
+}
+
 impl Object {
+    /// A flag that is ignored would make a command act on more than it names.
+    fn refuse_ignored_flags(&self, verb: &str, command: &str, given: &ParsedArgs) -> Result<(), AppError> {
+        let (is_service, is_switch) = (self.resource_type.is_none(), matches!(verb, "enable" | "disable"));
+        let applies = |flag: &str| match flag {
+            _ if flag == self.selector_flag => true,
+            "-d" => is_service,
+            "-i" => is_service && matches!(verb, "start" | "stop") && !given.has("-n"),
+            "-n" => !is_switch || self.name == "vip",
+            "-c" => verb == "relocate",
+            _ => false,
+        };
+        let ignored: Vec<&str> =
+            ["-n", "-i", "-c", "-l", "-s", "-d", "-g"].into_iter().filter(|flag| !applies(flag)).collect();
+        given.without(command, &ignored)
+    }
+
+    async fn request(
+        &self,
+        client: &Client,
+        config: &ClusterConfig,
+        verb: &str,
+        given: &ParsedArgs,
+        selected: &[ResourceView],
+    ) -> Result<Request, AppError> {
+        let does = match verb {
+            "start" => InstanceAction::Start,
+            "stop" => InstanceAction::Stop,
+            _ => InstanceAction::Relocate,
+        };
+        let (name, selector, force) = (self.name, self.selector_flag, given.has("-f"));
+        if does == InstanceAction::Relocate && selected.len() > 1 {
+            return Err(AppError::Invalid(format!("srvctl relocate {name} needs {selector} to select one")));
+        }
+        let database = given.value("-d").and_then(|name| Database::find(config, name));
+        if force && database.is_some() && does != InstanceAction::Start {
+            let remedy = "omit -f: Tasuki does not disconnect the sessions of a service";
+            return Err(unsupported(&format!("srvctl {verb} service -f"), remedy));
+        }
+        let on = match given.value("-i").filter(|_| self.resource_type.is_none()) {
+            Some(instance) => {
+                let database = Database::named(config, given.value("-d").unwrap_or_default())?;
+                Some(database.server_of(client, instance).await?)
+            }
+            // There `-n` has selected the address by its home, wherever it is now.
+            None if name == "vip" && does == InstanceAction::Stop => None,
+            None => given.value("-n").map(ServerName::new),
+        };
+        let skips_done = selected.len() > 1 || database.is_some() && !given.has("-s");
+        Ok(Request { does, on, from: given.value("-c").map(ServerName::new), force, skips_done })
+    }
+
     /// The selected resources, or all of this kind.
     async fn selected_resources(
         &self,
         client: &Client,
+        config: &ClusterConfig,
+        verb: &str,
         given: &ParsedArgs,
     ) -> Result<Vec<ResourceView>, AppError> {
-        if self.resource_type.is_none() {
-            // A service is any resource, and has to be named.
-            let Some(name) = given.value(self.selector_flag) else {
-                return Err(AppError::Invalid(format!(
-                    "srvctl needs {} and the name of a service",
-                    self.selector_flag
-                )));
-            };
-            return client.resource_status(Some(ResourceName::new(name))).await;
-        }
         let mut all = client.resource_status(None).await?;
         all.retain(|view| Some(view.type_name.as_str()) == self.resource_type);
-        if let (Some(server), "vip") = (given.value("-n"), self.name) {
-            let config = nodes::fetch_config(client).await?;
-            all.retain(|view| home(&config, &view.name).is_some_and(|home| home.as_str() == server));
+        let is_destination = verb == "relocate" && given.has("-i");
+        let of_server = given.value("-n").filter(|_| self.name == "vip" && !is_destination);
+        if let Some(server) = of_server {
+            all.retain(|view| home(config, &view.name).is_some_and(|home| home.as_str() == server));
         }
         if let (true, Some(of)) = (all.is_empty(), self.resource_type) {
-            let server_suffix = given.value("-n").map(|server| format!(" of {server}")).unwrap_or_default();
+            let server_suffix = of_server.map(|server| format!(" of {server}")).unwrap_or_default();
             return Err(AppError::Invalid(format!(
                 "there is no {}{server_suffix}; `crsctl add resource NAME -type {of}` makes one",
                 self.name
             )));
         }
         let Some(asked) = given.value(self.selector_flag) else { return Ok(all) };
-        // Select by name, or by 1-based number.
-        let number = asked.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-        let found = match number.filter(|at| *at < all.len()) {
-            Some(at) => Some(all.swap_remove(at)),
-            None => all.into_iter().find(|view| view.name.as_str() == asked),
+        // Oracle's names contain the number. Other resources are counted from 1, in the order of their names.
+        let (prefix, suffix) = self.oracle_name;
+        let short_name = |view: &ResourceView| {
+            Some(view.name.as_str().strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned())
         };
+        let by_name = all
+            .iter()
+            .position(|view| view.name.as_str() == asked || short_name(view).as_deref() == Some(asked));
+        let number = asked.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        let by_order =
+            number.filter(|at| *at < all.len() && all.iter().all(|view| short_name(view).is_none()));
         let none = || {
             AppError::Invalid(format!(
                 "there is no {} {asked}; `srvctl status {}` shows them",
                 self.name, self.name
             ))
         };
-        found.map(|one| vec![one]).ok_or_else(none)
+        by_name.or(by_order).map(|at| vec![all.swap_remove(at)]).ok_or_else(none)
     }
 
     fn status(&self, view: &ResourceView) -> String {
@@ -232,54 +349,4 @@ fn render_config(config: &ClusterConfig, view: &ResourceView) -> String {
         _ => {}
     }
     lines.join("\n")
-}
-
-/// Starts, stops or relocates. Like Oracle's, these commands print nothing on success.
-async fn act(
-    context: &Context,
-    client: &Client,
-    verb: &str,
-    selected: &[ResourceView],
-    given: &ParsedArgs,
-) -> Result<ExitCode, AppError> {
-    let (on, force) = (given.value("-n").map(ServerName::new), given.has("-f"));
-    let client = client.checked_unless(force);
-    let mut goals: Vec<(GroupName, Goal)> = Vec::new();
-    for view in selected {
-        let online = |from: Option<ServerName>| Goal::Online { on: on.clone(), not_on: from };
-        let Some(group) = view.group.clone() else {
-            let name = view.name.clone();
-            let acted = match verb {
-                "start" => client.resource_start(name, on.clone()).await?,
-                "stop" => client.resource_stop(name, on.clone(), force).await?,
-                _ => client.resource_relocate(name, None, on.clone(), force).await?,
-            };
-            goals.extend(acted.into_iter().filter(|one| one.waits_for.is_none()).map(|one| match verb {
-                "start" => (one.unit, online(None)),
-                "stop" => (one.unit, Goal::Offline),
-                _ => (one.unit, online(one.from)),
-            }));
-            continue;
-        };
-        let from = client.group_status(group.clone()).await?.server;
-        let goal = match verb {
-            "start" => {
-                client.group_start(group.clone(), on.clone(), String::new()).await?;
-                online(None)
-            }
-            "stop" => {
-                client.group_stop(group.clone(), force, String::new()).await?;
-                Goal::Offline
-            }
-            _ => {
-                client.group_move(group.clone(), on.clone(), force, String::new()).await?;
-                online(from)
-            }
-        };
-        goals.push((group, goal));
-    }
-    match wait::wait_for_groups(context, &goals, None, "`crsctl status resource -t` shows it").await? {
-        Some(_) => Ok(ExitCode::SUCCESS),
-        None => Ok(wait::interrupted()),
-    }
 }

@@ -71,6 +71,12 @@ fn crs_css_online(status: &ClusterStatus, server: &ServerStatus) -> (bool, bool)
 
 pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Result<ExitCode, AppError> {
     let given = CLUSTER_SPEC.read(args)?;
+    if !matches!(what, "resource" | "res") {
+        given.at_most("crsctl check", 0)?;
+    }
+    if what != "cluster" {
+        given.without(&format!("crsctl check {what}"), &["-n", "-all"])?;
+    }
     let status = match context.connect().await {
         Ok(client) => Some(client.cluster_status().await?),
         Err(error) if error.exit() == Exit::Unreachable => None,
@@ -253,13 +259,18 @@ pub(super) async fn components(context: &Context) -> Result<Vec<ResourceView>, A
 }
 
 pub(super) async fn start(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = CLUSTER_SPEC.read(args)?;
+    let given = CLUSTER_SPEC.read_options(args)?;
     let (client, began) = service::connect_or_start(context).await?;
     let status = client.cluster_status().await?;
     let is_selected = |server: &&ServerStatus| {
         let named = given.value("-n").is_some_and(|name| server.name.as_str() == name);
         server.kind == MemberKind::Server && (given.has("-all") || named)
     };
+    if let Some(name) =
+        given.value("-n").filter(|name| status.servers.iter().all(|one| one.name.as_str() != *name))
+    {
+        return Err(Refusal::NoSuchServer(name.into()).into());
+    }
     let down = |server: &&ServerStatus| matches!(server.state, ServerState::Down | ServerState::NotJoined);
     if let Some(server) = status.servers.iter().filter(is_selected).find(down) {
         // A node can be started only on its own machine.
@@ -273,10 +284,11 @@ pub(super) async fn start(context: &Context, args: &[String]) -> Result<ExitCode
 }
 
 pub(super) async fn stop(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
-    let given = CLUSTER_SPEC.read(args)?;
+    let given = CLUSTER_SPEC.read_options(args)?;
     let client = context.connect().await?;
     let waits = WaitOptions { no_wait: false, wait: false, timeout: None };
     if given.has("-all") {
+        given.without("crsctl stop with -all", &["-n"])?;
         let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
         let accepted = client.cluster_shutdown(AfterStop::Nothing, true).await?;
         return before.wait_and_report(context, accepted, waits).await;
