@@ -8,6 +8,7 @@ mod proc_backup;
 mod proc_bad_input;
 mod proc_build;
 mod proc_compat;
+mod proc_compat_printed;
 mod proc_engine;
 mod proc_fence;
 mod proc_fence_agents;
