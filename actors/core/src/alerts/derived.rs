@@ -15,8 +15,9 @@ use super::{
 };
 use crate::{
     events::{ChangeEvent, Event, kinds as event},
-    ids::{Revision, ServerName},
+    ids::{GroupName, Revision, ServerName},
     incidents::{frozen, local::Gap},
+    internal::non_critical::is_non_critical,
     membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
     postgresql::health::Health,
     reason::Reason,
@@ -26,7 +27,7 @@ use crate::{
         drift::{Drift, DriftFinding},
         fencing::FencingState,
         leftovers,
-        state::{GroupState, MonitorState, StartEvent, Target},
+        state::{GroupReport, GroupState, MonitorState, ResourceState, StartEvent, Target},
     },
     time::WallTime,
 };
@@ -188,6 +189,24 @@ fn findings_of(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool) -> V
     found
 }
 
+/// `Ok` if a non-critical member has failed, and `Err` if none has. `None` while one is being retried, so that the
+/// retries neither resolve the alert nor raise it again.
+fn non_critical_members(
+    state: &State,
+    group: &GroupName,
+    report: &GroupReport,
+) -> Option<Result<Event, Event>> {
+    let find = |states: [ResourceState; 2]| {
+        let mut members = report.resources.iter();
+        members.find(|(name, it)| states.contains(&it.state) && is_non_critical(state, name))
+    };
+    if let Some((name, it)) = find([ResourceState::OnlineFailure, ResourceState::OfflineFailure]) {
+        return Some(Ok(event::member_has_failed(name, group, &report.server, &it.detail)));
+    }
+    let is_retried = find([ResourceState::OnlinePending, ResourceState::OfflinePending]).is_some();
+    (!is_retried).then(|| Err(event::members_have_recovered(group)))
+}
+
 /// A planned shutdown raises nothing, and nothing is resolved while its server is down.
 fn collect_findings(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool, found: &mut Vec<Finding>) {
     let mut emit =
@@ -253,6 +272,9 @@ fn collect_findings(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool,
                 | GroupState::OfflinePending
                 | GroupState::Unknown => return,
             };
+            if let Some(event) = non_critical_members(state, group, report) {
+                emit("member-down", &report.server, format!("group/{group}"), event);
+            }
             emit("group-failed", &report.server, format!("group/{group}"), event);
         }
         Key::MonitorReports(monitor) => {

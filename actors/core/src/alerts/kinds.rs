@@ -92,6 +92,7 @@ pub const KINDS: &[Kind] = &[
     registry_event("group-failover", Warning, "TSK-1902"),
     registry_condition("group-failed", Error, "TSK-1903", true),
     registry_event("resource-failed", Warning, "TSK-1904"),
+    registry_condition("member-down", Warning, "TSK-1915", true),
     registry_condition("monitor-error", Error, "TSK-1905", true),
     registry_condition("monitor-degraded", Warning, "TSK-1912", true),
     registry_condition("copy-behind", Warning, "TSK-1906", false),

@@ -55,6 +55,7 @@ pub(super) fn reason(state: &State, condition: &ActiveCondition) -> Option<Event
     }
     match condition.kind.as_str() {
         "group-failed" => stopped(state, &name.into()).filter(|_| !has_owner(state, &name.into())),
+        "member-down" => stopped(state, &name.into()),
         "monitor-error" | "monitor-degraded" => {
             // If it passes elsewhere, the cause may be in this server, which the stop does not repair.
             let monitor = state.monitors.get(&name.into()).filter(|it| !passes_somewhere(state, it))?;

@@ -397,6 +397,9 @@ kinds! { ALERTS:
     group_has_failed_with(group, server, resource, detail) = "{group} has failed on {server}: {resource} {detail}";
     group_is_online(group, server) = "{group} is online again on {server}";
     group_is_offline(group) = "{group} is offline";
+    member_has_failed(resource, group, server, detail)
+        = "the non-critical member {resource} of {group} has failed on {server}: {detail}";
+    members_have_recovered(group) = "no non-critical member of {group} has a failure any longer";
     failure_was_counted(change, reason) = "{change}: {reason}";
     monitor_fails(monitor, server, detail) = "{monitor} finds on {server}: {detail}"
         => "monitor {monitor} failed on {server}: {detail}";

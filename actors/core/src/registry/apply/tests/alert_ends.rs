@@ -7,10 +7,16 @@ use super::{
     *,
 };
 use crate::{
-    config::{NotifyFilter, ProgramNotice, TieBreak},
-    internal::alerting::{OwnFindings, TieBreakReports},
+    config::{ExecConfig, NotifyFilter, ProgramNotice, TieBreak},
+    internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        alerting::{OwnFindings, TieBreakReports},
+    },
     membership::roster::TieBreakProblem,
-    registry::alerts::AlertCommand,
+    registry::{
+        alerts::AlertCommand,
+        state::{ResourceReport, ResourceState},
+    },
     time::Timestamp,
 };
 
@@ -52,6 +58,37 @@ fn the_alerts_of_a_removed_server_are_resolved() {
     fixture.lost("momo", 1);
     for alert in ["monitor-error monitor/watch/momo", "backup-failed registry", "server-lost server/momo"] {
         fixture.clone().ends(alert, Fixture::remove_momo);
+    }
+}
+
+#[test]
+fn the_alert_of_a_non_critical_member_outlasts_its_retries_and_ends_when_it_runs_or_is_stopped() {
+    let member_is = |state| {
+        let Command::Report { group, mut report } = report(1, "kiki", GroupState::Online) else {
+            unreachable!()
+        };
+        report.resources.insert(
+            "tool".into(),
+            ResourceReport { state, detail: "exit code 1".into(), since: WallTime(0) },
+        );
+        Command::Report { group, report }
+    };
+    let mut fixture = Fixture::alert();
+    fixture.configure(|config| {
+        let tool = ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(vec!["tool".into()])));
+        config.groups.get_mut(&web()).unwrap().resources.insert("tool".into(), tool);
+        ResourceKeys { non_critical: true, ..ResourceKeys::default() }.store(&mut config.types, "tool");
+    });
+    fixture.assign("web", "kiki", 1);
+    for state in [ResourceState::OnlineFailure, ResourceState::OnlinePending, ResourceState::OnlineFailure] {
+        fixture.ok(member_is(state));
+    }
+    assert_eq!(fixture.alerts(), ["member-down group/web"]);
+    let stop = Command::StopGroup { group: web(), force: false };
+    for command in [member_is(ResourceState::Online), member_is(ResourceState::Offline), stop] {
+        fixture.clone().ends("member-down group/web", |fixture| {
+            fixture.ok(command);
+        });
     }
 }
 
