@@ -27,8 +27,8 @@ use crate::{
         mirror::volumes_of,
         roles::score_name,
         state::{
-            ClusterMode, FailedResource, FailureKind, GroupReport, GroupState, Presence, ServerMode,
-            StartEvent, Target,
+            ClusterMode, FailedResource, FailureKind, GroupReport, GroupState, Presence, ResourceState,
+            ServerMode, StartEvent, Target,
         },
     },
 };
@@ -277,8 +277,14 @@ impl<'b, 'a> Releases<'b, 'a> {
                 return self.release_for_rule(unit, owner, rule_move);
             }
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
-            let is_harmless =
-                || !self.board.stops_unit_in_maintenance(unit) && !self.has_differing_replicas(config);
+            // A move would escalate the failed stop of a non-critical member, which is pending whenever it is retried.
+            let may_not_stop = [ResourceState::OfflineFailure, ResourceState::OfflinePending];
+            let can_stop = || report.resources.values().all(|it| !may_not_stop.contains(&it.state));
+            let is_harmless = || {
+                can_stop()
+                    && !self.board.stops_unit_in_maintenance(unit)
+                    && !self.has_differing_replicas(config)
+            };
             if let Some(release) = better.filter(|_| is_harmless())
                 && self.admit_optional_move(unit, &release)
             {
