@@ -103,21 +103,25 @@ pub fn is_pending(state: &State, server: &ServerName) -> bool {
 }
 
 /// The levels that the leader, or a delegate, tries. Only the leader can wait for a watchdog.
-///
-/// A power-on that went unanswered could still reach the first outlet of a level before the second is off, and the server
-/// would never lose its power. Each device but the last is then asked a second time.
 #[must_use]
 pub fn levels_to_try(state: &State, server: &ServerName, leads: bool) -> Vec<Vec<FenceName>> {
-    let repeats = FenceProgress::of(state, server).has_unanswered_power_on;
     let levels = state.servers.get(server).into_iter().flat_map(|entry| &entry.config.value.fencing);
     let usable = levels.filter(|level| leads || !level.iter().any(|device| is_watchdog(state, device)));
-    usable
-        .map(|level| {
-            let switches: Vec<_> = level.iter().filter(|device| cuts_power(state, device)).collect();
-            let again = switches.split_last().filter(|_| repeats).map_or(&[][..], |(_, earlier)| earlier);
-            level.iter().chain(again.iter().copied()).cloned().collect()
-        })
-        .collect()
+    usable.map(|level| power_offs(state, server, level)).collect()
+}
+
+/// The devices of a level, in the order in which they are asked.
+///
+/// A power-on that is running or went unanswered could still reach the first outlet before the second is off, and the server
+/// would never lose its power. Each outlet but the last is then switched off a second time. That covers a late power-on of one
+/// outlet only, so a round of power-ons ends at its first failure.
+#[must_use]
+pub fn power_offs(state: &State, server: &ServerName, level: &[FenceName]) -> Vec<FenceName> {
+    let progress = FenceProgress::of(state, server);
+    let repeats = progress.has_unanswered_power_on || progress.is_switching(Power::On);
+    let switches: Vec<_> = level.iter().filter(|device| cuts_power(state, device)).collect();
+    let again = switches.split_last().filter(|_| repeats).map_or(&[][..], |(_, earlier)| earlier);
+    level.iter().chain(again.iter().copied()).cloned().collect()
 }
 
 /// The servers that the leader asks in turn. `fit` has those that renew their leases.

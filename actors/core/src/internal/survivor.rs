@@ -8,10 +8,11 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    config::TieBreak,
+    config::{TieBreak, WEB_GROUP},
     ids::{BootId, RaftId, ServerName},
     membership::tie_break::OwnLog,
     registry::{Level, State, level::next_level},
+    time::WallTime,
 };
 
 /// What a server without a quorum knows when an operator confirms that its peer is off.
@@ -88,6 +89,15 @@ fn fences_ties(state: &State) -> bool {
 pub fn peer_is_confirmable(state: &State) -> bool {
     let level = next_level(state).map_or(state.level(), |(level, _)| level);
     fences_ties(state) && level >= Level::POLICIES
+}
+
+/// Whether the tie-break's fencing waits for a pause that the peer has announced. This server has no quorum meanwhile, so
+/// it does not wait if that would isolate services of its own.
+#[must_use]
+pub fn waits_out_pause(state: &State, me: &ServerName, peer: &ServerName, now: WallTime) -> bool {
+    let is_paused =
+        state.presence(peer).and_then(|presence| presence.paused_until).is_some_and(|end| now < end);
+    is_paused && state.owned_by(me).all(|(group, _)| group.as_str() == WEB_GROUP)
 }
 
 /// How long a starting node waits for the peer that it has left behind.

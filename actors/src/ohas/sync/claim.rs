@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tasuki_core::{
     config::TieBreak,
     ids::{FenceName, ServerName},
-    internal::survivor::peer_is_confirmable,
+    internal::survivor::{peer_is_confirmable, waits_out_pause},
     membership::{
         fencing::may_break_tie,
         tie_break::{Mode, OwnLog, Refusal, claim},
@@ -102,6 +102,10 @@ impl Claim {
     /// Wins the tie-break by fencing the other server (R19).
     async fn win_by_fencing(&self) -> Result<(), String> {
         self.check_allowed_without_record()?;
+        let now = self.context.ports.clock.wall();
+        if waits_out_pause(&self.context.state(), self.context.me(), &self.other, now) {
+            return Err(format!("{} has announced a pause, and is not fenced before its end", self.other));
+        }
         // Send nothing more to the other server: entries that it accepted after its fencing would let it
         // break the tie too.
         drop(self.hold_as_pair().await?);

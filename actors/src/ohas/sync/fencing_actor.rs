@@ -17,7 +17,8 @@ use tasuki_core::{
     config::FenceKind,
     ids::{FenceName, Incarnation, Revision, ServerName},
     internal::fencing::{
-        FenceJob, FenceProgress, FenceStep, lifetime, records_operations, step_command, withdrawal,
+        FenceJob, FenceProgress, FenceStep, lifetime, power_offs, records_operations, step_command,
+        withdrawal,
     },
     membership::fencing::{
         FenceTieBreakError, FencingAttempt, FencingStep, FencingTask, duties, gives_way, is_withheld,
@@ -460,6 +461,12 @@ async fn is_still_requested(context: &Arc<Context>, server: &ServerName, incarna
     duties(&registry, context.me(), context.leading.borrow().is_some()).contains(&fence)
 }
 
+/// A level may have asked a device twice.
+fn each_once(devices: &[FenceName]) -> Vec<FenceName> {
+    let mut seen = BTreeSet::new();
+    devices.iter().filter(|device| seen.insert(*device)).cloned().collect()
+}
+
 /// Runs one action on one device, and publishes the result of a power-off.
 async fn run_action(
     context: &Context,
@@ -569,6 +576,7 @@ pub async fn fence_now(
     if levels.is_empty() {
         return Err(FenceTieBreakError::NoProof.to_string());
     }
+    let levels: Vec<_> = levels.iter().map(|level| power_offs(&registry, server, level)).collect();
     let applies_delay = gives_way(&registry, context.me(), server);
     let mut attempt = FencingAttempt::new(&settings.value, &levels, applies_delay);
     let mut errors = Vec::new();
@@ -580,8 +588,12 @@ pub async fn fence_now(
                 attempt.tried(outcome.is_ok());
                 errors.extend(outcome.err().map(|why| format!("{device}: {why}")));
             }
-            FencingStep::Confirmed { by } => return Ok(by),
-            FencingStep::Exhausted => return Err(errors.join("; ")),
+            FencingStep::Confirmed { by } => return Ok(each_once(&by)),
+            FencingStep::Exhausted => {
+                // The tie-break tries again at once, and a controller may lock an account that fails too often.
+                tokio::time::sleep(context.timing().detect).await;
+                return Err(errors.join("; "));
+            }
         }
     }
 }

@@ -35,8 +35,13 @@ impl Change<'_> {
                 progress.operations.insert(state.revision.next(), operation.clone());
             }
             FenceStep::End { operation, succeeded } => {
-                match progress.operations.remove(operation).ok_or_else(outdated)?.power {
-                    Power::Off if *succeeded => (progress.has_cut, progress.has_returned) = (true, false),
+                let ended = progress.operations.remove(operation).ok_or_else(outdated)?;
+                match ended.power {
+                    Power::Off if *succeeded => {
+                        (progress.has_cut, progress.has_returned) = (true, false);
+                        progress.switched_off.retain(|device| *device != ended.device);
+                        progress.switched_off.push(ended.device);
+                    }
                     Power::Off => {}
                     Power::On => progress.has_unanswered_power_on = true,
                 }
@@ -80,6 +85,7 @@ impl Change<'_> {
         let mut progress = FenceProgress::of(self.state, server);
         if !is_pending(self.state, server) {
             (progress.is_automatic, progress.has_cut, progress.has_returned) = (true, false, false);
+            progress.switched_off.clear();
         }
         if !matches!(author, Author::Leader(_)) {
             (progress.is_automatic, progress.has_returned) = (false, false);
@@ -95,8 +101,16 @@ impl Change<'_> {
             return Ok(());
         }
         let mut progress = FenceProgress::of(self.state, server);
-        let devices = rebooting_devices(self.state, by);
-        let is_operators = is_pending(self.state, server) && !progress.is_automatic;
+        let mut devices = rebooting_devices(self.state, by);
+        let was_requested = is_pending(self.state, server);
+        if was_requested && !devices.is_empty() {
+            // The outlets of a level that has failed would otherwise stay off.
+            let others = progress.switched_off.iter().filter(|device| !by.contains(device));
+            devices.extend(
+                others.flat_map(|device| rebooting_devices(self.state, std::slice::from_ref(device))),
+            );
+        }
+        let is_operators = was_requested && !progress.is_automatic;
         let counts = !devices.is_empty() && !is_operators;
         progress.fenced_at.retain(|at| u128::from(self.at.0.abs_diff(at.0)) < FENCING_WINDOW.as_millis());
         progress.fenced_at.extend(counts.then_some(self.at));

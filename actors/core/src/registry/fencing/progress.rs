@@ -27,6 +27,8 @@ pub struct FenceProgress {
     pub is_automatic: bool,
     /// A device has, or may have, cut the server's I/O or one of its power supplies.
     pub has_cut: bool,
+    /// The devices that have succeeded for the present request, also in a level that has then failed.
+    pub switched_off: Vec<FenceName>,
     /// The server is back, so no further power-off begins.
     pub has_returned: bool,
     /// The server that tries the devices in the leader's place.

@@ -16,8 +16,8 @@ use tasuki_core::{
 use tokio::time::{sleep, timeout};
 
 use super::{
-    DEVICE_TIMEOUT_GRACE, Ended, RETRY_DELAY, join_names, previous_leader_grace, report_fencing_failed,
-    run_action,
+    DEVICE_TIMEOUT_GRACE, Ended, RETRY_DELAY, each_once, join_names, previous_leader_grace,
+    report_fencing_failed, run_action,
 };
 use crate::{
     context::Context, ohas::sync::lease_actor::LeaseMsg, ports::FenceAction, propose::propose,
@@ -190,12 +190,7 @@ impl JobRun {
     /// R59: a confirmation counts only while its operation is open, because the server has had no lease since it began.
     async fn confirm(&self, operation: Revision, devices: &[FenceName]) {
         let (context, server) = (&self.context, &self.server);
-        let mut by = Vec::new();
-        for device in devices {
-            if !by.contains(device) {
-                by.push(device.clone());
-            }
-        }
+        let by = each_once(devices);
         let text = format!("{server} was fenced by {}", join_names(&by));
         let command = Command::ServerFenced { server: server.clone(), incarnation: self.job.incarnation, by };
         let deadline = context.ports.clock.now() + REPORT_LIMIT;

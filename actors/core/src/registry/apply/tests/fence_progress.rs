@@ -10,8 +10,9 @@ use crate::{
         added_keys::{AddedKeys as _, FenceKeys, PowerAction},
         fencing::{
             FenceJob, FenceNotice, FenceOperation, FenceProgress, FenceStep, POWER_ON_ROUNDS, Power,
-            is_pending, levels_to_try, step_command,
+            is_pending, levels_to_try, power_offs, step_command,
         },
+        survivor::waits_out_pause,
     },
     membership::fencing::is_withheld,
     wording::{Worded as _, Wording},
@@ -155,7 +156,6 @@ fn r59_a_power_on_and_a_power_off_are_never_open_together() {
     fixture.start("kiki", 2, "boot-2");
     assert!(fixture.as_leader(request(2)));
     assert_eq!(fixture.begin_operation("lala", "ipmi", Power::Off), None);
-    assert_eq!(levels_to_try(&fixture.state, &kiki(), true)[0].len(), 3);
     fixture.end_operation(late, false);
     assert!(fixture.begin_operation("lala", "ipmi", Power::Off).is_some());
     assert_eq!(
@@ -198,4 +198,34 @@ fn the_third_fencing_within_an_hour_leaves_a_server_off() {
         assert_eq!(fixture.fence_notice().contains("three times"), stays_off, "{minute}");
         fixture.start("kiki", incarnation + 1, &format!("boot-{}", incarnation + 1));
     }
+}
+
+#[test]
+fn an_outlet_of_a_level_that_has_failed_is_powered_on_too() {
+    let mut fixture = requested();
+    let operation = fixture.begin_operation("lala", "outlet", Power::Off).unwrap();
+    fixture.end_operation(operation, true);
+    assert!(fixture.as_leader(fenced(1, &["ipmi"])));
+    assert_eq!(fixture.fence_progress().to_power_on, ["ipmi".into(), "outlet".into()]);
+}
+
+#[test]
+fn r59_a_tie_break_repeats_the_first_outlet_while_a_power_on_is_open() {
+    let (mut fixture, level) = (requested(), ["ipmi".into(), "outlet".into()]);
+    assert!(fixture.as_leader(fenced(1, &["ipmi", "outlet"])));
+    assert_eq!(power_offs(&fixture.state, &kiki(), &level), level);
+    fixture.begin_operation("lala", "ipmi", Power::On).unwrap();
+    assert_eq!(power_offs(&fixture.state, &kiki(), &level), ["ipmi".into(), "outlet".into(), "ipmi".into()]);
+}
+
+#[test]
+fn a_tie_break_waits_out_a_pause_unless_the_waiting_server_runs_a_group() {
+    let mut fixture = with_devices();
+    let waits =
+        |fixture: &Fixture, now| waits_out_pause(&fixture.state, &"lala".into(), &kiki(), WallTime(now));
+    assert!(!waits(&fixture, 200));
+    fixture.ok(Command::ServerPause { server: kiki(), until: Some(WallTime(30_000)) });
+    assert!(waits(&fixture, 200) && !waits(&fixture, 30_000));
+    fixture.assign("mail", "lala", 1);
+    assert!(!waits(&fixture, 200));
 }
