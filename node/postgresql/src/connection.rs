@@ -55,7 +55,18 @@ impl Connection {
         }
     }
 
+    /// A session that overrides only what keeps a superuser safe, so that it shows the server's own settings.
+    pub fn open_with_server_settings(parameters: &Parameters) -> Result<Self> {
+        Self::log_in_with(parameters, false, "-c search_path=pg_catalog -c role=none")
+    }
+
     fn log_in(parameters: &Parameters, as_sender: bool) -> Result<Self> {
+        let mut this = Self::log_in_with(parameters, as_sender, SESSION_OPTIONS)?;
+        this.query(NEWER_TIMEOUTS)?;
+        Ok(this)
+    }
+
+    fn log_in_with(parameters: &Parameters, as_sender: bool, options: &str) -> Result<Self> {
         let stream = connect(parameters)?;
         let mut this = Self {
             stream,
@@ -69,12 +80,11 @@ impl Connection {
             ("user", parameters.user.name.as_str()),
             ("database", "postgres"),
             ("application_name", "tasuki"),
-            ("options", SESSION_OPTIONS),
+            ("options", options),
             ("replication", if as_sender { "database" } else { "false" }),
         ];
         this.write(|to| frontend::startup_message(startup, to))?;
         this.poll(QUERY_TIMEOUT)?.ok_or(Error::NoResponse)?;
-        this.query(NEWER_TIMEOUTS)?;
         Ok(this)
     }
 

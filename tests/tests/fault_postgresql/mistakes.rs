@@ -55,6 +55,29 @@ fn a_lost_standby_is_released_although_the_files_have_mistakes() {
 }
 
 #[test]
+fn a_setting_whose_name_is_misspelt_later_keeps_its_value() {
+    let Some(mut stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    // initdb has an earlier line for the first, the agent's sessions override the second, and the third shows as 0.
+    stage.sh(
+        primary,
+        "printf 'max_wal_size = 4GB\nstatement_timeout = 100s\ntcp_keepalives_idle = 60\n' >>data/postgresql.conf
+         pg_ctl -s reload -D data",
+    );
+    until("the reload", || stage.sql(primary, "SHOW max_wal_size") == "4GB");
+    stage.sh(
+        primary,
+        "sed -i -E 's/^(max_wal_size = 4|statement_timeout|tcp_keepalives_idle)/x\\1/' data/postgresql.conf",
+    );
+    stage.power_off(Stage::others(primary)[0]);
+    stage.write();
+    let kept = stage.sh(primary, "grep 'Kept by Tasuki' data/postgresql.conf | cut -d'#' -f1");
+    let kept: Vec<&str> = kept.lines().map(str::trim).collect();
+    assert_eq!(kept, ["max_wal_size = '4096'", "statement_timeout = '100000'", "tcp_keepalives_idle = '60'"]);
+    assert_eq!(stage.sql(primary, "SHOW max_wal_size"), "4GB");
+}
+
+#[test]
 fn a_hardened_database_with_mistakes_in_its_files_fails_over() {
     let Some(mut stage) = Stage::start("") else { return };
     let old = stage.primary();

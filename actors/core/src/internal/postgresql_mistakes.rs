@@ -22,15 +22,20 @@ const KEPT: &str = " # Kept by Tasuki (TSK-1962)";
 /// `running` has the settings that the server got from this file and no longer finds there, and they keep their values.
 #[must_use]
 pub fn disable(text: &str, numbers: &BTreeSet<usize>, running: &[(String, String)]) -> String {
-    let mut kept = running.iter().filter(|(name, value)| refusal(name, value).is_none());
+    let lines = || text.split_terminator('\n').enumerate();
+    let is_mistake = |(index, line): &(usize, &str)| numbers.contains(&(index + 1)) && !is_comment(line);
+    // The kept values follow the last mistake, so that they override any earlier line with their name.
+    let last = lines().filter(is_mistake).last().map(|(index, _)| index);
     let mut result = String::new();
-    for (index, original) in text.split_terminator('\n').enumerate() {
-        if !numbers.contains(&(index + 1)) || is_comment(original) {
+    for (index, original) in lines() {
+        if !is_mistake(&(index, original)) {
             result += &format!("{original}\n");
             continue;
         }
         result += &format!("{DISABLED}{original}\n");
-        for (name, value) in kept.by_ref() {
+        for (name, value) in
+            running.iter().filter(|(name, value)| Some(index) == last && refusal(name, value).is_none())
+        {
             result += &format!("{}{KEPT}\n", line(name, value).trim_end());
         }
     }
@@ -94,8 +99,8 @@ mod tests {
         let text = disable("port = 1\nsssl = on\nwork_mem = 1MB\na b c\n", &[2, 4].into(), &running);
         assert_eq!(
             text,
-            "port = 1\n# Disabled by Tasuki (TSK-1962): sssl = on\nssl = 'on' # Kept by Tasuki (TSK-1962)\n\
-             work_mem = 1MB\n# Disabled by Tasuki (TSK-1962): a b c\n"
+            "port = 1\n# Disabled by Tasuki (TSK-1962): sssl = on\nwork_mem = 1MB\n\
+             # Disabled by Tasuki (TSK-1962): a b c\nssl = 'on' # Kept by Tasuki (TSK-1962)\n"
         );
         assert_eq!(disabled_lines(&text).count(), 2);
     }

@@ -104,23 +104,26 @@ impl Postgres<'_> {
     }
 
     /// The running values that came from the file with the mistakes, or from one that it can no longer include, and that a
-    /// reload would not find there again.
+    /// reload would not find there again. An earlier line with the same name does not replace one that is now a mistake.
     fn settings_no_longer_found(&mut self, mistakes: &Mistakes) -> Result<Vec<(String, String)>> {
         let (file, lacks_include) =
             (escape_literal(&mistakes.file.to_string_lossy()), mistakes.lacks_include);
+        let lines = mistakes.lines.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
         let query = format!(
             "WITH entries AS (SELECT * FROM pg_file_settings WHERE name IS NOT NULL)
-             SELECT coalesce(json_agg(json_build_array(name, setting) ORDER BY name), '[]') FROM pg_settings running
+             SELECT coalesce(json_agg(json_build_array(name, reset_val) ORDER BY name), '[]') FROM pg_settings running
              WHERE source = 'configuration file'
-                 AND NOT EXISTS (SELECT FROM entries
-                     WHERE sourcefile = running.sourcefile AND lower(name) = lower(running.name))
+                 AND (sourcefile = {file} AND sourceline = ANY ('{{{lines}}}') OR NOT EXISTS (SELECT FROM entries
+                     WHERE sourcefile = running.sourcefile AND lower(name) = lower(running.name)))
                  AND (sourcefile = {file} OR {lacks_include} AND sourcefile NOT LIKE '%/{AUTO_FILE}'
                      AND NOT EXISTS (SELECT FROM entries WHERE sourcefile = running.sourcefile))"
         );
         // An idle session reads the files only at its next query, so it may have missed the last good reload. A new one has
         // the postmaster's values.
-        let rows = match Connection::open(self.parameters, false) {
-            Ok(mut session) => session.query(&query)?,
+        let rows = match Connection::open_with_server_settings(self.parameters)
+            .and_then(|mut it| it.query(&query))
+        {
+            Ok(rows) => rows,
             Err(_) => self.query(&query)?,
         };
         let running: Vec<(String, String)> = json(first(&rows))?;
