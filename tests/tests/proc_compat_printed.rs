@@ -62,6 +62,8 @@ const PRINTED: &[(&str, Outcome)] = &[
     ("srvctl start service -d orcl -s srv1 -i orcl_1", Afterwards("serves 1")),
     ("srvctl stop service -d orcl", Afterwards("! serves 1 && ! serves 2 && sql 1 'SELECT 1'")),
     ("srvctl start service -d orcl", Afterwards("serves 1 && serves 2")),
+    // Not printed: instances that already run are no obstacle.
+    ("srvctl start database -d orcl", Afterwards("serves 1 && serves 2")),
     // CLUSTERPRO's monitor, while that database runs.
     ("clp_ora10mon orawatch -d oracle -u system -p miracle", Watches("sql 1 'TABLE watched'")),
     ("clp_ora10mon orawatch --stop", Afterwards("clp_ora10mon orawatch --stop 20 && clp_ora10mon orawatch --stop 2>&1 | grep -q 'no watcher'")),

@@ -287,7 +287,9 @@ fn stop(out: &Output, id: &str, wait: u32) -> Result<(), AppError> {
     };
     let asked = stream.write_all(b"end\n");
     if wait == 0 {
-        return asked.map_err(|error| AppError::Failed(format!("cannot stop {id}: {error}")));
+        // The connection alone ends the watcher, which may have exited before the write.
+        let error = asked.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe);
+        return error.map_or(Ok(()), |error| Err(AppError::Failed(format!("cannot stop {id}: {error}"))));
     }
     let limit = stream.set_read_timeout(Some(Duration::from_secs(wait.into())));
     match limit.and_then(|()| stream.read(&mut [0])) {

@@ -147,7 +147,7 @@ async fn start(context: &Context, scope: &ServerScope) -> Result<(), AppError> {
     }
     for server in servers.iter().filter(|server| server.standby) {
         match client.unchecked().server_resume(server.name.clone(), String::new()).await {
-            Err(AppError::Refused(Refusal::NotOnStandby(_))) => {}
+            Err(error) if error.code() == "TSK-1629" => {} // it has been resumed meanwhile
             resumed => {
                 resumed?;
             }

@@ -175,6 +175,9 @@ async fn act_on_resource(
     Ok(now.map(|one| (one.unit, request.goal(one.from))).collect())
 }
 
+/// A refusal keeps only its code on the way through gRPC.
+const ALREADY_RUNS: &str = "TSK-1605";
+
 /// Starts a uniform resource on the servers of its pools. Its instances for the other servers are set to run too, so that
 /// each starts when its server joins a pool.
 async fn start_in_pools(
@@ -195,8 +198,8 @@ async fn start_in_pools(
     let mut goals = Vec::new();
     for (instance, server) in view.instances.iter().filter_map(|one| Some((one, server_of(one)?))) {
         match client.resource_start(view.name.clone(), Some(server.clone())).await {
-            Ok(_) | Err(AppError::Refused(Refusal::AlreadyRuns { .. })) => {}
-            Err(error) => return Err(error),
+            Err(error) if error.code() != ALREADY_RUNS => return Err(error),
+            _ => {}
         }
         goals.push((instance.unit.clone(), Goal::Online { on: Some(server.clone()), not_on: None }));
     }
