@@ -79,10 +79,12 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     // Another server's area: as after a machine was cloned.
     refused("TSK-1822", "check the path");
     assert_eq!(fs::read(&meta).unwrap(), before, "it is left alone");
-    // A file system.
-    fs::write(&meta, vec![0; good.len()]).unwrap();
-    let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&meta).status().unwrap();
+    // A file system. It is made elsewhere, because the node would take an area that is blank for a moment.
+    let image = meta.with_extension("ext4");
+    fs::write(&image, vec![0; good.len()]).unwrap();
+    let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).status().unwrap();
     assert!(made.success());
+    File::options().write(true).open(&meta).unwrap().write_all_at(&fs::read(&image).unwrap(), 0).unwrap();
     refused("TSK-1823", "zero its first 10 MB");
     // The area is partly overwritten.
     fs::write(&meta, &good).unwrap();
