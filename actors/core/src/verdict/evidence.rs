@@ -80,11 +80,11 @@ pub enum EvidenceKind {
     CommitsWait,
     Stopped,
     /// A non-critical member is not running.
-    MemberDown,
+    MemberDown = 21,
     /// A kind of a later version.
     #[default]
     #[serde(other)]
-    Other,
+    Other = 20, // serde needs it last, and programs may have cast it to this number
 }
 
 impl EvidenceKind {
