@@ -1,5 +1,7 @@
 //! The port that runs probes for monitors, checks and the ping tie-break.
 
+use std::net::IpAddr;
+
 use async_trait::async_trait;
 use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 use tokio::sync::watch;
@@ -13,5 +15,10 @@ pub trait Prober: Send + Sync + 'static {
     /// `None` if there are no such notifications.
     fn told(&self, _order: &ProbeRequest) -> Option<watch::Receiver<bool>> {
         None
+    }
+    /// Whether the interface that has this address, or one in its subnet, has a carrier. `true` if that is unknown.
+    #[doc(hidden)]
+    fn has_link(&self, _address: IpAddr, _prefix: u8) -> bool {
+        true
     }
 }

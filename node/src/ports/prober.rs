@@ -1,7 +1,7 @@
 //! Implements the `Prober` port. Probes run in helper processes of this same binary, except those that the
 //! lease waits for, which run in the node.
 
-use std::io;
+use std::{io, net::IpAddr};
 
 use async_trait::async_trait;
 use tasuki_actors::ports::Prober;
@@ -67,5 +67,9 @@ impl Prober for SystemProber {
     fn told(&self, request: &ProbeRequest) -> Option<watch::Receiver<bool>> {
         let network = self.network.as_ref().filter(|_| request.kind() == NIC)?;
         Some(network.linked(request.what.text("device")))
+    }
+
+    fn has_link(&self, address: IpAddr, prefix: u8) -> bool {
+        self.network.as_ref().is_none_or(|network| network.has_link(address, prefix))
     }
 }

@@ -86,6 +86,11 @@ fn a_follower_fences_if_the_leader_cannot_reach_the_device() {
 }
 
 #[test]
+fn an_unplugged_owner_loses_the_tie_break_of_a_fenced_pair() {
+    scenario("pair-unplugged");
+}
+
+#[test]
 fn bystanders_survive_a_restart_by_hand_and_a_move() {
     scenario("bystanders");
 }

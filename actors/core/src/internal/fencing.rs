@@ -28,6 +28,8 @@ pub const MIN_OFF_TIME: Duration = Duration::from_secs(5);
 pub const START_LIMIT: Duration = Duration::from_secs(10);
 /// How long an operation stays open after its program was killed, because the device may have received the command.
 pub const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// The time that a switch port takes to forward under the spanning tree protocol.
+pub(crate) const PORT_FORWARDING_TIME: Duration = Duration::from_secs(30);
 /// A server stays off after this many fencings within [`FENCING_WINDOW`].
 pub(crate) const FENCINGS_LIMIT: usize = 3;
 pub(crate) const FENCING_WINDOW: Duration = Duration::from_secs(3600);

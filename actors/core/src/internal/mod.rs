@@ -15,6 +15,7 @@ pub(crate) mod json;
 pub mod monitoring;
 pub mod mount_table;
 pub mod non_critical;
+pub mod own_links;
 pub mod placement;
 pub mod postgresql_mistakes;
 pub mod reasons;

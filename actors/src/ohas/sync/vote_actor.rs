@@ -1,8 +1,8 @@
 //! Starts the tie-break when one server of a two-node cluster loses contact with the other.
 //!
 //! Started by the sync supervisor. A restart loses the time of the last exchange, the record read at
-//! start-up, and the membership of the last exchange. Fencing therefore cannot break a tie until entries have
-//! been exchanged again (R19).
+//! start-up, the time at which a link changed, and the membership of the last exchange. Fencing therefore cannot
+//! break a tie until entries have been exchanged again (R19).
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,6 +10,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::TieBreak,
     ids::{Lineage, RaftId, ServerName},
+    internal::own_links::{self, OwnLinks},
     membership::{
         tie_break::{OwnLog, Record},
         two_node::{NodeStartKind, TieBreakRank, claim_delay, other_of_two, patience, time_to_come_up},
@@ -50,6 +51,7 @@ pub struct State {
     /// The exchanges with the other voter.
     other: Option<Exchanges>,
     startup_record: StartupRecord,
+    own_links: OwnLinks,
     busy: bool,
     /// Earliest time of the next claim.
     retry_at: Timestamp,
@@ -91,6 +93,7 @@ impl Actor for VoteActor {
             lease,
             other: None,
             startup_record: StartupRecord::new(again),
+            own_links: OwnLinks::default(),
             busy: false,
             retry_at: again,
             next_check,
@@ -136,8 +139,9 @@ impl State {
             self.excuse_own_stall(now);
         }
         let exchanges = self.update_exchanges(&raft, &own, other, now);
-        let (since, none_yet) = (now.since(exchanges.last_change), exchanges.none_yet);
-        let replicated = exchanges.replicated == Some(own.number);
+        let (last_exchange, none_yet) = (exchanges.last_change, exchanges.none_yet);
+        let (since, replicated) = (now.since(last_exchange), exchanges.replicated == Some(own.number));
+        self.own_links.observe(!silent || self.has_link(&registry), last_exchange, now);
         let kind = register::configured(&self.context, &registry);
         if kind == TieBreak::None {
             raft.lift_hold(); // the tie-break was removed: a partition now stops both servers
@@ -148,13 +152,25 @@ impl State {
             self.startup_record.forget(); // from here on the leader maintains the record
             NodeStartKind::Over
         };
-        let due = since >= self.peer_timeout(&registry, name.as_ref(), silent, beginning);
+        let yielded = match kind {
+            TieBreak::Witness { .. } | TieBreak::VotingFiles => {
+                self.own_links.claim_delay(&registry, self.context.me(), self.context.present_timing().beat)
+            }
+            _ => Duration::ZERO,
+        };
+        let due = since >= self.peer_timeout(&registry, name.as_ref(), silent, beginning) + yielded;
         let listens = raft.on_hold() && !silent; // the other server is alive and may be ahead
         if kind == TieBreak::None || !due || listens || self.is_stopping(&registry) {
             self.set_wait_reason(None);
             return;
         }
         let (Some(other), false) = (name, self.busy || now < self.retry_at) else { return };
+        if kind == TieBreak::Fence
+            && replicated
+            && let Some(why) = self.own_links.postpones_fencing(&registry, self.context.me(), now)
+        {
+            return self.on_claim_outcome(Outcome::Waits(why.to_string()));
+        }
         self.busy = true;
         let claim =
             Claim { context: self.context.clone(), lease: self.lease.clone(), raft, own, other, replicated };
@@ -222,6 +238,14 @@ impl State {
             }
         }
         self.other.insert(exchanges)
+    }
+
+    /// Whether this server has a link to any of the cluster's networks.
+    fn has_link(&self, registry: &Registry) -> bool {
+        let mut networks = own_links::networks(registry, self.context.me()).peekable();
+        let prober = &self.context.ports.prober;
+        networks.peek().is_none()
+            || networks.any(|(address, network)| prober.has_link(address, network.prefix))
     }
 
     /// Whether the server is silent on all networks. A serial line or a voting file only shows that it is

@@ -209,6 +209,15 @@ impl Network {
         }
     }
 
+    /// Whether the interface that has this address, or one in its subnet, has a carrier. `true` if that is unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_link(&self, address: IpAddr, prefix: u8) -> bool {
+        let spec = AddressSpec { address, prefix, device: None, label: None };
+        let snapshot = self.snapshot_rx.borrow().clone();
+        subnet::is_loopback(address) || snapshot.is_none_or(|it| it.unavailable_reason(&spec).is_none())
+    }
+
     /// Tracks whether an interface has a link, for as long as the receiver lives. Needs a tokio runtime.
     #[must_use]
     pub fn linked(&self, device: &str) -> watch::Receiver<bool> {

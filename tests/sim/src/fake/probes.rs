@@ -22,6 +22,7 @@ struct Inner {
     silent: BTreeSet<String>,
     programs: BTreeMap<String, ProbeOutput>,
     probe_counts: BTreeMap<String, usize>,
+    is_unplugged: bool,
 }
 
 impl ProbeResults {
@@ -39,6 +40,11 @@ impl Machine {
         } else {
             probes.silent.insert(address.to_string());
         }
+    }
+
+    /// Sets whether this machine's links have a carrier. That drops no packet: the cluster's `isolate` does.
+    pub fn set_carrier(&self, has_carrier: bool) {
+        self.probes.inner().is_unplugged = !has_carrier;
     }
 
     /// Sets a program's result on this machine. The default is exit code 0 and no output.
@@ -78,5 +84,9 @@ impl Prober for Machine {
             return Err(ProbeError::Failed(why));
         }
         Ok(answer)
+    }
+
+    fn has_link(&self, _: IpAddr, _: u8) -> bool {
+        !self.probes.inner().is_unplugged
     }
 }

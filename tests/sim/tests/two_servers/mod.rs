@@ -4,6 +4,7 @@
 mod boots;
 mod cuts;
 mod leaving;
+mod links;
 mod losses;
 pub mod survivor;
 mod writers;

@@ -7,10 +7,11 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{Grantor, Slot};
-use crate::{ids::ServerName, membership::lease::takeover::Takeover, time::Timestamp};
+use crate::{
+    ids::ServerName, internal::fencing::PORT_FORWARDING_TIME, membership::lease::takeover::Takeover,
+    time::Timestamp,
+};
 
-/// The time that a switch port takes to forward under the spanning tree protocol.
-const PORT_FORWARDING_TIME: Duration = Duration::from_secs(30);
 /// The self-test and boot of a slow machine.
 const BOOT_TIME: Duration = Duration::from_secs(120);
 /// An allowance after a cold start is at most this multiple of `startup_wait`.
