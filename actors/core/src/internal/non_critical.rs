@@ -12,7 +12,10 @@ use super::{
 use crate::{
     config::{GroupConfig, MonitorConfig, RecoveryTarget, ResourceKind},
     ids::{GroupName, ResourceName},
-    registry::{Level, State},
+    registry::{
+        Level, State,
+        state::{GroupEntry, ResourceReport, ResourceState},
+    },
     types::Rank,
 };
 
@@ -54,6 +57,23 @@ pub fn policies_of(state: &State, group: &GroupName) -> MemberPolicies {
 #[must_use]
 pub fn is_non_critical(state: &State, resource: &ResourceName) -> bool {
     ResourceKeys::in_registry(&state.types, resource.as_str()).non_critical
+}
+
+/// The non-critical members whose stop has failed. While the stop is repeated, they keep the failure as their detail.
+pub(crate) fn unstoppable_members<'a>(
+    state: &'a State,
+    group: &GroupName,
+) -> impl Iterator<Item = &'a ResourceName> + use<'a> {
+    let has_failed_stop = |report: &ResourceReport| match report.state {
+        ResourceState::OfflineFailure => true,
+        ResourceState::OfflinePending => !report.detail.is_empty(),
+        _ => false,
+    };
+    let report = state.groups.get(group).and_then(GroupEntry::current_report);
+    let members = report.into_iter().flat_map(|report| &report.value.resources);
+    members
+        .filter(move |(name, it)| has_failed_stop(it) && is_non_critical(state, name))
+        .map(|(name, _)| name)
 }
 
 pub(crate) fn stopped_members(state: &State) -> BTreeSet<ResourceName> {

@@ -241,7 +241,7 @@ impl Worded for Evidence {
             EvidenceKind::MemberDown => {
                 sentence!(
                     wording,
-                    "the non-critical member {resource} is not running on {server}",
+                    "the non-critical member {resource} is not online on {server}",
                     resource = subject,
                     server
                 ) + &quoted

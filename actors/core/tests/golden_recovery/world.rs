@@ -20,6 +20,8 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
+use crate::golden_placement::impact::assessed;
+
 /// A resource on a server, in whichever group.
 type Spot = (ServerName, ResourceName);
 
@@ -158,6 +160,7 @@ impl World {
                 let on: Vec<_> = self.lives.keys().filter(|(_, g)| *g == group).cloned().collect();
                 on.iter().for_each(|(server, group)| self.event(server, group, Event::Reset));
             }
+            ["assess", ref command @ ..] => return assessed(&self.state, command),
             ["show"] => self.show(),
             _ => panic!("what happens at {line:?}?"),
         }

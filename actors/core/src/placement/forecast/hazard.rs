@@ -1,7 +1,7 @@
 //! The consequences of a command that an operator has to accept explicitly.
 
 use crate::{
-    ids::{GroupName, ServerName, VolumeName},
+    ids::{GroupName, ResourceName, ServerName, VolumeName},
     internal::rehearsal::ServerFinding,
     placement::constraint::Rejection,
     wording::{Worded, Wording, display_stable, sentence},
@@ -57,6 +57,13 @@ pub enum Hazard {
     /// A running group would stop, and then start on a server that is not ready for it.
     #[doc(hidden)]
     NotReady(ServerFinding),
+    /// A group would have to stop, although the stop of a non-critical member keeps failing.
+    #[doc(hidden)]
+    MemberDoesNotStop {
+        group: GroupName,
+        member: ResourceName,
+        server: ServerName,
+    },
 }
 
 display_stable!(Hazard);
@@ -99,6 +106,15 @@ impl Worded for Hazard {
                 )
             }
             Self::NotReady(finding) => format!("{} (TSK-1990)", finding.worded(wording)),
+            Self::MemberDoesNotStop { group, member, server } => {
+                sentence!(
+                    wording,
+                    "{member} does not stop on {server}, so stopping {group} there would trigger its on_stop_failure",
+                    member,
+                    server,
+                    group
+                )
+            }
             Self::Rejected { group, server, rejection } => {
                 sentence!(
                     wording,

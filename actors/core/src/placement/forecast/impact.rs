@@ -1,5 +1,6 @@
 //! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
-//! it does not name, move a group to a replica that is known to differ or to a server that is not ready, or miss its aim?
+//! it does not name, move a group to a replica that is known to differ or to a server that is not ready, repeat a stop that
+//! has failed, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -14,7 +15,7 @@ use super::{
 use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
-    internal::rehearsal::Readiness,
+    internal::{non_critical::unstoppable_members, rehearsal::Readiness},
     placement::{board::Board, constraint::Rejection},
     registry::{Command, Refusal, State},
 };
@@ -172,6 +173,7 @@ impl<'a> Trial<'a> {
         let mut side_effects = self.side_effects();
         side_effects.extend(self.moves_to_differing_replicas());
         side_effects.extend(self.unready_starts());
+        side_effects.extend(self.failing_stops());
         if hazards.is_empty() && side_effects.is_empty() {
             return hazards;
         }
@@ -186,6 +188,7 @@ impl<'a> Trial<'a> {
             Hazard::Restarts { group, .. } => !interrupted.contains(group),
             Hazard::ReplicasDiffer { group, server, .. } => baseline.online.get(group) != Some(server),
             Hazard::NotReady(finding) => !finding.groups.iter().any(|group| interrupted.contains(group)),
+            Hazard::MemberDoesNotStop { group, .. } => !self.is_released(group, &baseline),
             _ => true,
         });
         if side_effects.is_empty() && self.shuts_down_idle_cluster(&baseline) {
@@ -262,6 +265,34 @@ impl<'a> Trial<'a> {
             on_destination.or_else(|| readiness.demotion_obstacle(&one.group, former?))
         };
         restarted.filter_map(obstacle).map(Hazard::NotReady).collect()
+    }
+
+    /// The non-critical members whose failed stop the request would repeat, and this time escalate. A server that shuts
+    /// down or is fenced has nothing to fear from that.
+    fn failing_stops(&self) -> Vec<Hazard> {
+        let (before, after) = (&self.snapshot.state, &self.end.state);
+        let mut hazards = Vec::new();
+        for group in before.groups.keys().filter(|group| self.is_released(group, &self.end)) {
+            let stays = |server: &&ServerName| {
+                !self.vacated.contains(*server) || after.standby(server) != before.standby(server)
+            };
+            let Some(server) = owner_of(before, group).filter(stays) else { continue };
+            hazards.extend(unstoppable_members(before, group).map(|member| Hazard::MemberDoesNotStop {
+                group: group.clone(),
+                member: member.clone(),
+                server: server.clone(),
+            }));
+        }
+        hazards
+    }
+
+    /// Whether a group's present ownership is over at the end of a simulation.
+    fn is_released(&self, group: &GroupName, end: &SimulationEnd) -> bool {
+        let ownership = |state: &State| {
+            let ownership = &state.groups.get(group)?.ownership.value;
+            ownership.owner.is_some().then_some(ownership.epoch)
+        };
+        ownership(&self.snapshot.state) != ownership(&end.state)
     }
 
     /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.
