@@ -7,7 +7,7 @@ use tasuki_core::{
     config::NotifyChannel,
     ids::{FenceName, Revision, ServerName},
     incidents::Incident,
-    internal::survivor::ConfirmationRefusal,
+    internal::survivor::{AwaitedPeer, ConfirmationRefusal},
     membership::view::View,
     reason::Reason,
     registry::{
@@ -124,6 +124,15 @@ impl NodeHandle {
     #[doc(hidden)]
     pub async fn rehearse_fence(&self, device: &FenceName, target: &ServerName) -> Result<(), String> {
         fencing_actor::rehearse_device(self.context(), device, target).await
+    }
+
+    /// The peer that this server has left behind, and waits for since its boot (R60).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaited_peer(&self) -> Option<AwaitedPeer> {
+        let raft = self.context().raft.borrow().clone().filter(|raft| raft.awaits_peer())?;
+        let peer = raft.member(raft.peer_left_behind()?)?.server;
+        Some(AwaitedPeer { peer, has_diverged: raft.peer_went_alone() })
     }
 
     /// Checks whether this server, which has no quorum, may continue on a confirmation that `peer` is off (R60).

@@ -77,7 +77,8 @@ impl App {
             Ok(Err(_)) | Err(_) => (self.state_for_display(), false),
         };
         let last = confirmed.then_some(&*self.stranded);
-        let status = status::cluster_with_cache(&state, &self.node.view(), &self.node.status(), last);
+        let mut status = status::cluster_with_cache(&state, &self.node.view(), &self.node.status(), last);
+        status.warnings.extend(self.node.awaited_peer().as_ref().map(crate::wording::worded));
         Ok((state, status))
     }
 

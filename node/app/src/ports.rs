@@ -33,7 +33,7 @@ use tasuki_core::{
     },
     incidents::Incident,
     internal::rehearsal::{Finding, Rehearsal},
-    internal::survivor::ConfirmationRefusal,
+    internal::survivor::{AwaitedPeer, ConfirmationRefusal},
     membership::view::View,
     reason::Reason,
     registry::{
@@ -135,6 +135,11 @@ pub trait Node: Send + Sync + 'static {
         _accepts_loss: bool,
     ) -> Result<(), ConfirmationRefusal> {
         Err(ConfirmationRefusal::NeedsQuorum)
+    }
+    /// The peer that this server has left behind, and waits for since its boot.
+    #[doc(hidden)]
+    fn awaited_peer(&self) -> Option<AwaitedPeer> {
+        None
     }
     /// Continues as the only voter, because an operator has confirmed that `peer` is off.
     #[doc(hidden)]
@@ -257,6 +262,10 @@ impl Node for NodeHandle {
 
     fn may_continue_without(&self, peer: &ServerName, accepts_loss: bool) -> Result<(), ConfirmationRefusal> {
         NodeHandle::may_continue_without(self, peer, accepts_loss)
+    }
+
+    fn awaited_peer(&self) -> Option<AwaitedPeer> {
+        NodeHandle::awaited_peer(self)
     }
 
     async fn continue_without(&self, peer: &ServerName, accepts_loss: bool) -> Result<(), String> {

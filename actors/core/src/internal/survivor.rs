@@ -12,7 +12,9 @@ use crate::{
     ids::{BootId, RaftId, ServerName},
     membership::tie_break::OwnLog,
     registry::{Level, State, level::next_level},
+    sentence,
     time::WallTime,
+    wording::{Worded, Wording},
 };
 
 /// What a server without a quorum knows when an operator confirms that its peer is off.
@@ -126,4 +128,30 @@ pub fn peer_wait(state: &State, me: &ServerName, boot: &BootId) -> PeerWait {
 pub fn went_without(own: &OwnLog, peer: RaftId) -> bool {
     let votes = |id: RaftId| own.configs.iter().any(|voters| voters.contains(&id));
     votes(own.me) && !votes(peer)
+}
+
+/// What the status says on a server that has continued alone, and starts nothing after its boot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedPeer {
+    pub peer: ServerName,
+    /// The peer has reported that it has continued alone too.
+    pub has_diverged: bool,
+}
+
+impl Worded for AwaitedPeer {
+    fn worded(&self, wording: Wording) -> String {
+        let peer = &self.peer;
+        match self.has_diverged {
+            false => sentence!(
+                wording,
+                "TSK-1715: this server waits for {peer}, which may have continued alone; start {peer}, or make sure that it is off and run `tasuki fence confirm {peer} --yes`",
+                peer
+            ),
+            true => sentence!(
+                wording,
+                "TSK-1775: this server and {peer} have each continued without the other, so this one starts nothing until you choose one of them",
+                peer
+            ),
+        }
+    }
 }

@@ -248,6 +248,9 @@ impl Survival {
 
     pub(crate) fn no_quorum(&self) -> String {
         let Self { voters, voters_up, needed, .. } = self;
+        if *voters == 1 && *voters_up == 1 {
+            return say!("there is no quorum now (the only voter does not lead)");
+        }
         say!(
             "there is no quorum now ({voters_up} of {voters} voters heard, {needed} {is} needed)",
             voters_up,

@@ -1,6 +1,6 @@
 //! With fencing as the tie-break, an operator confirms without a quorum that the other server is off (R60).
 
-use tasuki_core::internal::survivor::ConfirmationRefusal;
+use tasuki_core::internal::survivor::{AwaitedPeer, ConfirmationRefusal};
 
 use super::*;
 
@@ -85,8 +85,11 @@ async fn r60_a_server_that_had_continued_alone_forms_no_second_cluster_beside_a_
     cluster.isolate(&[lala()]);
     cluster.boot(&lala()).await;
     assert_neither_continues(&cluster, &lala()).await;
+    let awaited = || cluster.node(&lala()).unwrap().awaited_peer();
+    assert_eq!(awaited(), Some(AwaitedPeer { peer: kiki(), has_diverged: false }));
     cluster.heal();
     assert_neither_continues(&cluster, &lala()).await;
+    assert_eq!(awaited(), Some(AwaitedPeer { peer: kiki(), has_diverged: true }));
 
     assert!(has_token(&cluster, &lala(), "lala's"), "it keeps what only it has");
     assert!(!cluster.read(&kiki()).await.presence(&lala()).unwrap().up, "and is not admitted");
@@ -100,6 +103,7 @@ async fn r60_a_server_that_had_continued_alone_forms_no_second_cluster_beside_a_
     assert_eq!(refusal, Err(ConfirmationRefusal::PeerIsAhead));
     confirm(&cluster, &lala(), &kiki(), true).await;
     until_serving(&cluster, &lala()).await;
+    assert_eq!(awaited(), None);
     cluster.assert_one_owner_at_a_time();
 }
 
