@@ -295,11 +295,12 @@ async fn oifcfg_changes_adds_and_removes_networks() {
     cluster.ok("oifcfg delif -global lo/127.0.0.0").await;
     cluster.ok("oifcfg setif -global eth0/10.1.0.0:public").await;
     assert_eq!(cluster.state().config().unwrap(), before);
+    let last = cluster.typed("oifcfg setif -global eth1/192.168.102.0:public").await;
+    assert!(last.code == Some(0) && last.err.contains("no network is an interconnect"), "{last:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
-    // A site's own types are used as they are.
+/// With a site's own types for databases and services, which are used as they are.
+async fn cluster_with_database_types() -> Cluster {
     let own_type = |name: &str, attributes: &str| {
         let names = ["oracle_home", "db_unique_name"].into_iter().chain(attributes.split(' '));
         let lines: String =
@@ -310,7 +311,30 @@ async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
         )
     };
     let types = own_type("database", "db_name database_type") + &own_type("service", "service_name");
-    let cluster = Cluster::of(made(&format!("{EXAMPLE}{types}"))).await;
+    Cluster::of(made(&format!("{EXAMPLE}{types}"))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_singleton_that_runs_elsewhere_does_not_keep_the_other_services_from_starting() {
+    let cluster = cluster_with_database_types().await;
+    let home = tempfile::tempdir().unwrap();
+    cluster.ok(&format!("srvctl add database -d one -o {} -x kiki", home.path().display())).await;
+    for service in ["first", "second"] {
+        let add = format!(
+            "crsctl add resource ora.one.{service}.svc -type ora.service.type -attr AUTO_START=never"
+        );
+        cluster.ok(&add).await;
+    }
+    cluster.ok("srvctl start service -d one -s first -n kiki").await;
+    let done = cluster.typed("srvctl start service -d one -n lala").await;
+    assert!(done.code != Some(0) && done.err.contains("ora.one.first.svc"), "{done:?}");
+    assert_eq!(cluster.owner("ora.one.first.svc#1").as_deref(), Some("kiki"));
+    assert_eq!(cluster.owner("ora.one.second.svc#1").as_deref(), Some("lala"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
+    let cluster = cluster_with_database_types().await;
     let home = tempfile::tempdir().unwrap();
     for name in ["one", "two"] {
         cluster.ok(&format!("srvctl add database -d {name} -o {} -x kiki", home.path().display())).await;
@@ -331,6 +355,7 @@ async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
         ("srvctl remove database -d one", "is running"),
         ("srvctl stop database", "needs -d"),
         ("srvctl stop service -d one -s report", "ora.one.report.svc"),
+        ("srvctl stop service -d onee -s report", "no database onee"),
         ("srvctl relocate service -d one -s shop -i one", "takes no -i"),
         ("srvctl stop service -d one -s shop -f", "sessions"),
     ] {
@@ -338,6 +363,12 @@ async fn a_database_is_added_stopped_and_takes_only_its_own_services_along() {
         let done = cluster.typed(line).await;
         assert!(done.code != Some(0) && done.err.contains(reason), "{line}: {done:?}");
         assert_eq!(cluster.state().revision, before, "{line} changed something");
+    }
+    for (place, expected) in
+        [("-n lala", "is not running on node lala"), ("-i one", "is running on node kiki")]
+    {
+        let status = cluster.ok(&format!("srvctl status service -d one -s shop {place}")).await;
+        assert!(status.contains(expected), "{status}");
     }
     cluster.ok("srvctl stop database -d two").await;
     cluster.ok("srvctl remove database -d two").await;

@@ -79,15 +79,22 @@ pub(super) async fn perform(
         refuse_unnamed_members(request, view, selected, &all)?;
     }
     let mut goals: Vec<(GroupName, Goal)> = Vec::new();
+    let mut runs_elsewhere = None;
     for view in pending {
         match &view.group {
             Some(group) if goals.iter().any(|(known, _)| known == group) => {}
             Some(group) => goals.push((group.clone(), act_on_group(&client, request, group).await?)),
-            None => goals.extend(act_on_resource(context, &client, &config, request, view).await?),
+            None => match act_on_resource(context, &client, &config, request, view).await {
+                // A singleton that runs on another server does not keep the remaining services from starting.
+                Err(error) if request.skips_done && error.code() == NOTHING_TO_START => {
+                    runs_elsewhere = Some(error)
+                }
+                acted => goals.extend(acted?),
+            },
         }
     }
     match wait::wait_for_groups(context, &goals, None, "`crsctl status resource -t` shows it").await? {
-        Some(_) => Ok(ExitCode::SUCCESS),
+        Some(_) => runs_elsewhere.map_or(Ok(ExitCode::SUCCESS), Err),
         None => Ok(wait::interrupted()),
     }
 }
@@ -123,7 +130,10 @@ fn refuse_unnamed_members(
         ),
         remedy: match is_pair {
             true => "add -f to stop both".to_owned(),
-            false => format!("`tasuki group start`, `stop` and `move` act on all of {group}"),
+            false => format!(
+                "`tasuki group start`, `stop` and `move` act on all of {group}; `tasuki resource start` and `stop` \
+                 act on a member with `critical = false`"
+            ),
         },
         exit: Exit::Refused,
     })
@@ -177,6 +187,7 @@ async fn act_on_resource(
 
 /// A refusal keeps only its code on the way through gRPC.
 const ALREADY_RUNS: &str = "TSK-1605";
+const NOTHING_TO_START: &str = "TSK-1704";
 
 /// Starts a uniform resource on the servers of its pools. Its instances for the other servers are set to run too, so that
 /// each starts when its server joins a pool.

@@ -86,7 +86,7 @@ impl<'a> Database<'a> {
         })
     }
 
-    fn all(config: &'a ClusterConfig) -> impl Iterator<Item = Self> {
+    pub(super) fn all(config: &'a ClusterConfig) -> impl Iterator<Item = Self> {
         config.resources.iter().filter_map(move |(resource, definition)| {
             let name = resource.as_str().strip_prefix("ora.")?.strip_suffix(".db")?;
             (definition.type_name.as_str() == DATABASE_TYPE).then_some(Self { config, name, definition })

@@ -61,6 +61,7 @@ async fn change(context: &Context, verb: &str, args: &[String]) -> Result<(), Ap
         Ok(config)
     };
     let push = push_change(&client, &command, edit).await?;
+    push.warnings.iter().for_each(|warning| context.out.say(&warning.rendered));
     context.out.show(&push, |_| String::new())
 }
 

@@ -159,8 +159,14 @@ pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCo
     };
     match verb {
         "status" => {
+            let on = match object.resource_type {
+                Some(_) => None,
+                // Without a database, `-i` has no meaning.
+                None if given.has("-i") && Database::all(&config).next().is_none() => None,
+                None => service_server(&client, &config, &given).await?,
+            };
             context.out.show(&selected, |selected| {
-                selected.iter().map(|one| object.status(one)).collect::<Vec<_>>().join("\n")
+                selected.iter().map(|one| object.status(one, on.as_ref())).collect::<Vec<_>>().join("\n")
             })?;
         }
         "config" => {
@@ -193,7 +199,7 @@ pub(super) async fn set_enabled(
     Ok(())
 }
 
-/// One service of a database, or all of them. Unless `-d` names a registered database, a service is any resource.
+/// One service of a database, or all of them. Without `-d`, or in a cluster without databases, a service is any resource.
 async fn selected_services(
     client: &Client,
     config: &ClusterConfig,
@@ -205,15 +211,26 @@ async fn selected_services(
             let none = || AppError::Invalid(format!("the database {database} has no services"));
             return Some(views).filter(|views| !views.is_empty()).ok_or_else(none);
         }
-        (database, Some(service)) => match database.and_then(|name| Database::find(config, name)) {
-            Some(database) => database.service_resource(service),
-            None => ResourceName::new(service),
-        },
+        (Some(database), Some(service)) if Database::all(config).next().is_some() => {
+            Database::named(config, database)?.service_resource(service)
+        }
+        (_, Some(service)) => ResourceName::new(service),
         (None, None) => {
             return Err(AppError::Invalid("srvctl needs -s and a service, or -d and a database".to_owned()));
         }
     };
     client.resource_status(Some(resource)).await
+}
+
+/// The server that a command on a service names, with `-n` or by its instance.
+async fn service_server(
+    client: &Client,
+    config: &ClusterConfig,
+    given: &ParsedArgs,
+) -> Result<Option<ServerName>, AppError> {
+    let Some(instance) = given.value("-i") else { return Ok(given.value("-n").map(ServerName::new)) };
+    let database = Database::named(config, given.value("-d").unwrap_or_default())?;
+    database.server_of(client, instance).await.map(Some)
 }
 
 impl Object {
@@ -255,14 +272,11 @@ impl Object {
             let remedy = "omit -f: Tasuki does not disconnect the sessions of a service";
             return Err(unsupported(&format!("srvctl {verb} service -f"), remedy));
         }
-        let on = match given.value("-i").filter(|_| self.resource_type.is_none()) {
-            Some(instance) => {
-                let database = Database::named(config, given.value("-d").unwrap_or_default())?;
-                Some(database.server_of(client, instance).await?)
-            }
+        let on = match self.resource_type {
+            None => service_server(client, config, given).await?,
             // There `-n` has selected the address by its home, wherever it is now.
-            None if name == "vip" && does == InstanceAction::Stop => None,
-            None => given.value("-n").map(ServerName::new),
+            Some(_) if name == "vip" && does == InstanceAction::Stop => None,
+            Some(_) => given.value("-n").map(ServerName::new),
         };
         let skips_done = selected.len() > 1 || database.is_some() && !given.has("-s");
         Ok(Request { does, on, from: given.value("-c").map(ServerName::new), force, skips_done })
@@ -311,12 +325,14 @@ impl Object {
         by_name.or(by_order).map(|at| vec![all.swap_remove(at)]).ok_or_else(none)
     }
 
-    fn status(&self, view: &ResourceView) -> String {
+    fn status(&self, view: &ResourceView, only_on: Option<&ServerName>) -> String {
         let [enabled, runs] = self.status_prefixes;
         let enablement = if view.enabled { "enabled" } else { "disabled" };
         let up = view.instances.iter().filter(|one| one.state != InstanceState::Offline);
+        let up = up.filter(|one| only_on.is_none() || one.server.as_ref() == only_on);
         let on: Vec<&str> = up.filter_map(|one| one.server.as_ref()).map(ServerName::as_str).collect();
         let location = match (on.is_empty(), view.local || on.len() > 1) {
+            (true, _) if let Some(server) = only_on => format!("is not running on node {server}"),
             (true, _) => "is not running".to_owned(),
             (false, true) => format!("is running on node(s): {}", on.join(",")),
             (false, false) => format!("is running on node {}", on.join(",")),
