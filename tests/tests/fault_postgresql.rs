@@ -234,7 +234,8 @@ fn a_primary_whose_disk_hangs_fails_over_while_its_processes_cannot_end() {
 
 #[test]
 fn a_report_on_a_standby_is_ended_and_a_silent_recovery_is_promoted() {
-    let Some(mut stage) = Stage::start("parameters = { max_standby_streaming_delay = -1 }") else { return };
+    let keys = "max_lag = \"1 MiB\"\nparameters = { max_standby_streaming_delay = -1 }";
+    let Some(mut stage) = Stage::start(keys) else { return };
     let primary = stage.primary();
     stage.sql(primary, "CREATE TABLE public.locked ()");
     for server in Stage::others(primary) {
@@ -242,6 +243,10 @@ fn a_report_on_a_standby_is_ended_and_a_silent_recovery_is_promoted() {
         stage.in_background(server, "BEGIN; TABLE public.locked; SELECT pg_sleep(600)");
     }
     stage.sql(primary, "DROP TABLE public.locked");
+    // Both standbys now lag by more than `max_lag`, and one of them must stay promotable.
+    stage.sql(primary, "SELECT pg_logical_emit_message(true, 'test', repeat('x', 3000000))");
+    let is_recorded = |server: &usize| stage.record().contains(&format!("standbys={} ", SERVERS[*server]));
+    until("one synchronous standby", || Stage::others(primary).iter().any(is_recorded));
     stage.write();
     stage.power_off(primary);
     let next = stage.await_commit();

@@ -20,6 +20,8 @@ pub struct Policy {
     /// The servers that are never synchronous, and so never promoted.
     pub asynchronous: BTreeSet<ServerName>,
     pub max_lag_bytes: u64,
+    /// `synchronous_commit = remote_apply`: a standby that does not replay holds up every commit.
+    pub waits_for_replay: bool,
 }
 
 /// A row of `pg_stat_replication`.
@@ -132,14 +134,26 @@ impl Policy {
                 setting: all_of(&record.standbys, record.term),
             };
         }
-        let has_caught_up = |sender: &Sender| {
-            sender.flushed >= sample.flushed && sender.replayed.behind(sample.flushed) <= self.max_lag_bytes
+        let flushing: BTreeMap<ServerName, u64> = standbys
+            .into_iter()
+            .filter(|(server, sender)| {
+                sender.flushed >= sample.flushed && !self.asynchronous.contains(server)
+            })
+            .map(|(server, sender)| (server, sender.replayed.behind(sample.flushed)))
+            .collect();
+        let is_proven = |server: &ServerName| {
+            awaited.contains(server) && (sample.is_enforced || record.standbys.contains(server))
         };
-        let current =
-            standbys.into_iter().filter(|(_, sender)| has_caught_up(sender)).map(|(server, _)| server);
-        let chosen = self.choose(current.collect(), &awaited);
-        let proven = chosen.intersection(&awaited);
-        let proven = proven.filter(|server| sample.is_enforced || record.standbys.contains(*server));
+        let current = flushing.iter().filter(|(_, lag)| **lag <= self.max_lag_bytes);
+        let mut chosen = self.choose(current.map(|(server, _)| server.clone()).collect(), &awaited);
+        // A slow promotion is better than none. So one standby that only flushes stays, until a better one is recorded.
+        if !self.waits_for_replay && !chosen.iter().any(is_proven) {
+            let useful = flushing.iter().filter(|(server, _)| chosen.is_empty() || is_proven(server));
+            let best =
+                useful.min_by_key(|(server, lag)| (!is_proven(server), !awaited.contains(*server), **lag));
+            chosen.extend(best.map(|(server, _)| server.clone()));
+        }
+        let proven = chosen.iter().filter(|server| is_proven(server));
         Change { record: proven.cloned().collect(), setting: self.setting(&chosen, others, record.term) }
     }
 }

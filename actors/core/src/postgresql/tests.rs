@@ -237,12 +237,13 @@ fn r55_a_replica_with_acknowledged_commits_that_the_primary_lacks_is_left_alone(
 }
 
 fn policy() -> impl Strategy<Value = Policy> {
-    (any::<bool>(), proptest::option::of(1..3_usize), subset()).prop_map(
-        |(require_standby, limit, asynchronous)| Policy {
+    (any::<bool>(), proptest::option::of(1..3_usize), subset(), any::<bool>()).prop_map(
+        |(require_standby, limit, asynchronous, waits_for_replay)| Policy {
             require_standby,
             limit,
             asynchronous,
             max_lag_bytes: 50,
+            waits_for_replay,
         },
     )
 }
@@ -286,6 +287,40 @@ proptest! {
     fn a_value_survives_its_configuration_line(value in "[a'\\\\ =]{0,8}") {
         prop_assert_eq!(settings::unquoted(settings::line("x", &value).split_once('=').unwrap().1), value);
     }
+}
+
+#[test]
+fn the_last_standby_that_flushes_stays_recorded_however_far_its_replay_lags() {
+    // Each standby has flushed and replayed these positions. Returns who is recorded, and who is awaited.
+    let change = |waits_for_replay, awaited: &str, lala: (u64, u64), momo: (u64, u64)| {
+        let policy = Policy { max_lag_bytes: 50, waits_for_replay, ..Policy::default() };
+        let senders = [("lala", lala), ("momo", momo)].map(|(server, (flushed, replayed))| Sender {
+            name: format!("{server}@{TERM}"),
+            flushed: Lsn(flushed),
+            replayed: Lsn(replayed),
+        });
+        let (record, others) = (Record { standbys: servers(awaited), ..record() }, servers("lala momo"));
+        let setting = policy.setting(&record.standbys, &others, TERM);
+        let sample = Sample { setting: &setting, is_enforced: true, flushed: Lsn(100), senders: &senders };
+        let change = policy.reconcile(&record, sample, &others);
+        (change.record, awaited_by(&change.setting, TERM))
+    };
+    let is = |recorded, awaited| (servers(recorded), servers(awaited));
+    assert_eq!(change(false, "lala momo", (100, 10), (100, 20)), is("momo", "momo"));
+    assert_eq!(
+        change(false, "momo", (100, 30), (100, 20)),
+        is("momo", "momo"),
+        "it does not change back and forth"
+    );
+    assert_eq!(change(false, "momo", (100, 100), (100, 20)), is("momo", "lala momo"));
+    assert_eq!(change(false, "lala momo", (100, 100), (100, 20)), is("lala", "lala"));
+    assert_eq!(change(false, "", (100, 10), (90, 90)), is("", "lala"));
+    assert_eq!(change(false, "lala momo", (90, 10), (90, 20)), is("", ""), "neither flushes");
+    assert_eq!(
+        change(true, "lala momo", (100, 10), (100, 20)),
+        is("", ""),
+        "commits would wait for the replay"
+    );
 }
 
 #[test]

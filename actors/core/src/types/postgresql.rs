@@ -108,8 +108,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
         )
         .default(Preset::Seconds(2))
         .range(100, DAY_MS),
-        attribute("max_lag", AttributeKind::Size, "A standby with more WAL to replay becomes asynchronous.")
-            .default(Preset::Number(256 * MB)),
+        attribute(
+            "max_lag",
+            AttributeKind::Size,
+            "A standby with more WAL to replay becomes asynchronous, unless it is the last.",
+        )
+        .default(Preset::Number(256 * MB)),
         attribute(
             "disk_timeout",
             DURATION,

@@ -36,7 +36,7 @@ const IDENTITY_QUERY: &str = "SELECT json_build_array((pg_control_system()).syst
 /// The setting is read before the position, and both before the senders.
 const ACTIVITY_QUERY: &str = "SELECT json_build_object(
     'setting', current_setting('synchronous_standby_names'), 'flushed', pg_current_wal_flush_lsn() - '0/0',
-    'loaded', pg_conf_load_time(),
+    'loaded', pg_conf_load_time(), 'waits_for_replay', current_setting('synchronous_commit') = 'remote_apply',
     'senders', coalesce(json_agg(json_build_array(pid, application_name, flush_lsn - '0/0', replay_lsn - '0/0', client_addr)
         ORDER BY backend_start) FILTER (WHERE w.state = 'streaming' AND flush_lsn IS NOT NULL AND replay_lsn IS NOT NULL), '[]'),
     'waiting', coalesce(json_agg(pid) FILTER (WHERE wait_event = 'SyncRep' AND application_name = 'tasuki'), '[]'),
@@ -49,6 +49,7 @@ struct Activity {
     setting: String,
     flushed: u64,
     loaded: String,
+    waits_for_replay: bool,
     /// Process, name, flushed and replayed position, and address; the oldest first.
     senders: Vec<(i32, String, u64, u64, Option<String>)>,
     /// The agent's sessions that wait for a standby.
@@ -203,7 +204,7 @@ impl Primary {
             flushed: Lsn(activity.flushed),
             senders: &senders,
         };
-        let record = self.reconcile(instance, record, sample)?;
+        let record = self.reconcile(instance, record, sample, activity.waits_for_replay)?;
 
         let mut health = Health::default();
         (health.term, health.obstacle) = (self.term, self.obstacle(instance, symptoms));
@@ -286,10 +287,13 @@ impl Primary {
         instance: &mut Instance<'_>,
         mut record: Record,
         sample: Sample<'_>,
+        waits_for_replay: bool,
     ) -> Result<Record> {
         let others: BTreeSet<_> =
             instance.members.keys().filter(|server| **server != record.primary).cloned().collect();
-        let change = instance.parameters.policy.reconcile(&record, sample, &others);
+        let mut policy = instance.parameters.policy.clone();
+        policy.waits_for_replay = waits_for_replay;
+        let change = policy.reconcile(&record, sample, &others);
         // Each process reads the files by itself. After a mistake that was saved during the reload, this session can show
         // a setting that a WAL sender has ignored.
         if !change.record.is_subset(&record.standbys) && instance.postgres.is_reload_blocked()? {
