@@ -205,7 +205,11 @@ fn render_databases(databases: &[DatabasePlan], server: &ServerName, color: bool
         } else {
             let command = format!("tasuki postgresql promote {database} --server {server} --accept-loss");
             let outcome = Cell::new(format!("is not promoted; `{command}` does it anyway"), Style::Bad);
-            (format!("outdated: every commit is on {}", join_names(up_to_date)), outcome)
+            let replica = match up_to_date.is_empty() {
+                true => "unknown: another server may have later commits".to_owned(),
+                false => format!("outdated: every commit is on {}", join_names(up_to_date)),
+            };
+            (replica, outcome)
         };
         vec![database.as_str().into(), replica.into(), outcome]
     };

@@ -110,6 +110,10 @@ pub enum Objection {
     OtherDatabases(String),
     #[error("it last ran with wal_level = minimal (TSK-1964)")]
     MinimalWal,
+    #[error(
+        "the registry is from a backup, so another server may have later commits; its own WAL ends at {end} (TSK-1963)"
+    )]
+    FromBackup { end: Position },
 }
 
 /// The scope of a permission to promote that is granted under this record.
@@ -133,8 +137,15 @@ pub fn permission_holds(record: &Record, server: &ServerName, scope: &str, is_la
 /// Checks that a replica has every acknowledged commit.
 ///
 /// # Errors
-/// If the record does not name it, or its data contradicts the record.
+/// If the record does not name it or is from a backup, or its data contradicts the record.
 pub fn up_to_date(record: &Record, replica: &Replica) -> Result<(), Objection> {
+    if record.is_from_backup {
+        return Err(match &replica.history {
+            _ if !replica.belongs_to(record) => Objection::OtherData,
+            Some(history) if !replica.is_replaying => Objection::FromBackup { end: history.end },
+            _ => Objection::Recovering,
+        });
+    }
     if !record.names(&replica.server) {
         let holders = join(record.holders().collect::<BTreeSet<_>>(), ", ");
         return Err(Objection::NotRecorded { holders });
@@ -278,6 +289,7 @@ pub fn begin(before: Option<&Record>, replica: &Replica, epoch: u64, term: u64, 
             Some(before) => before.position,
             None => replica.history.as_ref().map(|history| history.end),
         },
+        is_from_backup: false,
     }
 }
 

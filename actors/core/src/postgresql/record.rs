@@ -30,6 +30,8 @@ pub struct Record {
     pub timeline: Option<u32>,
     /// A recent position that every named server has flushed.
     pub position: Option<Position>,
+    /// It was restored from a backup of the registry, so it says nothing about the commits since.
+    pub is_from_backup: bool,
 }
 
 impl Record {
@@ -69,6 +71,7 @@ impl Record {
             self.system.map(|system| format!(" system={system}")),
             self.timeline.map(|timeline| format!(" timeline={timeline}")),
             self.position.map(|position| format!(" position={}", position.encode())),
+            self.is_from_backup.then(|| " source=backup".to_owned()),
         ];
         let optional: String = optional.into_iter().flatten().collect();
         format!(
@@ -95,6 +98,7 @@ impl Record {
             system: fields.get("system").and_then(|number| number.parse().ok()),
             timeline: fields.get("timeline").and_then(|number| number.parse().ok()),
             position: fields.get("position").and_then(|position| Position::decode(position)),
+            is_from_backup: fields.get("source") == Some(&"backup"),
         };
         Some((resource, record))
     }

@@ -460,3 +460,20 @@ fn r54_a_restarted_replica_waits_until_a_running_holder_has_replayed_its_wal() {
     assert!(waits("kiki momo", &[current("momo", 300)]), "an asynchronous standby proves nothing");
     assert!(!waits("momo", &[]) && !waits("", &[]), "no holder is to be expected");
 }
+
+#[test]
+fn r54_a_record_from_a_backup_proves_nothing_and_a_newer_copy_is_kept_whole() {
+    let restored = Record { is_from_backup: true, ..record() };
+    assert_eq!(Record::decode("pg-sync:3:9", &restored.encode()).unwrap().1, restored);
+    for server in ["kiki", "lala", "momo"] {
+        let found = eligible(Some(&restored), &current(server, 250), &[]);
+        assert_eq!(found, Err(Objection::FromBackup { end: at(2, 250) }));
+    }
+    let forced = Replica { is_forced: true, ..current("lala", 250) };
+    assert_eq!(eligible(Some(&restored), &forced, &[]), Ok(()));
+    let next = promotion::begin(Some(&restored), &forced, 4, TERM + 1, 3);
+    assert!(
+        !next.is_from_backup && !current("kiki", 900).belongs_to(&next),
+        "only its own copies are rewound"
+    );
+}

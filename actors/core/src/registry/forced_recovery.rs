@@ -21,6 +21,7 @@ use crate::{
     ids::{Epoch, Generation, Lineage, RaftId, ServerName, VolumeName},
     incidents,
     mirror::{DiskState, handshake::LocalCopy},
+    postgresql::Record,
     time::WallTime,
 };
 
@@ -130,11 +131,18 @@ impl State {
         groups.chain(volumes).fold(self.retired_epoch.max(self.claims.token), Epoch::max)
     }
 
-    /// Prepares a backup for recovery: no replica counts as good any more (R35), and no Raft id up to `last`
-    /// is reused.
+    /// Prepares a backup for recovery: no replica of a disk or a database counts as up to date any more (R35, R54), and
+    /// no Raft id up to `last` is reused.
     #[must_use]
     pub fn long_after(mut self, last: RaftId) -> Self {
         self.volumes.values_mut().for_each(|volume| volume.value.good.clear());
+        let databases: Vec<_> =
+            self.databases().map(|(name, it)| (it.record.name(name.as_str()), it.record)).collect();
+        for (attribute, record) in databases {
+            if let Some(item) = self.notes.get_mut(&attribute) {
+                item.value.cluster = Some(Record { is_from_backup: true, ..record }.encode());
+            }
+        }
         Self { last_raft_id: last, ..self }
     }
 

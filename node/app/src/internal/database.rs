@@ -67,7 +67,8 @@ impl Database {
         let instances =
             groups.iter().filter(|it| configs.get(&it.name).is_some_and(is_instance)).filter_map(|group| {
                 let server = group.server.as_ref().or(configs.get(&group.name)?.servers.first())?.clone();
-                let has_every_commit = record.as_ref().is_some_and(|record| record.names(&server));
+                let has_every_commit =
+                    record.as_ref().is_some_and(|record| record.names(&server) && !record.is_from_backup);
                 let lag_bytes = health.as_ref().and_then(|health| health.lag(&server));
                 let role = match lag_bytes {
                     _ if primary.as_ref() == Some(&server) => Role::Primary,

@@ -82,7 +82,7 @@ pub struct DiskPlan {
 #[non_exhaustive]
 pub struct DatabasePlan {
     pub database: ResourceName,
-    /// The servers that have every acknowledged commit.
+    /// The servers that have every acknowledged commit. A backup knows of none.
     pub up_to_date: Vec<ServerName>,
     /// The position that the local replica must contain, if the record has one.
     pub position: Option<String>,
@@ -93,9 +93,9 @@ pub struct DatabasePlan {
 pub(super) fn databases(state: &State, me: &ServerName) -> Vec<DatabasePlan> {
     let plan = |(name, Database { record, .. }): (&ResourceName, Database)| DatabasePlan {
         database: name.clone(),
-        up_to_date: record.holders().cloned().collect(),
+        up_to_date: record.holders().filter(|_| !record.is_from_backup).cloned().collect(),
         position: record.position.map(|position| position.to_string()),
-        goes_on: record.names(me),
+        goes_on: record.names(me) && !record.is_from_backup,
     };
     state.databases().map(plan).collect()
 }
